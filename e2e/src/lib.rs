@@ -38,6 +38,13 @@ pub fn single() -> Cluster {
     cluster
 }
 
+/// Loads the image into an engine that is not part of a [`Cluster`].
+pub fn load_image(engine: &impl Engine) {
+    let path = engine.host().folder().join("image.tar");
+    std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
+    engine.docker(&["load", "--input", &path.to_string_lossy()]).ok();
+}
+
 /// Splits a table of the CLI into cells, header first, where the header's columns begin.
 pub fn table(text: &str) -> Vec<Vec<String>> {
     let header: Vec<char> = text.lines().next().unwrap_or_default().chars().collect();

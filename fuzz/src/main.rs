@@ -9,6 +9,7 @@ type Target = fn(&[u8]);
 const CRATES: &[&[(&str, Target)]] = &[
     swarm_api::fuzzing::TARGETS,
     swarm_ca::fuzzing::TARGETS,
+    swarm_dns::fuzzing::TARGETS,
     swarm_engine::fuzzing::TARGETS,
     swarm_interlock::fuzzing::TARGETS,
     swarm_orchestrator::fuzzing::TARGETS,

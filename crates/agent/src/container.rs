@@ -9,6 +9,7 @@ mod executor;
 mod expand;
 mod generic;
 mod mounts;
+mod networks;
 mod optional;
 mod privileges;
 mod pull;

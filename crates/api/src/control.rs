@@ -69,6 +69,7 @@ calls! {
     list_service_statuses: ListServiceStatusesRequest -> ListServiceStatusesResponse;
     get_network: GetNetworkRequest -> GetNetworkResponse;
     list_networks: ListNetworksRequest -> ListNetworksResponse;
+    create_network: CreateNetworkRequest -> CreateNetworkResponse;
     remove_network: RemoveNetworkRequest -> RemoveNetworkResponse;
     list_clusters: ListClustersRequest -> ListClustersResponse;
     update_cluster: UpdateClusterRequest -> UpdateClusterResponse;

@@ -9,10 +9,10 @@ use async_trait::async_trait;
 use bollard_stubs::models::{
     AuthConfig, ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse,
     ContainerPruneResponse, ContainerStatsResponse, ContainerSummary, ContainerTopResponse,
-    ContainerWaitResponse, DistributionInspect, EventMessage, ExecConfig, ExecInspectResponse,
-    FilesystemChange, ImageDeleteResponseItem, ImageHistoryResponseItem, ImageInspect,
-    ImagePruneResponse, ImageSummary, NetworkInspect, SystemInfo, Volume, VolumeCreateRequest,
-    VolumePruneResponse,
+    ContainerWaitResponse, DistributionInspect, EndpointSettings, EventMessage, ExecConfig,
+    ExecInspectResponse, FilesystemChange, ImageDeleteResponseItem, ImageHistoryResponseItem,
+    ImageInspect, ImagePruneResponse, ImageSummary, NetworkCreateRequest, NetworkInspect,
+    SystemInfo, Volume, VolumeCreateRequest, VolumePruneResponse,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -273,8 +273,25 @@ pub trait EngineBackend: Send + Sync {
         auth: &str,
     ) -> EngineResult<ProgressStream>;
 
-    /// This node's networks: `bridge`, `host` and `none`.
+    /// This node's networks.
     async fn list_networks(&self) -> EngineResult<Vec<NetworkInspect>>;
+    /// Creates a network of this node, and returns its ID.
+    async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String>;
+    /// Removes a network of this node.
+    async fn remove_network(&self, id: &str) -> EngineResult<()>;
+    /// Removes this node's unused networks, and returns their names.
+    async fn prune_networks(&self, filters: Filters) -> EngineResult<Vec<String>>;
+    /// Connects a container to a network.
+    async fn connect_network(
+        &self,
+        id: &str,
+        container: String,
+        settings: EndpointSettings,
+    ) -> EngineResult<()>;
+    /// Disconnects a container from a network.
+    async fn disconnect_network(&self, id: &str, container: String) -> EngineResult<()>;
+    /// Removes the link `/PARENT/ALIAS`.
+    async fn remove_link(&self, name: &str) -> EngineResult<()>;
 
     /// Creates a volume, or returns the existing one of that name.
     async fn create_volume(&self, request: VolumeCreateRequest) -> EngineResult<Volume>;

@@ -1,12 +1,14 @@
 //! Combines the routes of all resources.
 
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use http::{Method, StatusCode};
 use swarm_http::{BodyDrain, origin};
 
 use crate::error::{ApiError, Class};
+use crate::http::params::Params;
 use crate::http::version;
 use crate::state::ApiState;
 use crate::{
@@ -31,8 +33,8 @@ pub(crate) fn build(state: ApiState) -> Router {
         .merge(networks::routes())
         .merge(volumes::routes())
         .merge(distribution::routes())
-        .fallback(page_not_found)
-        .method_not_allowed_fallback(page_not_found)
+        .fallback(unrouted)
+        .method_not_allowed_fallback(unrouted)
         .layer(axum::extract::DefaultBodyLimit::disable())
         .with_state(state.clone());
     let negotiated = from_fn_with_state(state, version::negotiate);
@@ -52,6 +54,16 @@ async fn drain_refused(request: Request, next: Next) -> Response {
     response
 }
 
-async fn page_not_found() -> ApiError {
-    ApiError::not_found("page not found")
+/// The name of a link, `PARENT/ALIAS`, has a slash, and its alias may be the name of another route.
+async fn unrouted(
+    State(state): State<ApiState>,
+    params: Params,
+    request: Request,
+) -> Result<StatusCode, ApiError> {
+    match request.uri().path().strip_prefix("/containers/") {
+        Some(name) if request.method() == Method::DELETE && params.flag("link") => {
+            state.engine.remove_link(name).await.map(|()| StatusCode::NO_CONTENT)
+        }
+        _ => Err(ApiError::not_found("page not found")),
+    }
 }

@@ -1,11 +1,9 @@
 //! Implements [`EngineBackend`] with the embedded engine: only translates between the names of calls and options.
 //!
-//! `describe` answers `/info`, `networks` has the node's predefined networks, and `progress` runs work with a progress
-//! stream.
+//! `describe` answers `/info`, and `progress` runs work with a progress stream.
 
 mod describe;
 mod error;
-mod networks;
 mod progress;
 
 use std::cell::LazyCell;
@@ -15,11 +13,11 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bollard_stubs::models::{
     AuthConfig, ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse,
-    ContainerPruneResponse, ContainerStateStatusEnum, ContainerStatsResponse, ContainerSummary,
-    ContainerTopResponse, ContainerWaitResponse, DistributionInspect, EventMessage, ExecConfig,
+    ContainerPruneResponse, ContainerStatsResponse, ContainerSummary, ContainerTopResponse,
+    ContainerWaitResponse, DistributionInspect, EndpointSettings, EventMessage, ExecConfig,
     ExecInspectResponse, FilesystemChange, ImageDeleteResponseItem, ImageHistoryResponseItem,
-    ImageInspect, ImagePruneResponse, ImageSummary, NetworkInspect, SystemInfo, Volume,
-    VolumeCreateRequest, VolumePruneResponse,
+    ImageInspect, ImagePruneResponse, ImageSummary, NetworkCreateRequest, NetworkInspect,
+    SystemInfo, Volume, VolumeCreateRequest, VolumePruneResponse,
 };
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -41,6 +39,7 @@ use swarm_api::engine_backend::{
 };
 use swarm_api::{ApiError, Filters};
 
+pub(crate) use describe::engine_id;
 use error::refused;
 
 /// The embedded engine as an [`EngineBackend`].
@@ -54,15 +53,28 @@ pub(crate) struct EmbeddedEngine {
 }
 
 impl EmbeddedEngine {
-    /// Wraps an engine, with the daemon's labels. The engine gets an ID at its first start.
+    /// Wraps an engine, with the daemon's labels.
     pub(crate) fn new(
         engine: Engine,
         registry_config: RegistryConfig,
         labels: Vec<String>,
     ) -> Self {
         let registry = RegistryClient::new(engine.images().clone(), registry_config.clone());
-        let id = describe::engine_id(&engine.config().data_root);
+        let id = engine.config().id.clone();
         Self { engine, registry, registry_config, labels, id }
+    }
+
+    /// Completes a change even if its client disconnects, which drops the request's future.
+    async fn uninterrupted<T: Send + 'static, F>(
+        &self,
+        id: &str,
+        change: impl FnOnce(Engine, String) -> F,
+    ) -> EngineResult<T>
+    where
+        F: Future<Output = swarm_engine::Result<T>> + Send + 'static,
+    {
+        let done = tokio::spawn(change(self.engine.clone(), id.to_owned())).await;
+        done.map_err(|error| ApiError::system(error.to_string()))?.map_err(refused)
     }
 }
 
@@ -119,9 +131,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     fn events(&self, since: Option<u64>, until: Option<u64>) -> BoxStream<'static, EventMessage> {
-        let id = self.id.clone();
-        let events = self.engine.events().subscribe(since, until);
-        events.map(move |event| networks::with_id(&id, event)).boxed()
+        self.engine.events().subscribe(since, until).boxed()
     }
 
     async fn authenticate(&self, auth: AuthConfig) -> EngineResult<String> {
@@ -148,7 +158,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn start_container(&self, id: &str) -> EngineResult<()> {
-        self.engine.start(id).await.map_err(refused)
+        self.uninterrupted(id, async |engine, id| engine.start(&id).await).await
     }
 
     async fn stop_container(
@@ -168,7 +178,8 @@ impl EngineBackend for EmbeddedEngine {
         timeout: Option<i64>,
     ) -> EngineResult<()> {
         let options = StopOptions { signal, timeout_seconds: timeout };
-        self.engine.restart(id, &options).await.map_err(refused)
+        self.uninterrupted(id, |engine, id| async move { engine.restart(&id, &options).await })
+            .await
     }
 
     async fn kill_container(&self, id: &str, signal: Option<String>) -> EngineResult<()> {
@@ -198,11 +209,13 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn remove_container(&self, id: &str, force: bool, volumes: bool) -> EngineResult<()> {
-        self.engine.remove(id, force, volumes).await.map_err(refused)
+        self.uninterrupted(id, |engine, id| async move { engine.remove(&id, force, volumes).await })
+            .await
     }
 
     async fn rename_container(&self, id: &str, name: &str) -> EngineResult<()> {
-        self.engine.rename(id, name).await.map_err(refused)
+        let name = name.to_owned();
+        self.uninterrupted(id, |engine, id| async move { engine.rename(&id, &name).await }).await
     }
 
     async fn inspect_container(
@@ -215,14 +228,6 @@ impl EngineBackend for EmbeddedEngine {
             let (own, all) = self.engine.sizes(id).map_err(refused)?;
             (found.size_rw, found.size_root_fs) = (Some(own), Some(all));
         }
-        let settings = found.network_settings.iter_mut();
-        let has_run = found.state.as_ref().and_then(|state| state.status)
-            != Some(ContainerStateStatusEnum::CREATED);
-        // A container joins its network at its first start.
-        let networks = settings.filter(|_| has_run).filter_map(|s| s.networks.as_mut());
-        for (name, endpoint) in networks.flatten() {
-            endpoint.network_id = Some(networks::network_id(&self.id, name));
-        }
         Ok(found)
     }
 
@@ -231,10 +236,7 @@ impl EngineBackend for EmbeddedEngine {
         options: ListContainers,
     ) -> EngineResult<Vec<ContainerSummary>> {
         let ListContainers { all, limit, size, filters } = options;
-        let mut filters = filters.to_map();
-        if let Some(wanted) = filters.get_mut("network") {
-            wanted.extend(networks::names(&self.id, wanted));
-        }
+        let filters = filters.to_map();
         self.engine.list(&ListOptions { all, limit, size, filters }).map_err(refused)
     }
 
@@ -427,7 +429,47 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn list_networks(&self) -> EngineResult<Vec<NetworkInspect>> {
-        Ok(networks::list(&self.engine, &self.id))
+        Ok(self.engine.networks())
+    }
+
+    async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String> {
+        self.uninterrupted("", |engine, _| async move { engine.create_network(request).await })
+            .await
+    }
+
+    async fn remove_network(&self, id: &str) -> EngineResult<()> {
+        self.uninterrupted(id, async |engine, id| engine.remove_network(&id).await).await
+    }
+
+    async fn prune_networks(&self, filters: Filters) -> EngineResult<Vec<String>> {
+        self.uninterrupted(
+            "",
+            |engine, _| async move { engine.prune_networks(&filters.to_map()).await },
+        )
+        .await
+    }
+
+    async fn connect_network(
+        &self,
+        id: &str,
+        container: String,
+        settings: EndpointSettings,
+    ) -> EngineResult<()> {
+        self.uninterrupted(id, |engine, id| async move {
+            engine.connect_network(&id, &container, settings).await
+        })
+        .await
+    }
+
+    async fn disconnect_network(&self, id: &str, container: String) -> EngineResult<()> {
+        self.uninterrupted(id, |engine, id| async move {
+            engine.disconnect_network(&id, &container).await
+        })
+        .await
+    }
+
+    async fn remove_link(&self, name: &str) -> EngineResult<()> {
+        self.engine.remove_link(name).map_err(refused)
     }
 
     async fn create_volume(&self, request: VolumeCreateRequest) -> EngineResult<Volume> {

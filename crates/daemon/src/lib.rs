@@ -101,7 +101,7 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
         None => None,
     };
     let bridge = open_bridge(&flags).await?;
-    let managed_subnets = bridge.iter().map(Bridge::subnet).collect();
+    let engine_config = EngineConfig { id: engine::engine_id(&flags.data_root), ..engine_config };
     let engine = Engine::open(engine_config, bridge).await.context("opening the engine")?;
     let registries = RegistryConfig {
         insecure: flags.insecure_registries.clone(),
@@ -113,11 +113,12 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     tasks.spawn(ignore_hangups(hangup));
     let (listener_of_changes, changes) = mpsc::channel(CHANGES_WAITING_MAX);
     tasks.spawn(publish_changes(changes, engine.events().clone()));
+    let networks = engine.clone();
     let node = Node::open(NodeConfig {
         folder: flags.data_root.join("swarm"),
         executor: Arc::new(executor),
         default_advertise: flags.swarm_default_advertise_addr.clone(),
-        managed_subnets,
+        managed_subnets: Box::new(move || networks.subnets()),
         backups,
         listener_of_changes,
     })
@@ -171,7 +172,7 @@ async fn open_bridge(flags: &Flags) -> anyhow::Result<Option<Bridge>> {
         mtu: flags.mtu,
         icc: flags.icc,
         ip_masq: flags.ip_masq,
-        state_dir: flags.data_root.join("network"),
+        ..BridgeConfig::new(flags.data_root.join("network"))
     };
     match Bridge::open(config).await {
         Ok(bridge) => Ok(Some(bridge)),

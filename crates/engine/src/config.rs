@@ -15,6 +15,8 @@ pub(crate) const BUILT_IN_RUNTIME: &str = "swarm";
 /// The engine's settings.
 #[derive(Debug, Clone)]
 pub struct EngineConfig {
+    /// The engine's ID, from which the IDs of the predefined networks are derived.
+    pub id: String,
     /// Durable state: images, containers, volumes.
     pub data_root: PathBuf,
     /// State that lasts until the next boot: bundles, sockets.
@@ -55,6 +57,7 @@ impl EngineConfig {
     /// The defaults for these roots and this executable.
     pub fn new(data_root: PathBuf, exec_root: PathBuf, shim_exe: PathBuf) -> Self {
         Self {
+            id: String::new(),
             data_root,
             exec_root,
             shim_exe,
@@ -115,6 +118,11 @@ impl EngineConfig {
     /// Path of one container's network namespace.
     pub(crate) fn netns_path(&self, id: &str) -> PathBuf {
         self.exec_root.join("netns").join(id)
+    }
+
+    /// Folder of the DNS server's socket.
+    pub(crate) fn dns_dir(&self) -> PathBuf {
+        self.exec_root.join("dns")
     }
 
     /// cgroup of one container.

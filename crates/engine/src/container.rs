@@ -45,6 +45,7 @@ mod registry;
 mod remove;
 mod rename;
 mod restart_policy;
+mod sandbox;
 mod security;
 pub(crate) mod selection;
 mod shim_client;

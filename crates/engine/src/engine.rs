@@ -4,7 +4,7 @@
 //! their own types, which the engine hands out.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use nix::sys::statfs;
 use swarm_network::Bridge;
@@ -18,6 +18,7 @@ use crate::error::Result;
 use crate::events::EventBus;
 use crate::executable::ReadOnlyExecutable;
 use crate::image::{Digest, ImageStore, ImageUser};
+use crate::network::NetworkStore;
 use crate::volume::VolumeStore;
 
 /// The container engine; clones share the same engine.
@@ -32,7 +33,9 @@ pub(crate) struct Inner {
     pub(crate) images: ImageStore,
     pub(crate) volumes: VolumeStore,
     pub(crate) events: EventBus,
-    pub(crate) bridge: Option<Bridge>,
+    pub(crate) networks: NetworkStore,
+    /// Set once the running containers are known.
+    pub(crate) dns: OnceLock<swarm_dns::Supervisor>,
     pub(crate) cgroups: CgroupLayout,
     pub(crate) containers: Mutex<Registry>,
     pub(crate) execs: Execs,
@@ -101,8 +104,8 @@ impl Engine {
     }
 
     /// The default bridge, if there is one.
-    pub fn bridge(&self) -> Option<&Bridge> {
-        self.inner.bridge.as_ref()
+    pub fn bridge(&self) -> Option<Bridge> {
+        self.inner.networks.named(crate::network::BRIDGE).ok()?.bridge.clone()
     }
 
     /// The default confinement of containers, as `docker info` shows it.

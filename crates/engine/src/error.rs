@@ -41,6 +41,16 @@ impl Error {
         Self::new(ErrorClass::InvalidParameter, message)
     }
 
+    /// The request is valid but not allowed.
+    pub fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(ErrorClass::Forbidden, message)
+    }
+
+    /// Docker has the feature, and this engine does not.
+    pub(crate) fn unsupported(feature: impl std::fmt::Display) -> Self {
+        Self::new(ErrorClass::NotImplemented, format!("{feature} is not supported by this engine"))
+    }
+
     /// A lower layer failed.
     pub fn system(message: impl Into<String>) -> Self {
         Self::new(ErrorClass::System, message)
@@ -55,6 +65,16 @@ impl Error {
     /// The class, which decides the HTTP status.
     pub fn class(&self) -> ErrorClass {
         self.class
+    }
+}
+
+/// The message includes all causes, since Docker shows them in one line.
+impl From<swarm_network::Error> for Error {
+    fn from(error: swarm_network::Error) -> Self {
+        let causes =
+            std::iter::successors(Some(&error as &dyn StdError), |cause| (*cause).source());
+        let message = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        Self::system(message).with_source(error)
     }
 }
 

@@ -19,6 +19,7 @@ pub mod filters;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod image;
+pub mod network;
 mod open;
 mod record_file;
 pub mod registry;
@@ -39,7 +40,7 @@ pub use container::health::monitor::Verdict;
 pub use container::list::human_duration;
 pub use container::log_entry::{LogEntry, LogOptions, LogSource};
 pub use container::prune::PruneReport;
-pub use container::selection::ListOptions;
+pub use container::selection::{ListOptions, PruneSelection};
 pub use container::stop::StopOptions;
 pub use container::wait::WaitCondition;
 pub use engine::Engine;

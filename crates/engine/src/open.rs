@@ -1,7 +1,7 @@
 //! Opens the engine: creates its folders, and takes over what a former daemon left.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use swarm_network::Bridge;
 
@@ -12,6 +12,7 @@ use crate::error::{Result, io as io_error};
 use crate::events::EventBus;
 use crate::executable::ReadOnlyExecutable;
 use crate::image::ImageStore;
+use crate::network::NetworkStore;
 use crate::spec::capabilities;
 use crate::volume::VolumeStore;
 use crate::{base_layer, seccomp};
@@ -29,6 +30,7 @@ impl Engine {
             (config.data_root.join("overlay"), 0o710),
             (config.data_root.join("volumes"), 0o701),
             (config.exec_root.join("netns"), 0o711),
+            (config.dns_dir(), 0o700),
         ] {
             create_folder(&folder, mode)?;
         }
@@ -41,13 +43,15 @@ impl Engine {
         let cgroups = CgroupLayout::detect().map_err(io_error("reading cgroup mounts"))?;
         let (containers, execs) = (Mutex::default(), Mutex::default());
         let volumes = VolumeStore::open(&config.data_root.join("volumes"))?.with_events(&events);
+        let networks = NetworkStore::open(&config, bridge).await?;
         let inner = Inner {
             config,
             executable,
             images,
             volumes,
             events,
-            bridge,
+            networks,
+            dns: OnceLock::new(),
             cgroups,
             containers,
             execs,

@@ -8,15 +8,16 @@
 //!
 //! `swarm shim exec` does the same for another process in a running container. `swarm shim probe` is a process for one run
 //! of a health check. `swarm shim proxy` is a process for a container with published ports, which it serves on IPv6 for as
-//! long as the container runs.
+//! long as the container runs. `swarm shim dns` is the node's DNS server.
 //!
-//! Everything here is single-threaded, since libcontainer forks. Nothing here uses tokio.
+//! Everything else here is single-threaded and does without tokio, since libcontainer forks.
 
 mod attached;
 mod bundle;
 mod cgroup_view;
 mod descriptors;
 mod device_filter;
+mod dns;
 mod entry;
 mod exec;
 mod executor;
@@ -48,7 +49,7 @@ pub use crate::executable::HostFile;
 /// The umask of containers' processes, which is Docker's.
 const UMASK: nix::sys::stat::Mode = nix::sys::stat::Mode::from_bits_truncate(0o022);
 
-/// Runs the shim applet: `run <bundle>`, `exec <folder>`, `monitor …`, `probe …` or `proxy <bundle>`. Returns the process's exit code.
+/// Runs the shim applet: `run <bundle>`, `exec <folder>`, `monitor …`, `probe …`, `dns …` or `proxy <bundle>`. Returns the process's exit code.
 ///
 /// Call it before any thread is started.
 pub fn main(args: &[String]) -> i32 {
@@ -62,6 +63,7 @@ pub fn main(args: &[String]) -> i32 {
             match applet {
                 "run" if args.len() == 2 => launch::run(&args[1]),
                 "exec" if args.len() == 2 => exec::run(&args[1]),
+                "dns" => dns::run(&args[1..]),
                 "probe" => probe::run(&args[1..]),
                 "proxy" if args.len() == 2 => proxy::run(&args[1]),
                 _ => 2,

@@ -148,7 +148,9 @@ fn namespaces(input: &SpecInput<'_>) -> Result<Vec<LinuxNamespace>> {
     match &input.network {
         NetworkNamespace::Host => {}
         NetworkNamespace::Fresh => all.push(namespace(Network, None)?),
-        NetworkNamespace::Path(path) => all.push(namespace(Network, Some(path))?),
+        NetworkNamespace::Path(path) | NetworkNamespace::Shared(path) => {
+            all.push(namespace(Network, Some(path))?)
+        }
     }
     Ok(all)
 }

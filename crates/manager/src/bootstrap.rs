@@ -20,7 +20,7 @@ use swarm_store::{DEFAULT_CLUSTER_NAME, Error, Transaction};
 use crate::control::{check_new_roots, check_spec, manager_key};
 
 /// The label that marks the networks that every node has.
-const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
+pub(crate) const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
 /// The networks that every node has, with their drivers.
 const PREDEFINED_NETWORKS: [(&str, &str); 3] =
     [("bridge", "bridge"), ("host", "host"), ("none", "null")];

@@ -1,115 +1,33 @@
-//! The default bridge: containers' endpoints, their addresses and their published ports.
+//! A bridge: containers' endpoints, their addresses and their published ports.
 //!
 //! To attach a container, the bridge first allocates an address and ports, under a lock and without changing the
 //! container. Then it configures the kernel and saves the state. [`Bridge::open`] and [`Bridge::restore`] reconcile the
 //! kernel with the state file. The rules are always loaded as a whole.
 
 mod allocations;
+mod attachment;
+mod config;
 mod endpoint;
 mod link;
 mod state;
 
-use std::cmp::Reverse;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::PathBuf;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ipnet::Ipv4Net;
-use serde::{Deserialize, Serialize};
 
-use crate::netlink::Netlink;
+use crate::netlink::{Netlink, link_kind};
 use crate::nft::{self, Rules};
 use crate::proxy::ProxiedPort;
-use crate::{Error, MacAddress, PortMapping, PortRequest, Result, firewall};
+use crate::{Error, PortRequest, Result, firewall};
 
 use allocations::Allocations;
+pub use attachment::{AttachRequest, Attachment, Ipv6Attachment};
+pub use config::BridgeConfig;
+pub use link::free_subnet;
 use state::StateFile;
 
-/// The bridge's configuration.
-#[derive(Debug, Clone)]
-pub struct BridgeConfig {
-    /// The interface's name.
-    pub name: String,
-    /// The bridge's address and subnet. If unset, the first private range that overlaps with nothing on the host.
-    pub bip: Option<Ipv4Net>,
-    /// The maximum packet size.
-    pub mtu: u32,
-    /// Whether containers on the bridge may communicate with each other.
-    pub icc: bool,
-    /// Whether their traffic to outside networks gets the host's address.
-    pub ip_masq: bool,
-    /// The folder of the state file; created if it is missing.
-    pub state_dir: PathBuf,
-}
-
-impl BridgeConfig {
-    /// Docker's defaults, on a bridge named `swarm0`.
-    pub fn new(state_dir: impl Into<PathBuf>) -> Self {
-        Self {
-            name: "swarm0".into(),
-            bip: None,
-            mtu: 1500,
-            icc: true,
-            ip_masq: true,
-            state_dir: state_dir.into(),
-        }
-    }
-}
-
-/// A container to connect.
-#[derive(Debug, Clone, Default)]
-pub struct AttachRequest {
-    /// The container's ID.
-    pub container_id: String,
-    /// The container's name, for error messages.
-    pub name: String,
-    /// The path that its network namespace is mounted on.
-    pub netns: PathBuf,
-    /// The requested address, if any.
-    pub ipv4: Option<Ipv4Addr>,
-    /// The requested Ethernet address, if any.
-    pub mac: Option<MacAddress>,
-    /// Ports to publish.
-    pub ports: Vec<PortRequest>,
-}
-
-/// A connected container. Store it with the container and pass it to [`Bridge::restore`] after a restart.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attachment {
-    /// The endpoint's ID, 64 hexadecimal digits.
-    pub endpoint_id: String,
-    /// The container's address.
-    pub ipv4: Ipv4Addr,
-    /// The length of the subnet's prefix.
-    pub prefix_len: u8,
-    /// The bridge's address.
-    pub gateway: Ipv4Addr,
-    /// The container's Ethernet address.
-    pub mac: MacAddress,
-    /// The interface's name in the container.
-    pub interface: String,
-    /// The name of the interface's other end, on the host.
-    pub host_interface: String,
-    /// The ports published on IPv4, which the kernel translates.
-    pub ports: Vec<PortMapping>,
-    /// The ports published on IPv6, which the container's proxy serves.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ports_v6: Vec<PortMapping<Ipv6Addr>>,
-}
-
-impl Attachment {
-    /// All published ports. Those of one container port are in Docker's order: by host port from the highest down, so
-    /// that a port on all IPv4 addresses is followed by the same one on IPv6.
-    pub fn published(&self) -> Vec<PortMapping<IpAddr>> {
-        let ipv4 = self.ports.iter().map(|port| port.on(port.host_ip.into()));
-        let ipv6 = self.ports_v6.iter().map(|port| port.on(port.host_ip.into()));
-        let mut published: Vec<_> = ipv4.chain(ipv6).collect();
-        published.sort_by_key(|port| (port.container_port, port.protocol, Reverse(port.host_port)));
-        published
-    }
-}
-
-/// The default bridge. Clones refer to the same bridge.
+/// A bridge. Clones refer to the same bridge.
 #[derive(Debug, Clone)]
 pub struct Bridge {
     inner: Arc<Inner>,
@@ -138,6 +56,13 @@ impl Bridge {
         Ok(bridge)
     }
 
+    /// Like [`Bridge::open`], but fails if the rules can't be loaded, since they isolate the bridge from others.
+    pub async fn open_isolated(config: BridgeConfig) -> Result<Self> {
+        let bridge = blocking(move || Self::set_up(config)).await?;
+        bridge.load_rules().await?;
+        Ok(bridge)
+    }
+
     /// The interface's name.
     pub fn name(&self) -> &str {
         &self.inner.config.name
@@ -163,7 +88,7 @@ impl Bridge {
         self.allocations().attachments()
     }
 
-    /// Connects a container: configures an `eth0` with an address and a default route in its namespace, and publishes
+    /// Connects a container: configures an interface with an address and a default route in its namespace, and publishes
     /// its ports.
     ///
     /// If this fails, it leaves nothing behind. A caller that drops the future midway must call [`Bridge::detach`].
@@ -176,6 +101,19 @@ impl Bridge {
             tracing::warn!(container.id = request.container_id, %error, "can't clean up after a failed attach");
         }
         done.map(|()| attachment)
+    }
+
+    /// Replaces the published ports of a connected container. After an error it has none.
+    pub async fn publish(
+        &self,
+        container_id: &str,
+        name: &str,
+        ports: &[PortRequest],
+    ) -> Result<Attachment> {
+        let attachment = self.allocations().replace_ports(container_id, name, ports);
+        self.inner.save();
+        self.load_rules().await?;
+        attachment
     }
 
     /// The ports on IPv6 that a connected container's proxy serves. If the proxy has ended, another call opens them
@@ -192,7 +130,7 @@ impl Bridge {
         let publishes = !attachment.ports.is_empty();
         let inner = self.inner.clone();
         let deleted = blocking(move || {
-            lock(&inner.netlink).delete_link(&attachment.host_interface)?;
+            endpoint::delete(&inner.netlink, &attachment.host_interface)?;
             inner.save();
             Ok(())
         })
@@ -225,14 +163,21 @@ impl Bridge {
 
     /// Removes the bridge, its rules and its state. Containers that are still connected lose their network.
     pub async fn destroy(self) -> Result<()> {
-        let inner = self.inner;
+        Self::remove(self.inner.config.clone()).await
+    }
+
+    /// Removes whatever exists of a bridge, even if it could not be opened.
+    pub async fn remove(config: BridgeConfig) -> Result<()> {
         blocking(move || {
-            let mut netlink = lock(&inner.netlink);
-            endpoint::remove_others(&mut netlink, inner.index, &Default::default())?;
-            netlink.delete_link(&inner.config.name)?;
-            inner.state.delete()?;
-            firewall::remove(&inner.config.name)?;
-            match nft::delete(&inner.config.name) {
+            let mut netlink = Netlink::open()?;
+            let link = netlink.link_by_name(&config.name)?;
+            if let Some(link) = link.filter(|link| link_kind(link).as_deref() == Some("bridge")) {
+                endpoint::remove_others(&mut netlink, link.header.index, &Default::default())?;
+                netlink.delete_link(&config.name)?;
+            }
+            StateFile::new(&config.state_dir, &config.name).delete()?;
+            firewall::remove(&config.name)?;
+            match nft::delete(&config.name, config.ipv6.is_some()) {
                 Err(Error::NftMissing) => Ok(()),
                 deleted => deleted,
             }
@@ -246,8 +191,8 @@ impl Bridge {
         let recorded = state.load()?;
         let (index, subnet) =
             link::ensure(&mut netlink, &config, recorded.as_ref().map(|r| r.subnet))?;
-        link::allow_forwarding(&config.name)?;
-        let allocations = Allocations::new(subnet, recorded);
+        link::allow_forwarding(&config)?;
+        let allocations = Allocations::new(&config, subnet, recorded);
         let inner = Inner {
             config,
             subnet,
@@ -267,14 +212,15 @@ impl Bridge {
     async fn connect(&self, request: &AttachRequest, attachment: Attachment) -> Result<()> {
         let publishes = !attachment.ports.is_empty();
         let inner = self.inner.clone();
-        let netns = request.netns.clone();
+        let request = request.clone();
         blocking(move || {
             let port = endpoint::BridgePort {
                 index: inner.index,
                 mtu: inner.config.mtu,
                 isolated: !inner.config.icc,
+                internal: inner.config.internal,
             };
-            endpoint::connect(&inner.netlink, &port, &netns, &attachment)?;
+            endpoint::connect(&inner.netlink, &port, &request, &attachment)?;
             inner.save();
             Ok(())
         })
@@ -322,6 +268,8 @@ impl Inner {
         Rules {
             bridge: self.config.name.clone(),
             subnet: self.subnet,
+            subnet_v6: self.config.ipv6,
+            internal: self.config.internal,
             icc: self.config.icc,
             ip_masq: self.config.ip_masq,
             published: allocations.published(),
@@ -356,44 +304,5 @@ async fn blocking<T: Send + 'static>(
             Ok(panic) => std::panic::resume_unwind(panic),
             Err(_) => Err(Error::Interrupted),
         },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A record of the first release, which has ports on IPv4 only.
-    const RELEASED: &str = r#"{"endpoint_id":"e1","ipv4":"172.17.0.2","prefix_len":16,"gateway":"172.17.0.1",
-        "mac":"02:42:ac:11:00:02","interface":"eth0","host_interface":"veth1","ports":[
-        {"container_port":80,"protocol":"tcp","host_ip":"0.0.0.0","host_port":8080},
-        {"container_port":80,"protocol":"tcp","host_ip":"0.0.0.0","host_port":8081}]}"#;
-
-    #[test]
-    fn records_are_compatible_with_the_first_release() {
-        let mut attachment: Attachment = serde_json::from_str(RELEASED).expect("a record");
-        assert_eq!(attachment.ports_v6, []);
-        let text = |attachment: &Attachment| serde_json::to_value(attachment).expect("JSON");
-        let released: serde_json::Value = serde_json::from_str(RELEASED).expect("JSON");
-        assert_eq!(text(&attachment), released);
-        // That release reads the fields that it knows, and these have not changed.
-        attachment.ports_v6.push(attachment.ports[0].on(Ipv6Addr::UNSPECIFIED));
-        let mut written = text(&attachment);
-        let added = written.as_object_mut().and_then(|fields| fields.remove("ports_v6"));
-        assert_eq!(added.expect("a field")[0]["host_ip"], "::");
-        assert_eq!(written, released);
-    }
-
-    #[test]
-    fn published_ports_are_in_dockers_order() {
-        let mut attachment: Attachment = serde_json::from_str(RELEASED).expect("a record");
-        for (address, port) in [("::1", 8082), ("::", 8081), ("::", 8080)] {
-            let mapping = attachment.ports[0].on(address.parse().expect("an address"));
-            attachment.ports_v6.push(PortMapping { host_port: port, ..mapping });
-        }
-        let shown = attachment.published();
-        let shown: Vec<_> =
-            shown.iter().map(|p| format!("{}:{}", p.host_ip, p.host_port)).collect();
-        assert_eq!(shown, ["::1:8082", "0.0.0.0:8081", ":::8081", "0.0.0.0:8080", ":::8080"]);
     }
 }

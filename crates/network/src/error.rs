@@ -1,10 +1,10 @@
 //! The crate's only error type. Each error names what failed, with Docker's message where Docker has one.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
 use crate::ports::PortError;
 
@@ -63,22 +63,25 @@ pub enum Error {
     #[error("the subnet {0} is too small for a bridge")]
     SubnetTooSmall(Ipv4Net),
     /// All addresses of the bridge are in use.
-    #[error("no available IPv4 addresses on this network's address pools: {0}")]
-    AddressesExhausted(String),
+    #[error("no available IPv{family} addresses on this network's address pools: {0}", family = if .0.addr().is_ipv4() { 4 } else { 6 })]
+    AddressesExhausted(IpNet),
     /// The requested address is in use.
     #[error("Address already in use")]
-    AddressInUse(Ipv4Addr),
+    AddressInUse(IpAddr),
     /// The requested address is not in the bridge's subnet.
     #[error("invalid address {address}: it does not belong to the subnet {subnet}")]
     AddressOutside {
         /// The requested address.
-        address: Ipv4Addr,
+        address: IpAddr,
         /// The bridge's subnet.
-        subnet: Ipv4Net,
+        subnet: IpNet,
     },
     /// The container already has an endpoint.
-    #[error("endpoint for container {0} already exists in network bridge")]
+    #[error("endpoint for container {0} already exists in the network")]
     AlreadyAttached(String),
+    /// The container has no endpoint.
+    #[error("container {0} is not connected to the network")]
+    NotAttached(String),
     /// A port could not be published.
     #[error(
         "driver failed programming external connectivity on endpoint {name} ({endpoint}): {reason}"

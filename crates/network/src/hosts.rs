@@ -22,6 +22,8 @@ pub struct Hosts<'a> {
     pub hostname: &'a str,
     /// `--add-host` entries, `name:address` or `name=address`; the address may be in brackets or `host-gateway`.
     pub extra: &'a [String],
+    /// The address and the names of each linked container.
+    pub links: &'a [(IpAddr, String)],
     /// The address that replaces `host-gateway`.
     pub host_gateway: Option<IpAddr>,
 }
@@ -48,10 +50,34 @@ impl Hosts<'_> {
             let (name, address) = split(entry)?;
             text.push_str(&format!("{}\t{name}\n", self.resolve(address)?));
         }
+        Ok(text + &self.container_lines())
+    }
+
+    fn container_lines(&self) -> String {
+        let mut text = String::new();
+        for (address, names) in self.links {
+            text.push_str(&format!("{address}\t{names}\n"));
+        }
         for address in self.addresses {
             text.push_str(&format!("{address}\t{}\n", self.own_names()));
         }
-        Ok(text)
+        text
+    }
+
+    /// Updates the lines for the container itself and its links in an existing file. Keeps all other lines, since the
+    /// container may have added them.
+    pub fn update(&self, present: &str, removed: &[IpAddr]) -> String {
+        let own = self.own_names();
+        let is_replaced = |line: &str| {
+            let Some((address, names)) = line.split_once('\t') else { return false };
+            let is_own = |address| removed.contains(&address) || self.addresses.contains(&address);
+            let alias = names.split_once(' ').map(|(alias, _)| alias);
+            names == own && address.parse().is_ok_and(is_own)
+                || self.links.iter().any(|(_, linked)| linked.split(' ').next() == alias)
+        };
+        let kept =
+            present.lines().filter(|line| !is_replaced(line)).map(|line| format!("{line}\n"));
+        kept.collect::<String>() + &self.container_lines()
     }
 
     fn own_names(&self) -> String {
@@ -97,12 +123,26 @@ mod tests {
             addresses: &addresses,
             hostname,
             extra: &extra,
+            links: &[],
             host_gateway: Some([172, 17, 0, 1].into()),
         };
         match hosts.text() {
             Ok(text) => assert_eq!(text.strip_prefix(LOOPBACK), Some(expect)),
             Err(error) => assert_eq!(error.to_string(), expect),
         }
+    }
+
+    #[test]
+    fn an_update_keeps_the_lines_of_others() {
+        let (addresses, links) =
+            ([[10, 0, 1, 2].into()], [([10, 0, 0, 9].into(), "db h1".to_owned())]);
+        let hosts =
+            Hosts { addresses: &addresses, hostname: "c1", links: &links, ..Hosts::default() };
+        let present = "1.1.1.1\tc1\n10.0.0.3\tdb h1\n10.0.0.2\tc1\n2.2.2.2 mine";
+        assert_eq!(
+            hosts.update(present, &[[10, 0, 0, 2].into()]),
+            "1.1.1.1\tc1\n2.2.2.2 mine\n10.0.0.9\tdb h1\n10.0.1.2\tc1\n"
+        );
     }
 
     #[test]

@@ -1,83 +1,141 @@
 //! Chooses the address of a container on the bridge. No side effects: a set of addresses and a cursor.
 //!
-//! Addresses are assigned in turn. So a new container does not get one for which others may still have a cached lookup
-//! or a connection.
+//! By default, addresses are assigned in turn. So a new container does not get one for which others may still have a
+//! cached lookup or a connection.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 
 use crate::{Error, Result};
 
-/// The addresses of one subnet.
-#[derive(Debug, Clone)]
-pub struct Ipam {
-    subnet: Ipv4Net,
-    used: BTreeSet<u32>,
-    cursor: u32,
+/// An address of one family.
+pub trait Address: Copy + Into<IpAddr> {
+    /// The address with this number.
+    fn from_number(number: u128) -> Self;
 }
 
-impl Ipam {
+impl Address for Ipv4Addr {
+    fn from_number(number: u128) -> Self {
+        Self::from_bits(number as u32)
+    }
+}
+
+impl Address for Ipv6Addr {
+    fn from_number(number: u128) -> Self {
+        Self::from_bits(number)
+    }
+}
+
+/// The addresses of one subnet.
+#[derive(Debug, Clone)]
+pub struct Ipam<A = Ipv4Addr> {
+    subnet: IpNet,
+    /// The addresses for containers that do not ask for a specific one.
+    dynamic: RangeInclusive<u128>,
+    used: BTreeSet<u128>,
+    cursor: A,
+}
+
+impl<A: Address> Ipam<A> {
     /// A pool in which all addresses of the subnet are free except the gateway's.
-    pub fn new(subnet: Ipv4Net, gateway: Ipv4Addr) -> Self {
-        let subnet = subnet.trunc();
+    pub fn new(subnet: impl Into<IpNet>, gateway: A) -> Self {
+        let subnet = subnet.into().trunc();
         Self {
             subnet,
-            used: BTreeSet::from([u32::from(gateway)]),
-            cursor: u32::from(subnet.network()),
+            dynamic: hosts(subnet),
+            used: BTreeSet::from([number(gateway)]),
+            cursor: A::from_number(number(subnet.network())),
         }
     }
 
+    /// Applies `--ip-range` and `--aux-address`. Skips the ranges and addresses of other subnets.
+    #[must_use]
+    pub fn restricted(mut self, ranges: &[IpNet], reserved: &[IpAddr]) -> Self {
+        if let Some(range) = ranges.iter().find(|range| self.subnet.contains(*range)) {
+            let (first, last) = self.dynamic.into_inner();
+            self.dynamic = first.max(number(range.network()))..=last.min(number(range.broadcast()));
+        }
+        let reserved = reserved.iter().filter(|address| self.subnet.contains(*address));
+        self.used.extend(reserved.map(|address| number(*address)));
+        self
+    }
+
     /// The last address that was assigned in turn, from which to continue after a restart.
-    pub fn cursor(&self) -> Ipv4Addr {
-        Ipv4Addr::from(self.cursor)
+    pub fn cursor(&self) -> A {
+        self.cursor
     }
 
     /// Continues after this address; ignored if it is outside this subnet.
-    pub fn set_cursor(&mut self, cursor: Ipv4Addr) {
-        if self.subnet.contains(&cursor) {
-            self.cursor = u32::from(cursor);
+    pub fn set_cursor(&mut self, cursor: A) {
+        if self.subnet.contains(&cursor.into()) {
+            self.cursor = cursor;
         }
     }
 
     /// Assigns the next free address.
-    pub fn allocate(&mut self) -> Result<Ipv4Addr> {
-        let (first, last) = self.hosts();
-        let next = (self.cursor.saturating_add(1).max(first)..=last)
-            .chain(first..=self.cursor.min(last))
-            .find(|address| !self.used.contains(address))
-            .ok_or_else(|| Error::AddressesExhausted(self.subnet.to_string()))?;
-        self.used.insert(next);
-        self.cursor = next;
-        Ok(Ipv4Addr::from(next))
+    pub fn allocate(&mut self) -> Result<A> {
+        self.allocate_after(number(self.cursor))
+    }
+
+    /// Assigns the lowest free address.
+    pub fn allocate_lowest(&mut self) -> Result<A> {
+        self.allocate_after(0)
     }
 
     /// Takes a specific address.
-    pub fn reserve(&mut self, address: Ipv4Addr) -> Result<()> {
-        let (first, last) = self.hosts();
-        if !(first..=last).contains(&u32::from(address)) {
-            return Err(Error::AddressOutside { address, subnet: self.subnet });
+    pub fn reserve(&mut self, address: A) -> Result<()> {
+        if !is_host(self.subnet, address.into()) {
+            return Err(Error::AddressOutside { address: address.into(), subnet: self.subnet });
         }
-        if !self.used.insert(u32::from(address)) {
-            return Err(Error::AddressInUse(address));
+        if !self.used.insert(number(address)) {
+            return Err(Error::AddressInUse(address.into()));
         }
         Ok(())
     }
 
     /// Releases an address.
-    pub fn release(&mut self, address: Ipv4Addr) {
-        self.used.remove(&u32::from(address));
+    pub fn release(&mut self, address: A) {
+        self.used.remove(&number(address));
     }
 
-    /// The first and the last address that a host may have.
-    fn hosts(&self) -> (u32, u32) {
-        (u32::from(self.subnet.network()) + 1, u32::from(self.subnet.broadcast()).saturating_sub(1))
+    fn allocate_after(&mut self, cursor: u128) -> Result<A> {
+        let (first, last) = self.dynamic.clone().into_inner();
+        let next = (cursor.saturating_add(1).max(first)..=last)
+            .chain(first..=cursor.min(last))
+            .find(|address| !self.used.contains(address))
+            .ok_or(Error::AddressesExhausted(self.subnet))?;
+        self.used.insert(next);
+        self.cursor = A::from_number(next);
+        Ok(self.cursor)
+    }
+}
+
+/// Whether a host in the subnet may have this address.
+pub fn is_host(subnet: IpNet, address: IpAddr) -> bool {
+    subnet.contains(&address) && hosts(subnet).contains(&number(address))
+}
+
+/// The addresses that a host may have. IPv6 has no broadcast address.
+fn hosts(subnet: IpNet) -> RangeInclusive<u128> {
+    let broadcast = u128::from(subnet.addr().is_ipv4());
+    number(subnet.network()).saturating_add(1)
+        ..=number(subnet.broadcast()).saturating_sub(broadcast)
+}
+
+fn number(address: impl Into<IpAddr>) -> u128 {
+    match address.into() {
+        IpAddr::V4(address) => address.to_bits().into(),
+        IpAddr::V6(address) => address.to_bits(),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ipnet::Ipv4Net;
+
     use super::*;
 
     fn ipam(subnet: &str) -> Ipam {
@@ -128,6 +186,15 @@ mod tests {
         let mut ipam = ipam("10.0.0.0/29");
         ipam.reserve(Ipv4Addr::new(10, 0, 0, 2)).expect("free");
         assert_eq!(take(&mut ipam, 1), ["10.0.0.3"]);
+    }
+
+    #[test]
+    fn a_range_limits_only_dynamic_addresses() {
+        let ranges = ["fd00::/80", "10.0.0.252/30"].map(|range| range.parse().expect("a range"));
+        let mut ipam = ipam("10.0.0.0/24").restricted(&ranges, &[[10, 0, 0, 253].into()]);
+        assert_eq!(take(&mut ipam, 2), ["10.0.0.252", "10.0.0.254"]);
+        ipam.allocate_lowest().expect_err("the range is full");
+        ipam.reserve(Ipv4Addr::new(10, 0, 0, 9)).expect("outside the range");
     }
 
     #[test]

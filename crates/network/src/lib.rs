@@ -1,4 +1,4 @@
-//! A node's configuration of the kernel's network: namespaces, links, addresses, the default bridge and its rules.
+//! A node's configuration of the kernel's network: namespaces, links, addresses, bridges and their rules.
 //!
 //! [`netns`] creates a container's namespace, and [`Bridge`] connects it and publishes its ports. [`hosts`] and
 //! [`resolv`] generate the two files that name resolution in a container starts from. [`addresses`] and [`advertise`]
@@ -24,8 +24,9 @@ pub mod ports;
 pub mod proxy;
 pub mod resolv;
 pub mod subnet;
+mod sysctl;
 
-pub use bridge::{AttachRequest, Attachment, Bridge, BridgeConfig};
+pub use bridge::{AttachRequest, Attachment, Bridge, BridgeConfig, Ipv6Attachment, free_subnet};
 pub use error::Error;
 pub use mac::MacAddress;
 pub use ports::{HostPort, PortMapping, PortRequest, Protocol};

@@ -4,16 +4,16 @@
 //! do all of their work in one blocking task. The messages are those of the `rtnetlink` crate.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::RawFd;
 
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use rtnetlink::packet_core::{
     NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
     NetlinkPayload,
 };
 use rtnetlink::packet_route::RouteNetlinkMessage as Message;
-use rtnetlink::packet_route::address::AddressMessage;
+use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{
     InfoData, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
@@ -28,6 +28,8 @@ use crate::{Error, MacAddress, Result};
 
 /// The size of the kernel's largest response to one read of a dump.
 const RECEIVE_BYTES_MAX: usize = 64 * 1024;
+/// The kernel's metric for IPv6 routes that name none.
+const DEFAULT_METRIC_V6: u32 = 1024;
 
 /// An open connection to the kernel.
 #[derive(Debug)]
@@ -173,6 +175,18 @@ impl Netlink {
         })
     }
 
+    /// Adds an IPv6 address that is usable at once, without duplicate address detection.
+    pub fn add_address_v6(&mut self, index: u32, address: Ipv6Net) -> Result<()> {
+        let mut message = AddressMessageBuilder::<Ipv6Addr>::new()
+            .index(index)
+            .address(address.addr(), address.prefix_len())
+            .build();
+        message.header.flags = AddressHeaderFlags::Nodad;
+        self.change(Message::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE, || {
+            format!("add address {address} to link {index}")
+        })
+    }
+
     /// Removes an address from a link.
     pub fn delete_address(&mut self, index: u32, address: Ipv4Net) -> Result<()> {
         let message = AddressMessageBuilder::<Ipv4Addr>::new()
@@ -187,6 +201,15 @@ impl Netlink {
     /// Sets the default route to this gateway.
     pub fn add_default_route(&mut self, gateway: Ipv4Addr) -> Result<()> {
         let message = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
+        self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
+            format!("add default route via {gateway}")
+        })
+    }
+
+    /// Adds a default route for IPv6. Each link may have one; the kernel uses that of the oldest link.
+    pub fn add_default_route_v6(&mut self, index: u32, gateway: Ipv6Addr) -> Result<()> {
+        let route = RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway).output_interface(index);
+        let message = route.priority(DEFAULT_METRIC_V6.saturating_add(index)).build();
         self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
             format!("add default route via {gateway}")
         })

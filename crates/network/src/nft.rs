@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::ports::{PortMapping, Protocol};
 use crate::{Error, Result};
@@ -21,6 +21,10 @@ pub struct Rules {
     pub bridge: String,
     /// Its subnet.
     pub subnet: Ipv4Net,
+    /// Its IPv6 subnet, if it has one.
+    pub subnet_v6: Option<Ipv6Net>,
+    /// Whether all traffic between it and other networks is dropped.
+    pub internal: bool,
     /// Whether containers on it may communicate with each other.
     pub icc: bool,
     /// Whether their traffic to outside networks gets the host's address.
@@ -37,16 +41,30 @@ pub fn table(bridge: &str) -> String {
 impl Rules {
     /// The script that creates or replaces the table.
     pub fn script(&self) -> String {
-        let mut script = Script { table: table(&self.bridge), text: String::new() };
+        let mut script =
+            Script { table: format!("ip {}", table(&self.bridge)), text: String::new() };
         self.chains(&mut script);
         self.ports(&mut script);
         self.forwarding(&mut script);
         self.masquerading(&mut script);
+        // The container's proxy serves ports on IPv6, so this table translates no destinations.
+        if let Some(subnet) = self.subnet_v6 {
+            script.table = format!("ip6 {}", table(&self.bridge));
+            self.chains(&mut script);
+            self.forwarding(&mut script);
+            if self.ip_masq {
+                let (subnet, bridge) = (subnet.trunc(), &self.bridge);
+                script.rule(
+                    "postrouting",
+                    &format!("ip6 saddr {subnet} oifname != \"{bridge}\" masquerade"),
+                );
+            }
+        }
         script.text
     }
 
     fn chains(&self, script: &mut Script) {
-        script.text = format!("add table ip {}\n", script.table);
+        let _ = writeln!(script.text, "add table {}", script.table);
         for (chain, hook) in [
             ("raw", "filter hook prerouting priority -300"),
             ("prerouting", "nat hook prerouting priority -100"),
@@ -58,7 +76,7 @@ impl Rules {
         }
         script.add("chain", "publish");
         // This removes only the rules: the hooks stay registered, and connections keep their translation.
-        let _ = writeln!(script.text, "flush table ip {}", script.table);
+        let _ = writeln!(script.text, "flush table {}", script.table);
     }
 
     /// Per protocol, there is one map for ports on a single address and one for ports on all. So each packet needs only
@@ -100,6 +118,10 @@ impl Rules {
     /// bridge.
     fn forwarding(&self, script: &mut Script) {
         let bridge = &self.bridge;
+        if self.internal {
+            script.rule("forward", &format!("iifname \"{bridge}\" oifname != \"{bridge}\" drop"));
+            script.rule("forward", &format!("iifname != \"{bridge}\" oifname \"{bridge}\" drop"));
+        }
         script
             .rule("forward", &format!("oifname \"{bridge}\" ct state established,related accept"));
         script.rule("forward", &format!("oifname \"{bridge}\" ct status dnat accept"));
@@ -129,13 +151,14 @@ impl Rules {
 }
 
 struct Script {
+    /// The table's family and name.
     table: String,
     text: String,
 }
 
 impl Script {
     fn add(&mut self, object: &str, rest: &str) {
-        let _ = writeln!(self.text, "add {object} ip {} {rest}", self.table);
+        let _ = writeln!(self.text, "add {object} {} {rest}", self.table);
     }
 
     fn rule(&mut self, chain: &str, rule: &str) {
@@ -144,7 +167,7 @@ impl Script {
 
     fn map(&mut self, name: &str, key: &str, elements: Vec<String>) {
         self.add("map", &format!("{name} {{ type {key} : ipv4_addr . inet_service; }}"));
-        let _ = writeln!(self.text, "flush map ip {} {name}", self.table);
+        let _ = writeln!(self.text, "flush map {} {name}", self.table);
         if !elements.is_empty() {
             self.add("element", &format!("{name} {{ {} }}", elements.join(", ")));
         }
@@ -156,10 +179,12 @@ pub fn apply(script: &str) -> Result<()> {
     run(&["-f", "-"], script).map(drop)
 }
 
-/// Deletes a bridge's table, if it exists.
-pub fn delete(bridge: &str) -> Result<()> {
+/// Deletes a bridge's tables, if they exist.
+pub fn delete(bridge: &str, has_ipv6: bool) -> Result<()> {
     let table = table(bridge);
-    apply(&format!("add table ip {table}\ndelete table ip {table}\n"))
+    let families = std::iter::once("ip").chain(has_ipv6.then_some("ip6"));
+    let delete = |family| format!("add table {family} {table}\ndelete table {family} {table}\n");
+    apply(&families.map(delete).collect::<String>())
 }
 
 /// Runs `nft` with these arguments and this input; returns its output.
@@ -198,6 +223,8 @@ mod tests {
         Rules {
             bridge: "swarm0".into(),
             subnet: "172.17.0.1/16".parse().expect("a subnet"),
+            subnet_v6: None,
+            internal: false,
             icc: true,
             ip_masq: true,
             published: vec![

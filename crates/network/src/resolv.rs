@@ -24,11 +24,38 @@ pub fn text(host: &str, overrides: &Overrides<'_>, host_network: bool) -> String
     if servers.is_empty() && !host_network {
         servers = FALLBACK_SERVERS.map(str::to_owned).to_vec();
     }
+    render(host, overrides, &servers, options(host, overrides))
+}
+
+/// The content for a container that uses the embedded DNS server. Unless the options say otherwise, names are tried as
+/// they are before the search domains are appended.
+pub fn embedded_text(host: &str, overrides: &Overrides<'_>, server: IpAddr) -> String {
+    let mut options = options(host, overrides);
+    if !options.iter().any(|option| option.starts_with("ndots:")) {
+        options.push("ndots:0".to_owned());
+    }
+    render(host, overrides, &[server.to_string()], options)
+}
+
+/// All name servers in the host's file.
+pub fn host_servers(host: &str) -> Vec<IpAddr> {
+    nameservers(host, true).iter().filter_map(|server| server.parse().ok()).collect()
+}
+
+fn options(host: &str, overrides: &Overrides<'_>) -> Vec<String> {
+    chosen(overrides.options, || all_words(host, "options"))
+}
+
+fn render(
+    host: &str,
+    overrides: &Overrides<'_>,
+    servers: &[String],
+    options: Vec<String>,
+) -> String {
     let mut search = chosen(overrides.search, || last_words(host, &["search", "domain"]));
     if search == ["."] {
         search.clear();
     }
-    let options = chosen(overrides.options, || all_words(host, "options"));
     let mut text: String = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     for (keyword, words) in [("search", search), ("options", options)] {
         if !words.is_empty() {

@@ -287,19 +287,19 @@ async fn endpoints_survive_a_restart() {
     let attachment = attach(&bridge, &kept, "kept", publish(HostPort::Fixed(8080))).await;
     attach(&bridge, &gone, "gone", publish(HostPort::Fixed(8081))).await;
     drop(bridge);
-    nft::delete("swarm0").expect("delete the rules, as an administrator might");
+    nft::delete("swarm0", false).expect("delete the rules, as an administrator might");
     let published = SocketAddrV4::new(HOST, 8080);
     assert!(client.fetch(published).is_err(), "without rules");
     let bridge = Bridge::open(config).await.expect("open again");
     bridge.restore(&[("kept".into(), attachment.clone())]).await.expect("restore");
-    assert_eq!(bridge.attachments(), [("kept".into(), attachment)]);
+    assert_eq!(bridge.attachments(), [("kept".into(), attachment.clone())]);
     assert_eq!(client.fetch(published).expect("after the restart"), "10.99.0.2");
     let links = Netlink::open().expect("netlink").links().expect("links");
     let veths = links
         .iter()
         .filter_map(swarm_network::netlink::link_name)
         .filter(|n| n.starts_with("veth"));
-    assert_eq!(veths.collect::<Vec<_>>(), ["vethkept"]);
+    assert_eq!(veths.collect::<Vec<_>>(), [&attachment.host_interface]);
     let fresh = Namespace::new(folder.path(), "fresh");
     let next = attach(&bridge, &fresh, "fresh", publish(HostPort::Fixed(8081))).await;
     assert_eq!(next.ipv4, Ipv4Addr::new(172, 17, 0, 4), "addresses go on in turn");

@@ -64,7 +64,7 @@ impl Node {
             }
             Ok(Some(mut saved)) => {
                 let config = &node.shared.config;
-                let (default, managed) = (&config.default_advertise, &config.managed_subnets);
+                let (default, managed) = (&config.default_advertise, &(config.managed_subnets)());
                 address_watch::update_at_start(&mut saved, default, managed);
                 let files = node.files();
                 if matches!(files.load(), Err(CaError::Locked)) {

@@ -23,8 +23,8 @@ pub struct NodeConfig {
     pub executor: Arc<dyn Executor>,
     /// The address or interface to advertise if a command gives none (`--swarm-default-advertise-addr`).
     pub default_advertise: String,
-    /// The engine's own subnets, which are never advertised.
-    pub managed_subnets: Vec<Ipv4Net>,
+    /// Returns the engine's own subnets, which are never advertised.
+    pub managed_subnets: Box<dyn Fn() -> Vec<Ipv4Net> + Send + Sync>,
     /// Where and how often a manager saves backups automatically. None turns them off.
     pub backups: Option<BackupFolder>,
     /// Receives the cluster's changes, except those of tasks, while this node is a manager.
@@ -143,7 +143,7 @@ impl NodeConfig {
             advertise: given.advertise,
             data_path: given.data_path,
             default_advertise: &self.default_advertise,
-            managed: &self.managed_subnets,
+            managed: &(self.managed_subnets)(),
         };
         resolve(&given, is_first_manager)
     }

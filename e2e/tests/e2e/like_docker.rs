@@ -65,6 +65,7 @@ fn answers_are_the_same_as_dockers() {
     run(&ours, "image", IMAGE_SCRIPT).ok();
     let mut differences = compare(&stock, &ours, "engine");
     differences.extend(compare(&stock, &ours, "alone"));
+    differences.extend(compare(&stock, &ours, "networks"));
     for engine in [&stock as &dyn Engine, &ours] {
         let address = engine.host().address().to_string();
         run(engine, "init", &format!("docker swarm init --advertise-addr {address}")).ok();

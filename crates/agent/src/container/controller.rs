@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 use tracing::{debug, info};
 
 use super::expand::{Machine, expand};
+use super::networks;
 use super::pull::Pulls;
 use super::spec::{container_name, container_spec, create_body, published_ports};
 use crate::controller::{Controller, ControllerError, LogSink};
@@ -78,7 +79,11 @@ async fn create(
     }
 }
 
-async fn start(engine: Engine, name: String) -> Result<(), ControllerError> {
+async fn start(engine: Engine, task: Arc<Task>, name: String) -> Result<(), ControllerError> {
+    // Not earlier: the engine removes such a network as soon as no container refers to it.
+    for (id, request) in networks::required(&task) {
+        engine.ensure_swarm_network(&id, request).await.map_err(|error| fatal(&error))?;
+    }
     match engine.start(&name).await {
         Ok(()) => Ok(()),
         Err(error) if error.class() == ErrorClass::NotModified => Ok(()),
@@ -99,7 +104,8 @@ impl Controller for ContainerController {
     }
 
     async fn start(&self) -> Result<(), ControllerError> {
-        self.run_to_completion(start(self.engine.clone(), self.name.clone())).await?;
+        self.run_to_completion(start(self.engine.clone(), self.task.clone(), self.name.clone()))
+            .await?;
         match self.engine.wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
             Verdict::Fit => Ok(()),
             Verdict::Unhealthy => self.stop_unhealthy().await,

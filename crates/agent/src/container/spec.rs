@@ -13,7 +13,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{self, ContainerSpec, PortConfig, Task};
 
 use super::optional::{list, number, text};
-use super::{generic, mounts, privileges};
+use super::{generic, mounts, networks, privileges};
 
 /// The prefix of the labels that mark the containers of tasks.
 pub(crate) const LABEL_PREFIX: &str = "com.docker.swarm";
@@ -68,6 +68,7 @@ pub(crate) fn create_body(task: &Task) -> Result<ContainerCreateBody, String> {
         stop_timeout: spec.stop_grace_period.as_ref().map(whole_seconds),
         exposed_ports: exposed_ports(task),
         healthcheck: spec.healthcheck.as_ref().map(health),
+        networking_config: networks::endpoints(task),
         host_config: Some(host_config(task, spec)?),
         ..ContainerCreateBody::default()
     })
@@ -119,7 +120,7 @@ fn host_config(task: &Task, spec: &ContainerSpec) -> Result<HostConfig, String> 
     let reserved = requirements.and_then(|resources| resources.reservations.as_ref());
     let dns = spec.dns_config.as_ref();
     Ok(HostConfig {
-        network_mode: Some(network_mode(task)?),
+        network_mode: Some(networks::mode(task)?),
         port_bindings: port_bindings(task),
         mounts: Some(spec.mounts.iter().map(mounts::mount).collect::<Result<_, _>>()?),
         group_add: list(&spec.groups),
@@ -154,29 +155,6 @@ fn memory_swap(requirements: Option<&v1::ResourceRequirements>) -> Option<i64> {
     match requirements.swap_bytes? {
         -1 => Some(-1),
         swap => Some(memory + swap),
-    }
-}
-
-/// The node-local network that the task requests, or the default bridge.
-fn network_mode(task: &Task) -> Result<String, String> {
-    let attached = task.networks.iter().filter_map(|attachment| {
-        let network = attachment.network.as_ref()?;
-        Some(network.spec.as_ref()?.annotations.as_ref()?.name.as_str())
-    });
-    let named = task.spec.iter().flat_map(|spec| &spec.networks).map(|network| &*network.target);
-    let names: Vec<&str> = match task.networks.is_empty() {
-        true => named.collect(),
-        false => attached.collect(),
-    };
-    match names[..] {
-        [] => Ok("bridge".to_owned()),
-        [name @ ("bridge" | "host" | "none")] => Ok(name.to_owned()),
-        [..] if names.iter().all(|name| ["bridge", "host", "none"].contains(name)) => {
-            Err("a task can be on only one of the networks bridge, host and none".to_owned())
-        }
-        [name, ..] => Err(format!(
-            "network {name} is not available on this node: overlay networks are not supported yet"
-        )),
     }
 }
 

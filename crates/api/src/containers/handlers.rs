@@ -54,8 +54,12 @@ pub(super) async fn inspect(
     State(state): State<ApiState>,
     Path(id): Path<String>,
     params: Params,
+    version: ApiVersion,
 ) -> Result<Json<Shaped>, ApiError> {
-    let found = state.engine.inspect_container(&id, params.flag("size")).await?;
+    let mut found = state.engine.inspect_container(&id, params.flag("size")).await?;
+    if version < ApiVersion(1, 45) {
+        inspect::add_implicit_aliases(&mut found);
+    }
     inspect::shaped(&found).map(Json)
 }
 
@@ -157,11 +161,10 @@ pub(super) async fn remove(
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     if params.flag("link") {
-        return Err(ApiError::not_implemented(
-            "links between containers are not supported by this daemon",
-        ));
+        state.engine.remove_link(&id).await?;
+    } else {
+        state.engine.remove_container(&id, params.flag("force"), params.flag("v")).await?;
     }
-    state.engine.remove_container(&id, params.flag("force"), params.flag("v")).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

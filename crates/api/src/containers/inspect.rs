@@ -33,6 +33,21 @@ pub(super) fn shaped(container: &ContainerInspectResponse) -> Result<Shaped, Api
     Shaped::new(CONTAINER, &value)
 }
 
+/// Before API version 1.45, the aliases on a user-defined network include the short ID and the host name.
+pub(super) fn add_implicit_aliases(container: &mut ContainerInspectResponse) {
+    let networks =
+        container.network_settings.iter_mut().flat_map(|settings| &mut settings.networks);
+    for endpoint in networks.flat_map(|networks| networks.values_mut()) {
+        // The first name is the container's own.
+        for name in endpoint.dns_names.iter().flatten().skip(1) {
+            let aliases = endpoint.aliases.get_or_insert_default();
+            if !aliases.contains(name) {
+                aliases.push(name.clone());
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
-use bollard_stubs::models::{ConfigReference, Ipam, IpamConfig, NetworkInspect};
+use bollard_stubs::models::{
+    ConfigReference, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect,
+};
 use swarm_proto::v1;
 use swarm_proto::v1::network_spec::ConfigFrom;
 
@@ -34,6 +36,35 @@ pub(crate) fn network_json(network: &v1::Network) -> NetworkInspect {
         labels: Some(annotations.labels),
         containers: Some(HashMap::new()),
         ..Default::default()
+    }
+}
+
+/// The specification of a network that is created in the swarm.
+pub(crate) fn network_spec(request: NetworkCreateRequest) -> v1::NetworkSpec {
+    let driver = |name: Option<String>, default: &str, options: Option<_>| v1::Driver {
+        name: name.filter(|name| !name.is_empty()).unwrap_or_else(|| default.to_owned()),
+        options: options.unwrap_or_default(),
+    };
+    let config = |config: IpamConfig| v1::IpamConfig {
+        subnet: config.subnet.unwrap_or_default(),
+        range: config.ip_range.unwrap_or_default(),
+        gateway: config.gateway.unwrap_or_default(),
+        reserved: config.auxiliary_addresses.unwrap_or_default(),
+        ..Default::default()
+    };
+    let labels = request.labels.unwrap_or_default();
+    v1::NetworkSpec {
+        annotations: Some(v1::Annotations { name: request.name, labels, ..Default::default() }),
+        driver_config: Some(driver(request.driver, "bridge", request.options)),
+        ipv6_enabled: request.enable_ipv6.unwrap_or(false),
+        internal: request.internal.unwrap_or(false),
+        attachable: request.attachable.unwrap_or(false),
+        ingress: request.ingress.unwrap_or(false),
+        ipam: request.ipam.map(|ipam| v1::IpamOptions {
+            driver: Some(driver(ipam.driver, "default", ipam.options)),
+            configs: ipam.config.into_iter().flatten().map(config).collect(),
+        }),
+        config_from: None,
     }
 }
 

@@ -103,6 +103,7 @@ pub(super) async fn read_named(
     Path(rest): Path<String>,
     params: Params,
     version: ApiVersion,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     match rest.rsplit_once('/') {
         Some((name, "json")) => {
@@ -110,7 +111,7 @@ pub(super) async fn read_named(
             let platform = platform.as_deref().map(platform::decode).transpose()?;
             let found = state.engine.inspect_image(name, platform).await?;
             let found = shape::inspected(version, found);
-            Ok(Json(Shaped::new(shape::image(version), &found)?).into_response())
+            Ok(Json(Shaped::new(shape::image_for(&headers, version), &found)?).into_response())
         }
         Some((name, "history")) => {
             Ok(Json(state.engine.image_history(name).await?).into_response())

@@ -1,6 +1,7 @@
 //! The fields of an image that Docker always sends.
 
 use bollard_stubs::models::{ImageInspect, ImageSummary};
+use http::{HeaderMap, header};
 use serde::Serialize;
 
 use crate::containers::CONFIG;
@@ -15,8 +16,17 @@ const NO_CONTAINER_SINCE: ApiVersion = ApiVersion(1, 45);
 /// Since this version, an image has one size. Older clients use the other one, which was always equal.
 const ONE_SIZE_SINCE: ApiVersion = ApiVersion(1, 44);
 
+/// The fields of an image for this client. Compose 1 may ask for the newest API version, but it can't recreate a
+/// container without the image's `ContainerConfig`.
+pub(super) fn image_for(headers: &HeaderMap, version: ApiVersion) -> Shape {
+    match headers.get(header::USER_AGENT) {
+        Some(agent) if agent.as_bytes().starts_with(b"docker-compose/1.") => WITH_CONTAINER,
+        _ => image(version),
+    }
+}
+
 /// The fields of an image in this API version.
-pub(super) fn image(version: ApiVersion) -> Shape {
+fn image(version: ApiVersion) -> Shape {
     match version {
         _ if version < NO_CONTAINER_SINCE => WITH_CONTAINER,
         _ if version < BARE_CONFIG_SINCE => WITH_FULL_CONFIG,

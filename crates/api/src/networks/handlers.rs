@@ -1,28 +1,62 @@
 //! Handlers for networks: those of this node and, on a manager, those of the swarm.
 
 use axum::extract::{Path, State};
-use bollard_stubs::models::{NetworkCreateRequest, NetworkInspect};
-use http::{StatusCode, Uri};
+use bollard_stubs::models::{
+    NetworkConnectRequest, NetworkCreateRequest, NetworkCreateResponse, NetworkDisconnectRequest,
+    NetworkInspect,
+};
+use http::StatusCode;
 use serde_json::{Value, json};
+use swarm_engine::PruneSelection;
 use swarm_proto::v1;
 
 use super::filter::{ACCEPTED, PREDEFINED, Selection};
-use crate::convert::network_resource::network_json;
+use crate::control::expected;
+use crate::convert::network_resource::{network_json, network_spec};
 use crate::error::{ApiError, Class};
 use crate::http::body::JsonBody;
 use crate::http::json::Json;
 use crate::http::params::Params;
 use crate::state::ApiState;
 
-/// Lists the node's networks, then the swarm's.
+/// Lists the node's networks, then those of the swarm that no task on this node uses.
 async fn all(state: &ApiState) -> Result<Vec<NetworkInspect>, ApiError> {
     let mut networks = state.engine.list_networks().await?;
-    if state.cluster.status().control_available {
-        let swarm =
-            state.control()?.list_networks(v1::ListNetworksRequest::default()).await?.networks;
-        networks.extend(swarm.iter().map(network_json));
-    }
+    let mut others = of_swarm(state).await?;
+    others.retain(|other| networks.iter().all(|network| network.id != other.id));
+    networks.extend(others);
     Ok(networks)
+}
+
+/// The swarm's networks, if this node is a manager.
+async fn of_swarm(state: &ApiState) -> Result<Vec<NetworkInspect>, ApiError> {
+    if !state.cluster.status().control_available {
+        return Ok(Vec::new());
+    }
+    let listed = state.control()?.list_networks(v1::ListNetworksRequest::default()).await?;
+    Ok(listed.networks.iter().map(network_json).collect())
+}
+
+/// Finds a network in a scope. The exact name or ID of one of the node's own works without a quorum.
+async fn look_up(state: &ApiState, input: &str, scope: &str) -> Result<NetworkInspect, ApiError> {
+    let mut networks = state.engine.list_networks().await?;
+    let is_exact = |network: &NetworkInspect| {
+        [&network.id, &network.name].into_iter().flatten().any(|text| text == input)
+    };
+    networks.retain(|network| is_local(network) && is_shown(network, scope) && is_exact(network));
+    if networks.is_empty() {
+        networks = all(state).await?;
+        networks.retain(|network| is_shown(network, scope));
+    }
+    find(networks, input)
+}
+
+fn is_local(network: &NetworkInspect) -> bool {
+    network.scope.as_deref() == Some("local")
+}
+
+fn refused(error: swarm_engine::Error) -> ApiError {
+    ApiError::new(error.class(), error.to_string())
 }
 
 /// Whether clients see a network. The swarm has node-local networks with the predefined names; clients see the node's
@@ -30,7 +64,7 @@ async fn all(state: &ApiState) -> Result<Vec<NetworkInspect>, ApiError> {
 fn is_shown(network: &NetworkInspect, scope: &str) -> bool {
     let predefined = PREDEFINED.contains(&network.name.as_deref().unwrap_or_default());
     match scope {
-        "" => !predefined || network.scope.as_deref() == Some("local"),
+        "" => !predefined || is_local(network),
         scope => network.scope.as_deref() == Some(scope),
     }
 }
@@ -51,10 +85,7 @@ pub(super) async fn inspect(
     Path(id): Path<String>,
     params: Params,
 ) -> Result<Json<NetworkInspect>, ApiError> {
-    let scope = params.get("scope");
-    let mut networks = all(&state).await?;
-    networks.retain(|network| is_shown(network, scope));
-    find(networks, &id).map(Json)
+    look_up(&state, &id, params.get("scope")).await.map(Json)
 }
 
 /// Finds a network. An exact ID takes precedence over a name, and a name over the prefix of an ID.
@@ -83,47 +114,96 @@ fn find(networks: Vec<NetworkInspect>, input: &str) -> Result<NetworkInspect, Ap
     Err(ApiError::not_found(format!("network {input} not found")))
 }
 
-pub(super) async fn create(JsonBody(body): JsonBody<NetworkCreateRequest>) -> ApiError {
-    if PREDEFINED.contains(&body.name.as_str()) {
-        let message = format!("operation is not permitted on predefined {} network ", body.name);
-        return ApiError::new(Class::Forbidden, message);
+pub(super) async fn create(
+    State(state): State<ApiState>,
+    JsonBody(body): JsonBody<NetworkCreateRequest>,
+) -> Result<(StatusCode, Json<NetworkCreateResponse>), ApiError> {
+    swarm_engine::network::check_request(&body).map_err(refused)?;
+    let is_of_swarm = body.scope.as_deref() == Some("swarm");
+    let others =
+        if is_of_swarm { all(&state).await? } else { of_swarm(&state).await.unwrap_or_default() };
+    if others.iter().any(|network| network.name.as_ref() == Some(&body.name)) {
+        return Err(ApiError::new(
+            Class::Conflict,
+            format!("network with name {} already exists", body.name),
+        ));
     }
-    let driver =
-        body.driver.filter(|driver| !driver.is_empty()).unwrap_or_else(|| "bridge".to_owned());
-    ApiError::not_implemented(format!(
-        "creating networks with the driver {driver:?} is not supported by this daemon"
-    ))
+    let id = if is_of_swarm {
+        let request = v1::CreateNetworkRequest { spec: Some(network_spec(body)) };
+        expected(state.control()?.create_network(request).await?.network, "network")?.id
+    } else {
+        state.engine.create_network(body).await?
+    };
+    Ok((StatusCode::CREATED, Json(NetworkCreateResponse { id, warning: String::new() })))
 }
 
 pub(super) async fn remove(
     State(state): State<ApiState>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let mut networks = all(&state).await?;
-    networks.retain(|network| is_shown(network, ""));
-    let network = find(networks, &id)?;
-    let name = network.name.unwrap_or_default();
-    if PREDEFINED.contains(&name.as_str()) {
+    let network = look_up(&state, &id, "").await?;
+    let name = network.name.as_deref().unwrap_or_default();
+    if PREDEFINED.contains(&name) {
         let message = format!("{name} is a pre-defined network and cannot be removed");
         return Err(ApiError::new(Class::Forbidden, message));
     }
-    let request = v1::RemoveNetworkRequest {
-        network_id: network.id.unwrap_or_default(),
-        ..Default::default()
-    };
-    state.control()?.remove_network(request).await?;
+    if is_local(&network) {
+        state.engine.remove_network(&network.id.unwrap_or_default()).await?;
+    } else {
+        remove_from_swarm(&state, &network).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// There is nothing to prune: this node's networks are predefined, and Docker does not prune those of the swarm.
-pub(super) async fn prune(params: Params) -> Result<Json<Value>, ApiError> {
-    params.filters(&["label", "label!", "until"])?;
-    Ok(Json(json!({ "NetworksDeleted": null })))
+async fn remove_from_swarm(state: &ApiState, network: &NetworkInspect) -> Result<(), ApiError> {
+    let network_id = network.id.clone().unwrap_or_default();
+    state
+        .control()?
+        .remove_network(v1::RemoveNetworkRequest { network_id, ..Default::default() })
+        .await
+        .map(drop)
 }
 
-pub(super) async fn unsupported(uri: Uri) -> ApiError {
-    let verb = uri.path().rsplit('/').next().unwrap_or_default();
-    ApiError::not_implemented(format!("{verb} of networks is not supported by this daemon"))
+pub(super) async fn prune(
+    State(state): State<ApiState>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let filters = params.filters(&["label", "label!", "until"])?;
+    let by_key = filters.to_map();
+    let selection = PruneSelection::new(&by_key).map_err(refused)?;
+    let mut deleted = state.engine.prune_networks(filters).await?;
+    for network in of_swarm(&state).await.unwrap_or_default() {
+        let labels = network.labels.clone().unwrap_or_default();
+        let is_selected = selection.admits(network.created.as_deref().unwrap_or_default(), &labels);
+        // The managers refuse to remove a network that is predefined or in use.
+        if is_selected
+            && network.ingress != Some(true)
+            && remove_from_swarm(&state, &network).await.is_ok()
+        {
+            deleted.extend(network.name);
+        }
+    }
+    Ok(Json(json!({ "NetworksDeleted": (!deleted.is_empty()).then_some(deleted) })))
+}
+
+pub(super) async fn connect(
+    State(state): State<ApiState>,
+    Path(id): Path<String>,
+    JsonBody(body): JsonBody<NetworkConnectRequest>,
+) -> Result<(), ApiError> {
+    state
+        .engine
+        .connect_network(&id, body.container, body.endpoint_config.unwrap_or_default())
+        .await
+}
+
+/// `Force` changes nothing: it removes stale endpoints, and no endpoint outlives its container here.
+pub(super) async fn disconnect(
+    State(state): State<ApiState>,
+    Path(id): Path<String>,
+    JsonBody(body): JsonBody<NetworkDisconnectRequest>,
+) -> Result<(), ApiError> {
+    state.engine.disconnect_network(&id, body.container).await
 }
 
 #[cfg(test)]

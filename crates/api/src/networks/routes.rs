@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::routing::{get, post};
 
-use super::handlers::{create, inspect, list, prune, remove, unsupported};
+use super::handlers::{connect, create, disconnect, inspect, list, prune, remove};
 use crate::state::ApiState;
 
 pub(crate) fn routes() -> Router<ApiState> {
@@ -12,6 +12,6 @@ pub(crate) fn routes() -> Router<ApiState> {
         .route("/networks/create", post(create))
         .route("/networks/prune", post(prune))
         .route("/networks/{id}", get(inspect).delete(remove))
-        .route("/networks/{id}/connect", post(unsupported))
-        .route("/networks/{id}/disconnect", post(unsupported))
+        .route("/networks/{id}/connect", post(connect))
+        .route("/networks/{id}/disconnect", post(disconnect))
 }

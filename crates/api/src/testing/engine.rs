@@ -6,11 +6,11 @@ use async_trait::async_trait;
 use bollard_stubs::models::{
     AuthConfig, ContainerConfig, ContainerCreateBody, ContainerCreateResponse,
     ContainerInspectResponse, ContainerPruneResponse, ContainerStatsResponse, ContainerSummary,
-    ContainerTopResponse, ContainerWaitResponse, DistributionInspect, EventActor, EventMessage,
-    EventMessageScopeEnum, EventMessageTypeEnum, ExecConfig, ExecInspectResponse, FilesystemChange,
-    ImageDeleteResponseItem, ImageHistoryResponseItem, ImageInspect, ImagePruneResponse,
-    ImageSummary, NetworkInspect, OciDescriptor, SystemInfo, Volume, VolumeCreateRequest,
-    VolumePruneResponse, VolumeUsageData,
+    ContainerTopResponse, ContainerWaitResponse, DistributionInspect, EndpointSettings, EventActor,
+    EventMessage, EventMessageScopeEnum, EventMessageTypeEnum, ExecConfig, ExecInspectResponse,
+    FilesystemChange, ImageDeleteResponseItem, ImageHistoryResponseItem, ImageInspect,
+    ImagePruneResponse, ImageSummary, NetworkCreateRequest, NetworkInspect, OciDescriptor,
+    SystemInfo, Volume, VolumeCreateRequest, VolumePruneResponse, VolumeUsageData,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -340,6 +340,30 @@ impl EngineBackend for FakeEngine {
     ) -> EngineResult<ProgressStream> {
         self.called(format!("pull {reference} {auth:?}"));
         Ok(stream::iter([json!({ "status": "Pulled" })]).boxed())
+    }
+
+    async fn create_network(&self, _: NetworkCreateRequest) -> EngineResult<String> {
+        Ok(Default::default())
+    }
+
+    async fn remove_network(&self, _: &str) -> EngineResult<()> {
+        Ok(())
+    }
+
+    async fn prune_networks(&self, _: Filters) -> EngineResult<Vec<String>> {
+        Ok(Default::default())
+    }
+
+    async fn connect_network(&self, _: &str, _: String, _: EndpointSettings) -> EngineResult<()> {
+        Ok(())
+    }
+
+    async fn disconnect_network(&self, _: &str, _: String) -> EngineResult<()> {
+        Ok(())
+    }
+
+    async fn remove_link(&self, _: &str) -> EngineResult<()> {
+        Ok(())
     }
 
     async fn list_networks(&self) -> EngineResult<Vec<NetworkInspect>> {

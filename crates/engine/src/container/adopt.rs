@@ -1,13 +1,12 @@
 //! Takes over the containers of the previous daemon: those that still run, and those that ended in the meantime.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::health::{Health, HealthCheck};
 use super::load::{Found, load_all};
 use super::shim_client::ShimClient;
-use super::{Container, ContainerId, Record, Status, restart_policy};
+use super::{Container, ContainerId, Status, restart_policy};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result};
 use crate::set_aside::set_aside;
@@ -18,14 +17,10 @@ impl Engine {
     /// with the daemon. A damaged record does not affect the other containers.
     pub(crate) async fn adopt_all(&self) -> Result<()> {
         let loaded = load_all(&self.inner.config.data_root.join("containers"))?;
-        let bridge = self.inner.bridge.as_ref();
-        let known: HashMap<_, _> = bridge.iter().flat_map(|b| b.attachments()).collect();
-        let mut attached = Vec::new();
+        let mut left_alone = Vec::new();
         for (id, error) in loaded.unreadable {
-            if !self.set_container_aside(&id, &error).await
-                && let Some(attachment) = known.get(id.as_str())
-            {
-                attached.push((id.to_string(), attachment.clone()));
+            if !self.set_container_aside(&id, &error).await {
+                left_alone.push(id);
             }
         }
         let adopted: Vec<_> = loaded.containers.into_iter().map(|f| self.register(f)).collect();
@@ -41,32 +36,10 @@ impl Engine {
                 continue;
             }
             self.adopt_execs(container).await;
-            if let Some(attachment) = known.get(container.id.as_str())
-                && container.read(|record| record.attachment.is_none())
-            {
-                // This is an older version of the record, but the container is still connected.
-                container
-                    .update_or_retry(false, |record| record.attachment = Some(attachment.clone()));
-            }
-            if let Some(attachment) = container.read(|record| record.attachment.clone()) {
-                attached.push((container.id.to_string(), attachment));
-                running.push(container.clone());
-            }
+            running.push(container.clone());
         }
-        if let Some(bridge) = bridge
-            && let Err(error) = bridge.restore(&attached).await
-        {
-            tracing::error!(%error, "restoring the bridge's endpoints failed");
-        }
-        for container in running {
-            let _operation = container.operation.lock().await;
-            if container.read(Record::is_running)
-                && let Err(error) = self.start_proxy(&container).await
-            {
-                tracing::error!(container.id = %container.id, %error, "publishing its ports on IPv6 failed");
-            }
-        }
-        // Only now, since restoring the bridge disconnects every container that it is not given.
+        self.restore_networks(&running, &left_alone).await;
+        // Only now, since restoring the networks disconnects all other containers.
         for container in ended {
             self.handle_ended(container).await;
         }
@@ -182,6 +155,7 @@ impl Engine {
         }
         let engine = self.clone();
         tokio::spawn(async move {
+            engine.await_dependencies(&container).await;
             let _operation = container.operation.lock().await;
             if let Err(error) = engine.start_locked(&container).await {
                 tracing::warn!(container.id = %container.id, %error, "starting failed");

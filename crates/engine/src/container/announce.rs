@@ -1,10 +1,4 @@
 //! The network events in `docker events` when a container starts and ends.
-//!
-//! A container is on one network, which the engine knows by name. The API replaces the name with the network's ID.
-
-use std::collections::HashMap;
-
-use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
 
 use super::{Container, Record};
 use crate::engine::Engine;
@@ -26,10 +20,10 @@ impl Engine {
         if record.config.network_disabled == Some(true) {
             return;
         }
-        let name = record.host.network_mode.as_deref().unwrap_or_default();
-        let driver = if name == "none" { "null" } else { name };
-        let attributes = [("container", record.id.as_str()), ("name", name), ("type", driver)];
-        let attributes = attributes.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        self.inner.events.publish(NETWORK, action, name, HashMap::from(attributes));
+        for network in
+            record.networks.keys().filter_map(|name| self.inner.networks.named(name).ok())
+        {
+            network.publish(&self.inner.events, action, Some(record.id.as_str()));
+        }
     }
 }

@@ -12,7 +12,6 @@ use bollard_stubs::models::{
     ImageConfig,
 };
 
-use super::network::check_endpoints;
 use super::record::VERSION;
 use super::{Container, ContainerId, Record, State, health, names, validate};
 use crate::engine::Engine;
@@ -43,12 +42,12 @@ impl Engine {
         let name = name.filter(|name| !name.is_empty());
         let name = name.as_deref().map(names::validate).transpose()?.map(str::to_owned);
         let (mut config, mut host, networks) = split(body);
+        validate::check_network_mode(&config, &host)?;
         let reference = config.image.clone().unwrap_or_default();
         let image = self.inner.images.find(&reference, platform)?;
         merge(&mut config, image.config());
         self.fill_defaults(&mut host);
         let mut warnings = validate::check(&config, &host, &self.inner.config)?;
-        check_endpoints(&networks)?;
         if platform.is_none() {
             warnings.extend(platform_warning(&image.platform(), &Platform::host()));
         }
@@ -71,6 +70,9 @@ impl Engine {
             state: State::created(),
             restart_count: 0,
             manually_stopped: false,
+            lists_networks: true,
+            sandbox: Default::default(),
+            links: Default::default(),
             attachment: None,
         };
         let made = self.make(record);
@@ -83,6 +85,7 @@ impl Engine {
     }
 
     fn make(&self, mut record: Record) -> Result<Arc<Container>> {
+        self.plan_networks(&mut record)?;
         // Create the folder first and write the record last. If the daemon is killed in between, the next one
         // recognises the leftovers by the missing record.
         let folder = self.inner.config.container_dir(record.id.as_str());
@@ -134,7 +137,7 @@ impl Engine {
         }
         let mode = host.network_mode.get_or_insert_default();
         if mode.is_empty() || mode == "default" {
-            *mode = if self.inner.bridge.is_some() { "bridge" } else { "none" }.to_owned();
+            *mode = if self.bridge().is_some() { "bridge" } else { "none" }.to_owned();
         }
     }
 }

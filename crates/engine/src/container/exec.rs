@@ -326,6 +326,7 @@ fn write_folder(
         &text("/etc/group")?,
     )?;
     let mut config = record.config.clone();
+    config.env.get_or_insert_default().splice(..0, record.sandbox.link_env.clone());
     config.tty = Some(tty);
     config.env.get_or_insert_default().extend(request.env.iter().flatten().cloned());
     let working_dir = request.working_dir.clone().filter(|path| !path.is_empty());

@@ -59,7 +59,7 @@ impl Engine {
             if let Some(health) = &mut state.health {
                 health.status = HealthStatus::Unhealthy;
             }
-            record.attachment = None;
+            record.sandbox = Default::default();
         });
         if exit.oom_killed {
             container.publish(&self.inner.events, "oom", &[]);
@@ -103,7 +103,7 @@ impl Engine {
     pub(crate) async fn tear_down(&self, container: &Container) {
         let cgroup = self.inner.config.cgroup(container.id.as_str());
         self.inner.cgroups.kill(&cgroup);
-        if let Err(error) = self.detach_network(container).await {
+        if let Err(error) = self.detach_networks(container).await {
             tracing::warn!(container.id = %container.id, %error, "detaching the network failed");
         }
         if let Err(error) = container.overlay.unmount() {
@@ -125,6 +125,7 @@ impl Engine {
             if tokio::time::timeout(delay, cancelled).await.is_ok() {
                 return;
             }
+            engine.await_dependencies(&container).await;
             let _operation = container.operation.lock().await;
             if container.read(|record| record.state.status != Status::Restarting) {
                 return;

@@ -1,52 +1,120 @@
 //! The three files that are mounted into every container: /etc/hosts, /etc/hostname, /etc/resolv.conf.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
 use std::net::IpAddr;
+use std::path::Path;
 
 use swarm_network::hosts::Hosts;
 use swarm_network::{Attachment, resolv};
 
+use super::sandbox::Sandbox;
 use super::{Container, Record};
 use crate::config::EngineConfig;
+use crate::engine::Engine;
 use crate::error::{Error, Result, io as io_error};
+use crate::network::HOST;
 
 /// Their names, in the container's folder and in `/etc`.
 pub(super) const NAMES: [&str; 3] = ["resolv.conf", "hostname", "hosts"];
+/// A container can write to its `/etc/hosts`. A larger file is not updated.
+const HOSTS_BYTES_MAX: u64 = 1 << 20;
 
-/// Writes the files into the container's folder.
-pub(super) fn write(
-    container: &Container,
-    record: &Record,
-    attachment: Option<&Attachment>,
-    engine: &EngineConfig,
-) -> Result<()> {
-    let host_network = record.host.network_mode.as_deref() == Some("host");
-    let hostname = record.config.hostname.as_deref().unwrap_or_default();
-    let addresses: Vec<IpAddr> = attachment.map(|a| a.ipv4.into()).into_iter().collect();
-    let extra = record.host.extra_hosts.as_deref().unwrap_or_default();
-    let hosts = Hosts {
-        addresses: &addresses,
-        hostname,
-        extra,
-        host_gateway: attachment.map(|a| a.gateway.into()),
-    };
-    let hosts = match fs::read_to_string("/etc/hosts") {
-        Ok(text) if host_network && extra.is_empty() => text,
-        _ => hosts.text().map_err(|e| Error::invalid(e.to_string()).with_source(e))?,
-    };
+impl Engine {
+    /// Writes the files into the folder of a container that starts.
+    pub(super) fn write_files(&self, container: &Container, record: &Record) -> Result<()> {
+        let hosts = self.with_hosts(record, |hosts| match fs::read_to_string("/etc/hosts") {
+            Ok(text) if record.network_mode() == HOST && hosts.extra.is_empty() => Ok(text),
+            _ => hosts.text().map_err(|e| Error::invalid(e.to_string()).with_source(e)),
+        })?;
+        let hostname = format!("{}\n", record.config.hostname.as_deref().unwrap_or_default());
+        for (name, text) in NAMES.into_iter().zip([self.resolv_conf(record), hostname, hosts]) {
+            let path = container.folder.join(name);
+            overwrite(&path, &text).map_err(io_error(path.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Updates the files of a running container after its networks or its links have changed.
+    pub(super) fn update_files(&self, container: &Container, before: &Sandbox) {
+        let record = container.record();
+        let update = || {
+            if record.sandbox.has_resolver != before.has_resolver {
+                overwrite(&container.folder.join("resolv.conf"), &self.resolv_conf(&record))?;
+            }
+            let path = container.folder.join("hosts");
+            let present = io::read_to_string(File::open(&path)?.take(HOSTS_BYTES_MAX))?;
+            if present.len() as u64 == HOSTS_BYTES_MAX {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            overwrite(
+                &path,
+                &self.with_hosts(&record, |hosts| hosts.update(&present, &addresses(before))),
+            )
+        };
+        if let Err(error) = update() {
+            tracing::warn!(container.id = %container.id, %error, "updating the container's files in /etc failed");
+        }
+    }
+
+    fn with_hosts<T>(&self, record: &Record, work: impl FnOnce(Hosts<'_>) -> T) -> T {
+        let own_gateway =
+            || record.sandbox.attachments.values().next().map(|attachment| attachment.gateway);
+        work(Hosts {
+            addresses: &addresses(&record.sandbox),
+            hostname: record.config.hostname.as_deref().unwrap_or_default(),
+            extra: record.host.extra_hosts.as_deref().unwrap_or_default(),
+            links: &self.link_hosts(record),
+            host_gateway: self
+                .bridge()
+                .map(|bridge| bridge.gateway())
+                .or_else(own_gateway)
+                .map(IpAddr::V4),
+        })
+    }
+
+    fn resolv_conf(&self, record: &Record) -> String {
+        let (host, overrides) = (host_resolv_conf(), overrides(record, &self.inner.config));
+        match record.sandbox.has_resolver {
+            true => resolv::embedded_text(&host, &overrides, swarm_dns::ADDRESS),
+            false => resolv::text(&host, &overrides, record.network_mode() == HOST),
+        }
+    }
+}
+
+/// Gives a container the files of the one whose network namespace it shares.
+pub(super) fn share(container: &Container, owner: &Container) -> Result<()> {
+    NAMES.iter().try_for_each(|name| {
+        let path = container.folder.join(name);
+        let _ = fs::remove_file(&path);
+        fs::hard_link(owner.folder.join(name), &path).map_err(io_error(path.display()))
+    })
+}
+
+/// The DNS settings of the container, or else those of the daemon.
+pub(super) fn overrides<'a>(record: &'a Record, engine: &'a EngineConfig) -> resolv::Overrides<'a> {
     let own = record.host.dns.as_deref().unwrap_or_default();
-    let overrides = resolv::Overrides {
+    resolv::Overrides {
         servers: if own.is_empty() { &engine.dns } else { own },
         search: record.host.dns_search.as_deref().unwrap_or_default(),
         options: record.host.dns_options.as_deref().unwrap_or_default(),
-    };
-    let host_resolv = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let resolv = resolv::text(&host_resolv, &overrides, host_network);
-    for (name, text) in
-        [("hosts", hosts), ("hostname", format!("{hostname}\n")), ("resolv.conf", resolv)]
-    {
-        let path = container.folder.join(name);
-        fs::write(&path, text).map_err(io_error(path.display()))?;
     }
-    Ok(())
+}
+
+pub(super) fn host_resolv_conf() -> String {
+    fs::read_to_string("/etc/resolv.conf").unwrap_or_default()
+}
+
+/// In the order of the interfaces.
+fn addresses(sandbox: &Sandbox) -> Vec<IpAddr> {
+    let mut attachments: Vec<_> = sandbox.attachments.values().collect();
+    attachments.sort_by_key(|attachment| &attachment.interface);
+    attachments.into_iter().flat_map(Attachment::addresses).collect()
+}
+
+/// A mounted file can't be replaced. This never leaves it empty, and reuses its space on a full disk.
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.set_len(text.len() as u64)
 }

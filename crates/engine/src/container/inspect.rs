@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bollard_stubs::models::{
     ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, DriverData,
-    EndpointSettings, NetworkSettings, PortBinding,
+    NetworkSettings, PortBinding,
 };
 use swarm_network::Attachment;
 
@@ -24,7 +24,8 @@ impl Engine {
     }
 
     fn describe(&self, container: &Container) -> ContainerInspectResponse {
-        let record = container.record();
+        let mut record = container.record();
+        record.host.links = self.shown_links(&record);
         let args = record.args();
         let file = |name: &str| Some(container.folder.join(name).to_string_lossy().into_owned());
         let log = record.host.log_config.as_ref().and_then(|log| log.typ.as_deref());
@@ -75,16 +76,15 @@ impl Engine {
     }
 
     fn network_settings(&self, record: &Record) -> NetworkSettings {
-        let mode = record.host.network_mode.clone().unwrap_or_default();
-        let endpoint = endpoint(record.attachment.as_ref());
         let id = record.id.as_str();
         // The network namespace is kept under the container's ID.
-        let namespace = record.attachment.as_ref().map(|_| self.inner.config.netns_path(id));
+        let namespace = Some(self.inner.config.netns_path(id))
+            .filter(|path| record.is_running() && path.exists());
         NetworkSettings {
             sandbox_id: namespace.as_ref().map(|_| id.to_owned()),
             sandbox_key: namespace.map(|path| path.display().to_string()),
             ports: Some(ports(record)),
-            networks: Some(HashMap::from([(mode, endpoint)])),
+            networks: Some(self.endpoints(record)),
         }
     }
 
@@ -130,26 +130,13 @@ fn state(record: &Record) -> ContainerState {
     }
 }
 
-/// A container's endpoint on its network.
-pub(crate) fn endpoint(attachment: Option<&Attachment>) -> EndpointSettings {
-    let Some(attachment) = attachment else { return EndpointSettings::default() };
-    EndpointSettings {
-        endpoint_id: Some(attachment.endpoint_id.clone()),
-        gateway: Some(attachment.gateway.to_string()),
-        ip_address: Some(attachment.ipv4.to_string()),
-        ip_prefix_len: Some(i64::from(attachment.prefix_len)),
-        mac_address: Some(attachment.mac.to_string()),
-        ..EndpointSettings::default()
-    }
-}
-
 /// Exposed ports with their bindings, or `null` if they have none. A container that does not run has no ports.
 fn ports(record: &Record) -> HashMap<String, Option<Vec<PortBinding>>> {
     let mut ports: HashMap<String, Option<Vec<PortBinding>>> = HashMap::new();
     for port in record.config.exposed_ports.iter().flatten().filter(|_| record.is_running()) {
         ports.insert(port.clone(), None);
     }
-    for mapping in record.attachment.iter().flat_map(Attachment::published) {
+    for mapping in record.sandbox.attachments.values().flat_map(Attachment::published) {
         let key = format!("{}/{}", mapping.container_port, mapping.protocol);
         ports.entry(key).or_default().get_or_insert_default().push(PortBinding {
             host_ip: Some(mapping.host_ip.to_string()),

@@ -1,6 +1,5 @@
 //! `docker ps`: summaries of containers.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use bollard_stubs::models::{
@@ -8,7 +7,6 @@ use bollard_stubs::models::{
     ContainerSummaryStateEnum,
 };
 
-use super::inspect::endpoint;
 use super::mounts::shown_mounts;
 use super::ports::ports;
 use super::selection::{ListOptions, Selection, created};
@@ -27,10 +25,21 @@ impl Engine {
         let chosen = containers.into_iter().filter(|(record, _)| selection.matches(record));
         let limit = options.limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let sizes = |container: &Container| options.size.then(|| self.sizes_of(container));
+        let mut link_names = self.link_names();
         Ok(chosen
             .take(limit)
             .map(|(record, c)| ContainerSummary {
                 image: Some(self.image_name(&record)),
+                names: Some(
+                    [
+                        vec![format!("/{}", record.name)],
+                        link_names.remove(&record.id).unwrap_or_default(),
+                    ]
+                    .concat(),
+                ),
+                network_settings: Some(ContainerSummaryNetworkSettings {
+                    networks: Some(self.endpoints(&record)),
+                }),
                 ..summary(&record, sizes(&c))
             })
             .collect())
@@ -46,10 +55,8 @@ impl Engine {
 
 fn summary(record: &Record, sizes: Option<(i64, i64)>) -> ContainerSummary {
     let mode = record.host.network_mode.clone().unwrap_or_default();
-    let endpoint = endpoint(record.attachment.as_ref());
     ContainerSummary {
         id: Some(record.id.to_string()),
-        names: Some(vec![format!("/{}", record.name)]),
         image_id: Some(record.image_id.clone()),
         command: Some(command_line(&record.args())),
         created: timestamp::parse(&record.created)
@@ -67,11 +74,8 @@ fn summary(record: &Record, sizes: Option<(i64, i64)>) -> ContainerSummary {
         }),
         status: Some(status_text(record, timestamp::now_nanos())),
         host_config: Some(ContainerSummaryHostConfig {
-            network_mode: Some(mode.clone()),
+            network_mode: Some(mode),
             annotations: None,
-        }),
-        network_settings: Some(ContainerSummaryNetworkSettings {
-            networks: Some(HashMap::from([(mode, endpoint)])),
         }),
         mounts: Some(shown_mounts(record)),
         ..ContainerSummary::default()

@@ -22,7 +22,7 @@ pub(crate) fn parse_port(text: &str) -> Result<(u16, Protocol)> {
 /// The ports that a container exposes, and the host ports on which they are published.
 pub(super) fn ports(record: &Record) -> Vec<PortSummary> {
     let mut all = Vec::new();
-    let mappings = record.attachment.iter().flat_map(Attachment::published);
+    let mappings = record.sandbox.attachments.values().flat_map(Attachment::published);
     for mapping in mappings {
         all.push(PortSummary {
             ip: Some(mapping.host_ip.to_string()),

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -33,8 +34,13 @@ const END_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl Engine {
     /// Starts the proxy of a running container, unless it has one or needs none.
-    pub(super) async fn start_proxy(&self, container: &Container) -> Result<()> {
-        let Some(bridge) = &self.inner.bridge else { return Ok(()) };
+    pub(super) async fn start_proxy(
+        &self,
+        container: &Container,
+        gateway: Option<&str>,
+    ) -> Result<()> {
+        let bridge = gateway.and_then(|name| self.inner.networks.named(name).ok()?.bridge.clone());
+        let Some(bridge) = bridge else { return Ok(()) };
         if is_running(&container.bundle) {
             return Ok(());
         }
@@ -49,7 +55,9 @@ impl Engine {
         let (id, messages) = (container.id.clone(), container.bundle.join(MESSAGES_FILE));
         tokio::spawn(async move {
             let ended = proxy.wait().await;
-            if !ended.is_ok_and(|status| status.success()) {
+            if !ended.is_ok_and(|status| {
+                status.success() || status.signal() == Some(Signal::SIGTERM as i32)
+            }) {
                 let text = std::fs::read_to_string(messages).unwrap_or_default();
                 tracing::error!(container.id = %id, error = text.trim(), "the proxy for ports on IPv6 failed");
             }
@@ -64,26 +72,35 @@ impl Engine {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         setsockopt(&ours, sockopt::SendTimeout, &TimeVal::seconds(HAND_OVER_SECONDS_MAX))?;
-        // The proxy outlives the daemon, and containers can't reach it, so it runs from the original file.
-        let executable = &self.inner.executable;
-        let file = executable.original().open();
-        let path = file.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
-        let config = &self.inner.config;
-        let child = Command::new(path.map_or_else(|| executable.path(), PathBuf::from))
-            .arg0(&config.shim_exe)
-            .args(&config.shim_args)
-            .arg("proxy")
-            .arg(bundle)
-            .env_clear()
-            .stdin(theirs)
-            .stdout(Stdio::null())
-            .stderr(messages)
-            .spawn()?;
+        let child = self
+            .spawn_applet("proxy", |command| command.arg(bundle).stdin(theirs).stderr(messages))?;
         let process = child.id().unwrap_or_default().to_string();
         std::fs::write(bundle.join(LOCK_FILE), process)?;
         let handed = tokio::task::spawn_blocking(move || hand_over(&ours, &ports, &lock));
         handed.await.map_err(io::Error::other)??;
         Ok(child)
+    }
+
+    /// Starts an applet that outlives the daemon. Containers can't see its process, so it runs from the original file.
+    pub(super) fn spawn_applet(
+        &self,
+        applet: &str,
+        configure: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> io::Result<Child> {
+        let (executable, config) = (&self.inner.executable, &self.inner.config);
+        let file = executable.original().open();
+        let path = file.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let mut command = Command::new(path.map_or_else(|| executable.path(), PathBuf::from));
+        command.arg0(&config.shim_exe).args(&config.shim_args).arg(applet);
+        configure(command.env_clear().stdout(Stdio::null())).spawn()
+    }
+}
+
+/// Ends the proxy of a container that keeps running.
+pub(super) async fn kill_and_wait(container: &Container) {
+    if is_running(&container.bundle) {
+        signal(container, Signal::SIGTERM);
+        end(container).await;
     }
 }
 
@@ -92,15 +109,18 @@ pub(super) async fn end(container: &Container) {
     let deadline = Instant::now() + END_MAX;
     while is_running(&container.bundle) {
         if Instant::now() > deadline {
-            let process = std::fs::read_to_string(container.bundle.join(LOCK_FILE));
-            let process = process.ok().and_then(|text| text.parse().ok()).filter(|id| *id > 1);
-            tracing::warn!(container.id = %container.id, process, "the proxy for ports on IPv6 did not end");
-            if let Some(process) = process {
-                let _ = kill(Pid::from_raw(process), Signal::SIGKILL);
-            }
+            tracing::warn!(container.id = %container.id, "the proxy for ports on IPv6 did not end");
+            signal(container, Signal::SIGKILL);
             return;
         }
         tokio::time::sleep(END_POLL_INTERVAL).await;
+    }
+}
+
+fn signal(container: &Container, signal: Signal) {
+    let process = std::fs::read_to_string(container.bundle.join(LOCK_FILE));
+    if let Some(process) = process.ok().and_then(|text| text.parse().ok()).filter(|id| *id > 1) {
+        let _ = kill(Pid::from_raw(process), signal);
     }
 }
 

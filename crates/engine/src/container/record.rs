@@ -3,7 +3,7 @@
 //! The file is written at creation, and whenever something changes that the next daemon could not find out itself. The
 //! shim confirms the PID at adoption.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use bollard_stubs::models::{ContainerConfig, EndpointSettings, HostConfig, MountPoint};
@@ -12,7 +12,9 @@ use swarm_network::Attachment;
 
 use super::health::{Health, HealthStatus};
 use super::id::ContainerId;
+use super::sandbox::Sandbox;
 use crate::error::{Error, Result, io as io_error};
+use crate::network::BRIDGE;
 use crate::record_file;
 
 /// Version of the file's format.
@@ -35,14 +37,23 @@ pub(crate) struct Record {
     /// The configuration with the image's defaults merged in.
     pub(crate) config: ContainerConfig,
     pub(crate) host: HostConfig,
-    /// Endpoint settings by network, as requested.
+    /// Whether `networks` is complete. Records of the first release name their only network in `host`.
+    #[serde(default)]
+    pub(crate) lists_networks: bool,
+    /// The container's networks by name, with the requested settings.
     pub(crate) networks: HashMap<String, EndpointSettings>,
     pub(crate) mounts: Vec<MountPoint>,
     pub(crate) state: State,
     pub(crate) restart_count: i64,
     /// The user stopped the container, so `unless-stopped` does not start it.
     pub(crate) manually_stopped: bool,
-    /// The container's endpoint on the default bridge.
+    #[serde(default)]
+    pub(crate) sandbox: Sandbox,
+    /// The links on the default bridge, by alias.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) links: BTreeMap<String, ContainerId>,
+    /// The endpoint on the default bridge in a record of the first release. [`Record::load`] moves it to `sandbox`.
+    #[serde(default, skip_serializing)]
     pub(crate) attachment: Option<Attachment>,
 }
 
@@ -106,7 +117,35 @@ impl Record {
     /// Reads a container's record. A newer format gives [`ErrorClass::NotImplemented`]; any other error means that the
     /// record is damaged.
     pub(crate) fn load(path: &Path) -> Result<Self> {
-        record_file::read(path, VERSION)
+        let mut record: Self = record_file::read(path, VERSION)?;
+        if !std::mem::replace(&mut record.lists_networks, true) {
+            let settings = record.networks.drain().map(|(_, settings)| settings);
+            let settings = settings.max_by_key(|settings| settings.mac_address.clone());
+            record.networks.insert(record.network_mode().to_owned(), settings.unwrap_or_default());
+        }
+        if let Some(attachment) = record.attachment.take() {
+            record.sandbox.attachments.insert(BRIDGE.to_owned(), attachment);
+            record.sandbox.gateway = Some(BRIDGE.to_owned());
+        }
+        Ok(record)
+    }
+
+    /// The value of `--network`.
+    pub(crate) fn network_mode(&self) -> &str {
+        self.host.network_mode.as_deref().unwrap_or(BRIDGE)
+    }
+
+    /// The container whose network namespace this one shares.
+    pub(crate) fn network_container(&self) -> Option<&str> {
+        self.network_mode().strip_prefix("container:")
+    }
+
+    /// Whether the container runs a task of the swarm.
+    pub(crate) fn is_task(&self) -> bool {
+        self.config
+            .labels
+            .as_ref()
+            .is_some_and(|labels| labels.contains_key("com.docker.swarm.task.id"))
     }
 
     /// Writes the record; `durable` waits for the disk. After an error the previous version is still there.

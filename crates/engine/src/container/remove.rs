@@ -56,7 +56,7 @@ impl Engine {
     ) -> Result<()> {
         let record =
             container.update_or_retry(false, |record| record.state.status = Status::Removing);
-        let network = self.detach_network(container).await;
+        let network = self.detach_networks(container).await;
         let overlay = container.overlay.remove();
         self.inner.cgroups.remove(&self.inner.config.cgroup(container.id.as_str()));
         let _ = fs::remove_dir_all(&container.bundle);
@@ -66,6 +66,7 @@ impl Engine {
         self.with_registry(|registry| registry.remove(&container.id));
         self.forget_execs(&container.id);
         self.drop_removed_images();
+        self.release_swarm_networks(record.networks.keys().cloned().collect()).await;
         container.publish(&self.inner.events, "destroy", &[]);
         container.progress.send_modify(|progress| {
             progress.running = false;

@@ -28,7 +28,9 @@ impl Engine {
         let saved = container.update(true, |record| record.name.clone_from(&name));
         let released = if saved.is_ok() { &old } else { &name };
         self.with_registry(|registry| registry.release_name(released));
-        saved?;
+        if let Err(error) = self.publish_names(&saved?).await {
+            tracing::warn!(container.id = %container.id, %error, "the new name does not resolve yet");
+        }
         container.publish(&self.inner.events, "rename", &[("oldName", format!("/{old}"))]);
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! Mirrors moby's `daemon/list.go`: the values of one key are alternatives (except for `label`), and all keys must
 //! match.
 
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
@@ -20,7 +21,6 @@ use crate::timestamp;
 const STATUSES: [&str; 7] =
     ["created", "running", "paused", "restarting", "removing", "exited", "dead"];
 const HEALTH: [&str; 4] = ["none", "starting", "healthy", "unhealthy"];
-const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 /// Which containers to list.
 #[derive(Debug, Clone, Default)]
@@ -44,6 +44,8 @@ pub(super) struct Selection<'a> {
     ids: Option<Vec<String>>,
     /// IDs of images.
     ancestors: Option<Vec<String>>,
+    /// Names of networks.
+    networks: Vec<String>,
     before: Option<u64>,
     since: Option<u64>,
     exited: Vec<i32>,
@@ -73,6 +75,7 @@ impl<'a> Selection<'a> {
             names: Expressions::new(values("name")),
             ids: engine.ids(values("id")),
             ancestors: engine.ancestors(values("ancestor")),
+            networks: engine.network_names(values("network")),
             before: engine.creation_times(values("before"))?.into_iter().min(),
             since: engine.creation_times(values("since"))?.into_iter().max(),
             exited: exited.collect::<Result<_>>()?,
@@ -107,8 +110,9 @@ impl<'a> Selection<'a> {
             && any("health", &|health| {
                 health == record.health_status().map_or("none", |status| status.as_str())
             })
-            && any("network", &|network| record.host.network_mode.as_deref() == Some(network))
-            && self.is_task.is_none_or(|wanted| has_label(TASK_LABEL) == wanted)
+            && (self.networks.is_empty()
+                || self.networks.iter().any(|name| record.networks.contains_key(name)))
+            && self.is_task.is_none_or(|wanted| record.is_task() == wanted)
             && any("volume", &|volume| {
                 record.mounts.iter().any(|mount| matches_volume(mount, volume))
             })
@@ -119,24 +123,29 @@ impl<'a> Selection<'a> {
 }
 
 /// The filters of a prune, parsed once.
-pub(super) struct PruneSelection<'a> {
+pub struct PruneSelection<'a> {
     filters: &'a Filters,
     until: Option<u64>,
 }
 
 impl<'a> PruneSelection<'a> {
-    pub(super) fn new(filters: &'a Filters) -> Result<Self> {
+    /// Parses `until`, `label` and `label!`.
+    pub fn new(filters: &'a Filters) -> Result<Self> {
         filter::check_keys(filters, &filters::CONTAINER_PRUNE)?;
         let until = filter::values(filters, "until").iter().map(|text| filter::until(text));
         Ok(Self { filters, until: until.collect::<Result<Vec<_>>>()?.into_iter().min() })
     }
 
     pub(super) fn matches(&self, record: &Record) -> bool {
+        self.admits(&record.created, &record.config.labels.clone().unwrap_or_default())
+    }
+
+    /// Whether an object with this time of creation (RFC 3339) and these labels is to be removed.
+    pub fn admits(&self, created: &str, labels: &HashMap<String, String>) -> bool {
         let values = |key| filter::values(self.filters, key).iter();
-        let labels = record.config.labels.clone().unwrap_or_default();
-        self.until.is_none_or(|until| created(record) <= until)
-            && values("label").all(|wanted| filter::has_label(&labels, wanted))
-            && !values("label!").any(|wanted| filter::has_label(&labels, wanted))
+        self.until.is_none_or(|until| timestamp::parse(created).unwrap_or(0) <= until)
+            && values("label").all(|wanted| filter::has_label(labels, wanted))
+            && !values("label!").any(|wanted| filter::has_label(labels, wanted))
     }
 }
 
@@ -155,6 +164,15 @@ impl Engine {
             self.inner.images.resolve(name).ok().map(|image| image.id.as_str().to_owned())
         };
         (!names.is_empty()).then(|| names.iter().filter_map(id).collect())
+    }
+
+    /// The given names, and the names of the networks whose IDs begin with one of them.
+    fn network_names(&self, wanted: &[String]) -> Vec<String> {
+        let networks = self.inner.networks.all();
+        let found = networks
+            .iter()
+            .filter(|n| wanted.iter().any(|prefix| n.definition.id.starts_with(prefix)));
+        found.map(|network| &network.definition.name).chain(wanted).cloned().collect()
     }
 
     fn creation_times(&self, containers: &[String]) -> Result<Vec<u64>> {

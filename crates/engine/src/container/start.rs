@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::HostConfig;
-use swarm_network::Attachment;
 
 use super::health::{Health, HealthCheck};
 use super::log_config::LogRotation;
+use super::sandbox::Sandbox;
 use super::security::Security;
 use super::shim_client::{ShimClient, launch};
-use super::{Container, Record, Status, files};
+use super::{Container, Record, Status};
 use crate::config::BUILT_IN_RUNTIME;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result, io as io_error};
@@ -57,6 +57,7 @@ impl Engine {
         }
         match self.launch_container(container).await {
             Ok(()) => {
+                self.update_linking(container);
                 self.announce_start(container);
                 Ok(())
             }
@@ -83,7 +84,7 @@ impl Engine {
     ) -> std::result::Result<(), (Error, i32)> {
         let system = |error| (error, 128);
         let attachers = container.take_attachers();
-        let attachment = self.prepare(container, attachers.len()).await.map_err(system)?;
+        let sandbox = self.prepare(container, attachers.len()).await.map_err(system)?;
         let reply = launch(&self.inner.config, &self.inner.executable, "run", &container.bundle)
             .await
             .map_err(system)?;
@@ -99,7 +100,7 @@ impl Engine {
             Ok(connected) => connected,
             // If the container ended before we could connect, it left its exit record. Otherwise the shim is lost.
             Err(_) if container.exit_path().exists() => {
-                self.mark_running(container, pid, attachment).map_err(system)?;
+                self.mark_running(container, pid, sandbox).map_err(system)?;
                 let (engine, container) = (self.clone(), container.clone());
                 tokio::spawn(async move { engine.ended(container, pid, None).await });
                 return Ok(());
@@ -107,20 +108,15 @@ impl Engine {
             Err(error) => return Err(system(io_error("connecting to the shim")(error))),
         };
         container.set_shim(Some(client));
-        self.start_proxy(container).await.map_err(system)?;
-        self.mark_running(container, pid, attachment).map_err(system)?;
+        self.start_proxy(container, sandbox.gateway.as_deref()).await.map_err(system)?;
+        self.mark_running(container, pid, sandbox).map_err(system)?;
         container.connect_attachers(container.take_attachers()).await;
         self.watch(container.clone(), end, pid);
         self.monitor_health(container, pid);
         Ok(())
     }
 
-    fn mark_running(
-        &self,
-        container: &Container,
-        pid: i32,
-        attachment: Option<Attachment>,
-    ) -> Result<()> {
+    fn mark_running(&self, container: &Container, pid: i32, sandbox: Sandbox) -> Result<()> {
         let started = container.update(false, |record| {
             record.state.status = Status::Running;
             record.state.pid = pid;
@@ -128,7 +124,7 @@ impl Engine {
             record.state.error = String::new();
             record.state.oom_killed = false;
             record.state.started_at = timestamp::now_nanos();
-            record.attachment = attachment;
+            record.sandbox = sandbox;
             let before = record.state.health.take();
             record.state.health =
                 HealthCheck::of(&record.config).map(|_| Health::starting(before.as_ref()));
@@ -137,19 +133,14 @@ impl Engine {
     }
 
     /// Prepares everything up to the bundle. [`Engine::tear_down`] undoes it.
-    async fn prepare(
-        &self,
-        container: &Arc<Container>,
-        attachers: usize,
-    ) -> Result<Option<Attachment>> {
-        let record = container.record();
+    async fn prepare(&self, container: &Arc<Container>, attachers: usize) -> Result<Sandbox> {
+        let mut record = container.record();
         let mut layers = self.inner.images.lower_dirs(&record.image_id)?;
         layers.push(self.inner.config.base_layer());
         let rootfs = container.overlay.mount(&layers)?;
-        let (network, attachment) = self.attach_network(container, &record).await?;
-        files::write(container, &record, attachment.as_ref(), &self.inner.config)?;
+        let network = self.attach_networks(container, &mut record).await?;
         self.write_bundle(container, &record, &rootfs, network, attachers)?;
-        Ok(attachment)
+        Ok(record.sandbox)
     }
 
     fn write_bundle(

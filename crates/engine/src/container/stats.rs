@@ -238,7 +238,8 @@ fn io_v2(stat: &str) -> ContainerBlkioStats {
 
 /// The traffic of the container's interfaces; `None` if it shares a network namespace.
 fn networks(container: &Container) -> Option<HashMap<String, ContainerNetworkStats>> {
-    let pid = container.read(|record| record.attachment.as_ref().map(|_| record.state.pid))?;
+    let pid = container
+        .read(|record| (!record.sandbox.attachments.is_empty()).then_some(record.state.pid))?;
     let folder = PathBuf::from(format!("/proc/{pid}/net"));
     Some(interfaces(&text(Some(&folder), "dev")))
 }

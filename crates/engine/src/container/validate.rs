@@ -10,7 +10,7 @@ use bollard_stubs::models::{
 use super::security::Security;
 use super::{cpuset, health, log_config, signal};
 use crate::config::{BUILT_IN_RUNTIME, EngineConfig};
-use crate::error::{Error, ErrorClass, Result};
+use crate::error::{Error, Result};
 use crate::spec::{capabilities, ulimits};
 
 /// The lowest memory limit that a container can have.
@@ -54,6 +54,37 @@ pub(crate) fn check(
         return Err(Error::invalid(format!("unknown or invalid runtime name: {runtime}")));
     }
     Ok(Vec::new())
+}
+
+/// Rejects settings for a network namespace that the container does not own. `config` is without the image's defaults.
+pub(super) fn check_network_mode(config: &ContainerConfig, host: &HostConfig) -> Result<()> {
+    let set = |list: &Option<Vec<String>>| list.as_deref().is_some_and(|list| !list.is_empty());
+    let mode = host.network_mode.as_deref().unwrap_or_default();
+    let publishes = host.publish_all_ports == Some(true)
+        || host.port_bindings.as_ref().is_some_and(|all| !all.is_empty());
+    let conflict = match () {
+        () if mode == "host" && set(&host.links) => {
+            "host type networking can't be used with links. This would result in undefined behavior"
+        }
+        () if !mode.starts_with("container:") => return Ok(()),
+        () if mode == "container:" => {
+            return Err(Error::invalid(
+                "invalid network mode: invalid container format container:<name|id>",
+            ));
+        }
+        () if config.hostname.as_deref().is_some_and(|name| !name.is_empty()) => {
+            "hostname and the network mode"
+        }
+        () if set(&host.links) => {
+            "container type network can't be used with links. This would result in undefined behavior"
+        }
+        () if set(&host.dns) => "dns and the network mode",
+        () if set(&host.extra_hosts) => "custom host-to-IP mapping and the network mode",
+        () if publishes => "port publishing and the container type network mode",
+        () if set(&config.exposed_ports) => "port exposing and the container type network mode",
+        () => return Ok(()),
+    };
+    Err(Error::invalid(format!("conflicting options: {conflict}")))
 }
 
 fn check_host_name(config: &ContainerConfig, host: &HostConfig) -> Result<()> {
@@ -244,10 +275,8 @@ fn check_unsupported(host: &HostConfig) -> Result<()> {
     let mode = |mode: &Option<String>| mode.clone().unwrap_or_default();
     let unsupported = match () {
         () if set(&host.volumes_from) => "VolumesFrom",
-        () if set(&host.links) => "Links",
         () if mode(&host.ipc_mode).starts_with("container:") => "IpcMode container",
         () if mode(&host.pid_mode).starts_with("container:") => "PidMode container",
-        () if mode(&host.network_mode).starts_with("container:") => "NetworkMode container",
         () if host.device_requests.as_deref().is_some_and(|d| !d.is_empty()) => "DeviceRequests",
         () if !matches!(mode(&host.cgroup_parent).as_str(), "") => "CgroupParent",
         () if set(&host.device_cgroup_rules) => "DeviceCgroupRules",
@@ -261,8 +290,7 @@ fn check_unsupported(host: &HostConfig) -> Result<()> {
         () if !matches!(mode(&host.userns_mode).as_str(), "" | "host") => "UsernsMode",
         () => return Ok(()),
     };
-    let message = format!("{unsupported} is not supported by this engine");
-    Err(Error::new(ErrorClass::NotImplemented, message))
+    Err(Error::unsupported(unsupported))
 }
 
 #[cfg(test)]
@@ -297,9 +325,7 @@ mod tests {
                 json!({ "CpuRealtimePeriod": 1000 }),
                 Some(unsupported("CpuRealtimePeriod and CpuRealtimeRuntime")),
             ),
-            (json!({ "Links": ["a:b"] }), Some(unsupported("Links"))),
             (json!({ "VolumesFrom": ["a"] }), Some(unsupported("VolumesFrom"))),
-            (json!({ "NetworkMode": "container:a" }), Some(unsupported("NetworkMode container"))),
             (
                 json!({ "OomScoreAdj": 5000 }),
                 Some("Invalid value 5000, range for oom score adj is [-1000, 1000]".into()),

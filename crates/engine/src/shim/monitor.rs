@@ -82,7 +82,7 @@ impl Monitor {
         let signals =
             SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK).ok()?;
         let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE).ok()?).ok()?;
-        leave_daemon_cgroups(&config);
+        leave_daemon_cgroups(&config.shim_cgroups);
         evade_oom_killer();
         let log = config.log_path.as_deref().and_then(|path| open_log(path, &config));
         let listener = UnixListener::from(inherited(listener)?);
@@ -378,8 +378,8 @@ fn open_log(path: &Path, config: &ShimConfig) -> Option<JsonLog> {
 }
 
 /// A service manager that stops the daemon kills everything in its cgroup, so the shim must leave it.
-pub(super) fn leave_daemon_cgroups(config: &ShimConfig) {
-    for cgroup in &config.shim_cgroups {
+pub(super) fn leave_daemon_cgroups(cgroups: &[std::path::PathBuf]) {
+    for cgroup in cgroups {
         let _ = fs::create_dir_all(cgroup);
         let _ = fs::write(cgroup.join("cgroup.procs"), "0");
     }

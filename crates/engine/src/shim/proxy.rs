@@ -77,7 +77,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
     sys::set_name(c"swarm-proxy");
     std::env::set_current_dir(bundle)?;
     let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE)?)?;
-    monitor::leave_daemon_cgroups(&config);
+    monitor::leave_daemon_cgroups(&config.shim_cgroups);
     monitor::evade_oom_killer();
     allow_open_files();
     let (ports, lock) = take_over(io::stdin().as_raw_fd())?;
@@ -96,7 +96,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
 
 /// Allows as many open files as the proxy may need. If this process may not have that many, takes what it can get, and
 /// fewer connections fit.
-fn allow_open_files() {
+pub(super) fn allow_open_files() {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
     if soft < OPEN_FILES_MAX {
         let most = hard.max(OPEN_FILES_MAX);

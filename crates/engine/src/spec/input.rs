@@ -47,6 +47,8 @@ pub(crate) struct SpecInput<'a> {
 /// Where a container's network namespace comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NetworkNamespace {
+    /// That of another container, mounted on this path.
+    Shared(PathBuf),
     /// The host's.
     Host,
     /// A new one with only a loopback interface.

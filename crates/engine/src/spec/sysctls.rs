@@ -23,7 +23,9 @@ pub(super) fn sysctls(
     let is_set = |name: &str| all.keys().any(|key| key.replace('/', ".") == name);
     let defaults =
         [(PORTS, true), (PING, maps_all_groups)].into_iter().filter(|((name, _), possible)| {
-            *possible && *network != NetworkNamespace::Host && !is_set(name)
+            *possible
+                && matches!(network, NetworkNamespace::Fresh | NetworkNamespace::Path(_))
+                && !is_set(name)
         });
     let defaults: Vec<_> =
         defaults.map(|((name, value), _)| (name.to_owned(), value.to_owned())).collect();

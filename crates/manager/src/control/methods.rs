@@ -115,7 +115,7 @@ impl ControlService for Control {
         request: Request<CreateNetworkRequest>,
     ) -> Answer<CreateNetworkResponse> {
         let request = self.admit(request)?;
-        Ok(Response::new(network::create(self, request)?))
+        Ok(Response::new(network::create(self, request).await?))
     }
 
     async fn remove_network(
@@ -123,7 +123,7 @@ impl ControlService for Control {
         request: Request<RemoveNetworkRequest>,
     ) -> Answer<RemoveNetworkResponse> {
         let request = self.admit(request)?;
-        Ok(Response::new(network::remove(self, request)?))
+        Ok(Response::new(network::remove(self, request).await?))
     }
 
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Answer<GetClusterResponse> {

@@ -6,16 +6,17 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex};
 
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::ipam::Ipam;
 use crate::ports::{PortError, PortTable};
 use crate::proxy::{self, ProxiedPort};
-use crate::{Error, MacAddress, PortMapping, Protocol, Result};
+use crate::{Error, MacAddress, PortMapping, PortRequest, Protocol, Result};
 
 use super::state::Record;
-use super::{AttachRequest, Attachment};
+use super::{AttachRequest, Attachment, BridgeConfig, Ipv6Attachment, lock};
 
 /// The interface of a container's first network.
 const CONTAINER_INTERFACE: &str = "eth0";
@@ -24,7 +25,10 @@ const CONTAINER_INTERFACE: &str = "eth0";
 pub(super) struct Allocations {
     subnet: Ipv4Net,
     addresses: Ipam,
-    ports: PortTable,
+    lowest_first: bool,
+    /// The bridge's own IPv6 address, and the pool of its subnet.
+    ipv6: Option<(Ipv6Net, Ipam<Ipv6Addr>)>,
+    ports: Arc<Mutex<PortTable>>,
     endpoints: BTreeMap<String, Endpoint>,
     /// Counts changes to the published ports. Starts at 1; 0 means that rules were never loaded.
     generation: u64,
@@ -70,11 +74,16 @@ impl Published {
 
 impl Allocations {
     /// Starts empty or with the recorded allocations, except those that no longer fit the subnet.
-    pub(super) fn new(subnet: Ipv4Net, recorded: Option<Record>) -> Self {
+    pub(super) fn new(config: &BridgeConfig, subnet: Ipv4Net, recorded: Option<Record>) -> Self {
         let mut allocations = Self {
             subnet,
-            addresses: Ipam::new(subnet, subnet.addr()),
-            ports: PortTable::default(),
+            addresses: Ipam::new(subnet, subnet.addr())
+                .restricted(&config.ranges, &config.reserved),
+            lowest_first: config.lowest_first,
+            ipv6: config.ipv6.map(|own| {
+                (own, Ipam::new(own, own.addr()).restricted(&config.ranges, &config.reserved))
+            }),
+            ports: config.ports.clone(),
             endpoints: BTreeMap::new(),
             generation: 1,
         };
@@ -93,37 +102,59 @@ impl Allocations {
             return Err(Error::AlreadyAttached(request.container_id.clone()));
         }
         let endpoint_id = random_id()?;
-        let published = self.plan_ports(request).map_err(|reason| Error::Publish {
-            name: request.name.clone(),
-            endpoint: endpoint_id.clone(),
-            reason,
-        })?;
-        let ipv4 = match self.plan_address(request.ipv4) {
-            Ok(address) => address,
-            Err(error) => {
-                self.release(&published.ports, &published.ports_v6);
-                return Err(error);
-            }
-        };
+        let ipv4 = self.plan_address(request.ipv4)?;
+        let ipv6 =
+            self.plan_address_v6(request.ipv6).inspect_err(|_| self.addresses.release(ipv4))?;
         let attachment = Attachment {
-            endpoint_id,
             ipv4,
             prefix_len: self.subnet.prefix_len(),
             gateway: self.subnet.addr(),
             mac: request.mac.unwrap_or_else(|| MacAddress::from_ipv4(ipv4)),
-            interface: CONTAINER_INTERFACE.into(),
-            host_interface: host_interface(&request.container_id),
-            ports: published.ports,
-            ports_v6: published.ports_v6,
+            interface: request.interface.clone().unwrap_or_else(|| CONTAINER_INTERFACE.into()),
+            // A link's name has at most 15 characters.
+            host_interface: format!("veth{}", &endpoint_id[..11]),
+            endpoint_id,
+            ports: Vec::new(),
+            ports_v6: Vec::new(),
+            ipv6,
         };
-        self.insert(&request.container_id, attachment.clone(), published.sockets);
-        Ok(attachment)
+        let id = &request.container_id;
+        self.insert(id, attachment, Sockets::default());
+        self.replace_ports(id, &request.name, &request.ports).inspect_err(|_| drop(self.remove(id)))
+    }
+
+    /// Frees an endpoint's ports and allocates these instead. After an error it has none.
+    pub(super) fn replace_ports(
+        &mut self,
+        container_id: &str,
+        name: &str,
+        ports: &[PortRequest],
+    ) -> Result<Attachment> {
+        let found = self.endpoints.remove(container_id).map(|endpoint| endpoint.attachment);
+        let mut attachment = found.ok_or_else(|| Error::NotAttached(container_id.into()))?;
+        self.release(&attachment.ports, &attachment.ports_v6);
+        self.note_change(&attachment);
+        let (published, refusal) = match self.plan_ports(ports) {
+            Ok(published) => (published, None),
+            Err(reason) => (Published::default(), Some(reason)),
+        };
+        (attachment.ports, attachment.ports_v6) = (published.ports, published.ports_v6);
+        self.insert(container_id, attachment.clone(), published.sockets);
+        match refusal {
+            None => Ok(attachment),
+            Some(reason) => {
+                Err(Error::Publish { name: name.into(), endpoint: attachment.endpoint_id, reason })
+            }
+        }
     }
 
     /// Frees all allocations of a container.
     pub(super) fn remove(&mut self, container_id: &str) -> Option<Attachment> {
         let endpoint = self.endpoints.remove(container_id)?;
         self.addresses.release(endpoint.attachment.ipv4);
+        if let (Some((_, pool)), Some(ipv6)) = (&mut self.ipv6, endpoint.attachment.ipv6) {
+            pool.release(ipv6.address.addr());
+        }
         self.release(&endpoint.attachment.ports, &endpoint.attachment.ports_v6);
         self.note_change(&endpoint.attachment);
         Some(endpoint.attachment)
@@ -198,16 +229,28 @@ impl Allocations {
     fn plan_address(&mut self, requested: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
         match requested {
             Some(address) => self.addresses.reserve(address).map(|()| address),
+            None if self.lowest_first => self.addresses.allocate_lowest(),
             None => self.addresses.allocate(),
         }
     }
 
+    fn plan_address_v6(&mut self, requested: Option<Ipv6Addr>) -> Result<Option<Ipv6Attachment>> {
+        let Some((own, pool)) = &mut self.ipv6 else { return Ok(None) };
+        let address = match requested {
+            Some(address) => pool.reserve(address).map(|()| address)?,
+            None => pool.allocate_lowest()?,
+        };
+        let address = Ipv6Net::new_assert(address, own.prefix_len());
+        Ok(Some(Ipv6Attachment { address, gateway: own.addr() }))
+    }
+
     /// Allocates all of the ports, or none.
-    fn plan_ports(&mut self, request: &AttachRequest) -> std::result::Result<Published, PortError> {
+    fn plan_ports(&mut self, ports: &[PortRequest]) -> std::result::Result<Published, PortError> {
         let mut published = Published::default();
-        let has_ipv6 = !request.ports.is_empty() && proxy::is_ipv6_available();
-        for port in &request.ports {
-            match self.ports.allocate(port, has_ipv6, reserve) {
+        let has_ipv6 = !ports.is_empty() && proxy::is_ipv6_available();
+        for port in ports {
+            let allocated = lock(&self.ports).allocate(port, has_ipv6, reserve);
+            match allocated {
                 Ok(allocated) => {
                     allocated.into_iter().for_each(|(mapping, socket)| {
                         published.add(&mapping, socket);
@@ -223,8 +266,8 @@ impl Allocations {
     }
 
     fn release(&mut self, ports: &[PortMapping], ports_v6: &[PortMapping<Ipv6Addr>]) {
-        ports.iter().for_each(|port| self.ports.release(port));
-        ports_v6.iter().for_each(|port| self.ports.release(port));
+        ports.iter().for_each(|port| lock(&self.ports).release(port));
+        ports_v6.iter().for_each(|port| lock(&self.ports).release(port));
     }
 
     /// Restores an endpoint from before a restart. Its container is running, so what can't be restored only causes a
@@ -234,14 +277,19 @@ impl Allocations {
             tracing::warn!(container.id = container_id, %error, "can't restore an endpoint from before the restart");
             return;
         }
+        if let Some(ipv6) = attachment.ipv6
+            && let Err(error) = self.plan_address_v6(Some(ipv6.address.addr()))
+        {
+            tracing::warn!(container.id = container_id, %error, "can't restore an IPv6 address from before the restart");
+        }
         let mut sockets = Sockets::default();
         for port in &attachment.ports {
-            self.ports.take(port);
+            lock(&self.ports).take(port);
             let address = SocketAddr::new(port.host_ip.into(), port.host_port);
             sockets.translated.extend(reserve_again(container_id, address, port.protocol));
         }
         // The container's proxy has the sockets of these.
-        attachment.ports_v6.iter().for_each(|port| self.ports.take(port));
+        attachment.ports_v6.iter().for_each(|port| lock(&self.ports).take(port));
         self.insert(container_id, attachment, sockets);
     }
 
@@ -279,13 +327,6 @@ fn reserve_again(container_id: &str, address: SocketAddr, protocol: Protocol) ->
         tracing::warn!(container.id = container_id, %address, %protocol, %error, "another program took a published port");
         None
     })
-}
-
-/// The name of the host's end of a container's link: at most 15 characters, and always the same for the same container.
-fn host_interface(container_id: &str) -> String {
-    let digits: String =
-        container_id.chars().filter(char::is_ascii_alphanumeric).take(11).collect();
-    format!("veth{digits}")
 }
 
 fn random_id() -> Result<String> {

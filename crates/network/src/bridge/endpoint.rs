@@ -2,19 +2,25 @@
 //! address.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::Mutex;
+use std::thread;
+use std::time::Duration;
 
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use rtnetlink::packet_route::link::LinkMessage;
 
 use crate::netlink::{Netlink, VethPair, link_controller, link_kind, link_name};
-use crate::{Error, Result, netns};
+use crate::{Error, Result, netns, sysctl};
 
-use super::{Attachment, lock};
+use super::{AttachRequest, Attachment, lock};
+
+/// How often to check whether a deleted link is gone.
+const DELETE_POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// How containers are connected to the bridge.
 #[derive(Debug)]
@@ -22,17 +28,33 @@ pub(super) struct BridgePort {
     pub(super) index: u32,
     pub(super) mtu: u32,
     pub(super) isolated: bool,
+    pub(super) internal: bool,
 }
 
 /// Creates the link and configures the container's end.
 pub(super) fn connect(
     netlink: &Mutex<Netlink>,
     port: &BridgePort,
-    netns: &Path,
+    request: &AttachRequest,
     attachment: &Attachment,
 ) -> Result<()> {
-    create_pair(&mut lock(netlink), port, netns, attachment)?;
-    netns::run_in(netns, || set_up_inside(attachment))?
+    create_pair(&mut lock(netlink), port, &request.netns, attachment)?;
+    netns::run_in(&request.netns, || set_up_inside(port, request, attachment))?
+}
+
+/// Deletes a link, and returns as soon as it is gone. The kernel answers the request only after it has freed the link's
+/// memory, which takes longer than the rest of a container's removal. So another thread waits for that answer.
+pub(super) fn delete(netlink: &Mutex<Netlink>, name: &str) -> Result<()> {
+    let (mut own, link) = (Netlink::open()?, name.to_owned());
+    let deleting = thread::Builder::new().spawn(move || own.delete_link(&link));
+    while deleting.as_ref().is_ok_and(|thread| !thread.is_finished()) {
+        thread::sleep(DELETE_POLL_INTERVAL);
+        if lock(netlink).link_by_name(name)?.is_none() {
+            return Ok(());
+        }
+    }
+    // Does nothing unless the thread failed.
+    lock(netlink).delete_link(name).map(drop)
 }
 
 /// Removes the bridge's veth ports, except those named in `keep`.
@@ -84,8 +106,6 @@ fn create_pair(
         peer_netns: namespace.as_raw_fd(),
         mtu: port.mtu,
     };
-    // A daemon that died midway left any link with this name, since only this container uses it.
-    netlink.delete_link(pair.name)?;
     netlink.add_veth(&pair)?;
     let Some(link) = netlink.link_by_name(pair.name)? else {
         return Err(vanished(pair.name));
@@ -93,27 +113,44 @@ fn create_pair(
     netlink.set_bridge_port(link.header.index, true, port.isolated)
 }
 
-fn set_up_inside(attachment: &Attachment) -> Result<()> {
-    disable_ipv6(&attachment.interface)?;
-    let mut netlink = Netlink::open()?;
-    let Some(link) = netlink.link_by_name(&attachment.interface)? else {
-        return Err(vanished(&attachment.interface));
-    };
-    let address = Ipv4Net::new_assert(attachment.ipv4, attachment.prefix_len);
-    netlink.link_up(link.header.index)?;
-    netlink.add_address(link.header.index, address)?;
-    netlink.add_default_route(attachment.gateway)
-}
-
-/// The bridge has no IPv6. Also, a link that returns its own frames would fail duplicate address detection.
-fn disable_ipv6(interface: &str) -> Result<()> {
-    let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
-    match fs::write(&path, "1") {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Error::Setting { path: path.into(), source: error })
-        }
-        _ => Ok(()),
+fn set_up_inside(
+    port: &BridgePort,
+    request: &AttachRequest,
+    attachment: &Attachment,
+) -> Result<()> {
+    let name = &attachment.interface;
+    if attachment.ipv6.is_some() || request.link_local.iter().any(IpAddr::is_ipv6) {
+        // A link that returns its own frames would fail duplicate address detection.
+        sysctl::set(&format!("ipv6/conf/{name}/accept_dad"), "0")?;
+        sysctl::set(&format!("ipv6/conf/{name}/ndisc_notify"), "1")?;
+        sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
+    } else {
+        sysctl::set_if_present(&format!("ipv6/conf/{name}/disable_ipv6"), "1")?;
     }
+    // Neighbours may remember another Ethernet address for a reused address.
+    sysctl::set(&format!("ipv4/conf/{name}/arp_notify"), "1")?;
+    let mut netlink = Netlink::open()?;
+    let index = netlink.link_by_name(name)?.ok_or_else(|| vanished(name))?.header.index;
+    netlink.add_address(index, Ipv4Net::new_assert(attachment.ipv4, attachment.prefix_len))?;
+    netlink.link_up(index)?;
+    for address in &request.link_local {
+        match *address {
+            IpAddr::V4(address) => netlink.add_address(index, Ipv4Net::new_assert(address, 16))?,
+            IpAddr::V6(address) => {
+                netlink.add_address_v6(index, Ipv6Net::new_assert(address, 64))?
+            }
+        }
+    }
+    if let Some(ipv6) = attachment.ipv6 {
+        netlink.add_address_v6(index, ipv6.address)?;
+        if !port.internal {
+            netlink.add_default_route_v6(index, ipv6.gateway)?;
+        }
+    }
+    if port.internal || request.is_secondary {
+        return Ok(());
+    }
+    netlink.add_default_route(attachment.gateway)
 }
 
 fn vanished(name: &str) -> Error {

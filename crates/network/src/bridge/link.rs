@@ -1,6 +1,5 @@
 //! The bridge's own interface: created or taken over, with its address and the kernel settings that it needs.
 
-use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
@@ -8,9 +7,9 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 
 use crate::netlink::{Netlink, link_kind};
-use crate::{Error, MacAddress, Result, subnet};
+use crate::{Error, MacAddress, Result, subnet, sysctl};
 
-use super::BridgeConfig;
+use super::config::BridgeConfig;
 
 /// Creates the bridge or takes it over; returns its index, and its address with the subnet's prefix.
 ///
@@ -31,7 +30,7 @@ pub(super) fn ensure(
     };
     let subnet = match config.bip.or_else(|| present.first().copied()) {
         Some(subnet) => subnet,
-        None => choose(netlink, recorded)?,
+        None => choose(netlink, recorded, &[])?,
     };
     let subnet = subnet::gateway(subnet).ok_or(Error::SubnetTooSmall(subnet))?;
     let index = match existing {
@@ -42,22 +41,33 @@ pub(super) fn ensure(
         netlink.delete_address(index, *other)?;
     }
     netlink.add_address(index, subnet)?;
+    let name = &config.name;
+    // A container must not become the host's router by sending router advertisements.
+    sysctl::set_if_present(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
+    if let Some(address) = config.ipv6 {
+        sysctl::set(&format!("ipv6/conf/{name}/accept_dad"), "0")?;
+        sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
+        netlink.add_address_v6(index, address)?;
+    }
     netlink.link_up(index)?;
     Ok((index, subnet))
 }
 
 /// Lets the kernel forward packets, and route those from the host's loopback to the bridge.
-pub(super) fn allow_forwarding(bridge: &str) -> Result<()> {
-    set("/proc/sys/net/ipv4/ip_forward".into())?;
-    set(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"))
-}
-
-/// Sets a kernel setting to 1. If it is 1 already, it need not be writable.
-fn set(path: String) -> Result<()> {
-    if fs::read_to_string(&path).is_ok_and(|value| value.trim() == "1") {
+pub(super) fn allow_forwarding(config: &BridgeConfig) -> Result<()> {
+    if config.internal {
         return Ok(());
     }
-    fs::write(&path, "1").map_err(|source| Error::Setting { path: path.into(), source })
+    if config.ipv6.is_some() {
+        sysctl::set("ipv6/conf/all/forwarding", "1")?;
+    }
+    sysctl::set("ipv4/ip_forward", "1")?;
+    sysctl::set(&format!("ipv4/conf/{}/route_localnet", config.name), "1")
+}
+
+/// The first default range that overlaps neither with `taken` nor with an address or route of the host.
+pub fn free_subnet(taken: &[Ipv4Net]) -> Result<Ipv4Net> {
+    choose(&mut Netlink::open()?, None, taken)
 }
 
 fn create(netlink: &mut Netlink, config: &BridgeConfig, address: Ipv4Addr) -> Result<u32> {
@@ -68,14 +78,16 @@ fn create(netlink: &mut Netlink, config: &BridgeConfig, address: Ipv4Addr) -> Re
     }
 }
 
-fn choose(netlink: &mut Netlink, recorded: Option<Ipv4Net>) -> Result<Ipv4Net> {
+fn choose(netlink: &mut Netlink, recorded: Option<Ipv4Net>, taken: &[Ipv4Net]) -> Result<Ipv4Net> {
     let addresses = netlink.addresses()?;
     let routes = netlink.routes_v4()?;
     let in_use: Vec<Ipv4Net> = addresses
         .iter()
         .filter_map(address_v4)
         .chain(routes.iter().filter_map(destination))
-        .filter(|subnet| subnet.prefix_len() > 0)
+        // VPNs replace the default route with two routes of half the address space each.
+        .filter(|subnet| subnet.prefix_len() > 1)
+        .chain(taken.iter().copied())
         .collect();
     subnet::choose_with(recorded, &in_use).ok_or(Error::NoFreeSubnet)
 }

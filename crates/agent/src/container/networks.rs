@@ -1,0 +1,97 @@
+//! The networks of a task, in the engine's terms. Pure.
+
+use bollard_stubs::models::{
+    EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest, NetworkingConfig,
+};
+use swarm_engine::network::is_predefined;
+use swarm_proto::v1::{self, Network, NetworkAttachment, Task};
+
+use super::optional::text;
+
+/// The task's first network, or the default bridge.
+pub(super) fn mode(task: &Task) -> Result<String, String> {
+    let unavailable = |name: &str| {
+        Err(format!(
+            "network {name} is not available on this node: overlay networks are not supported yet"
+        ))
+    };
+    let is_bridge = |network: &Network| {
+        network.driver_state.as_ref().is_some_and(|driver| driver.name == "bridge")
+    };
+    if let Some((network, _)) =
+        attached(task).find(|(network, _)| !is_predefined(name(network)) && !is_bridge(network))
+    {
+        return unavailable(name(network));
+    }
+    let mut names: Vec<&str> = attached(task).map(|(network, _)| name(network)).collect();
+    if names.is_empty() {
+        names.extend(
+            task.spec.iter().flat_map(|spec| &spec.networks).map(|network| &*network.target),
+        );
+        if let Some(name) = names.iter().find(|name| !is_predefined(name)) {
+            return unavailable(name);
+        }
+    }
+    if names.iter().filter(|name| is_predefined(name)).count() > 1 {
+        return Err("a task can be on only one of the networks bridge, host and none".to_owned());
+    }
+    Ok(names.first().copied().unwrap_or("bridge").to_owned())
+}
+
+/// The task's endpoints. On a bridge of the swarm, the service's names lead to its tasks on the same node.
+pub(super) fn endpoints(task: &Task) -> Option<NetworkingConfig> {
+    let service = task
+        .service_annotations
+        .iter()
+        .flat_map(|service| [service.name.clone(), format!("tasks.{}", service.name)]);
+    let endpoints = attached(task).map(|(network, attachment)| {
+        let options = &attachment.driver_attachment_opts;
+        let settings = EndpointSettings {
+            aliases: (!is_predefined(name(network)))
+                .then(|| service.clone().chain(attachment.aliases.clone()).collect()),
+            driver_opts: (!options.is_empty()).then(|| options.clone()),
+            ..EndpointSettings::default()
+        };
+        (name(network).to_owned(), settings)
+    });
+    (!task.networks.is_empty())
+        .then(|| NetworkingConfig { endpoints_config: Some(endpoints.collect()) })
+}
+
+/// The networks that the node must create for the task, with their IDs.
+pub(super) fn required(task: &Task) -> Vec<(String, NetworkCreateRequest)> {
+    let own = attached(task).filter(|(network, _)| !is_predefined(name(network)));
+    own.map(|(network, _)| (network.id.clone(), request(network))).collect()
+}
+
+fn request(network: &Network) -> NetworkCreateRequest {
+    let spec = network.spec.clone().unwrap_or_default();
+    let driver = network.driver_state.clone().unwrap_or_default();
+    let config = |config: &v1::IpamConfig| IpamConfig {
+        subnet: text(&config.subnet),
+        ip_range: text(&config.range),
+        gateway: text(&config.gateway),
+        auxiliary_addresses: Some(config.reserved.clone()),
+    };
+    let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
+    NetworkCreateRequest {
+        name: name(network).to_owned(),
+        driver: Some(driver.name),
+        options: Some(driver.options),
+        internal: Some(spec.internal),
+        attachable: Some(spec.attachable),
+        enable_ipv6: Some(spec.ipv6_enabled),
+        ipam: Some(Ipam { config: Some(configs.map(config).collect()), ..Ipam::default() }),
+        labels: spec.annotations.map(|annotations| annotations.labels),
+        ..NetworkCreateRequest::default()
+    }
+}
+
+fn attached(task: &Task) -> impl Iterator<Item = (&Network, &NetworkAttachment)> {
+    task.networks.iter().filter_map(|attachment| Some((attachment.network.as_ref()?, attachment)))
+}
+
+fn name(network: &Network) -> &str {
+    let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    annotations.map_or("", |annotations| &annotations.name)
+}

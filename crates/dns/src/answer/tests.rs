@@ -1,0 +1,100 @@
+use super::*;
+use crate::protocol::Endpoint;
+
+fn sandbox(network: &str, names: &str, addresses: &str) -> Sandbox {
+    let endpoint = Endpoint {
+        network: network.into(),
+        names: names.split(' ').map(Into::into).collect(),
+        addresses: addresses.split(' ').map(|text| text.parse().expect("an address")).collect(),
+        links: [("linked".to_owned(), "Web".to_owned())].into(),
+    };
+    Sandbox { endpoints: vec![endpoint], ..Sandbox::default() }
+}
+
+fn query(name: &str, kind: TYPE) -> Vec<u8> {
+    let mut query = Packet::new_query(7);
+    query.questions.push(Question::new(
+        Name::new_unchecked(name),
+        kind.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    query.build_bytes_vec().expect("a query")
+}
+
+/// The outcome of a message from a client on the network `Front`, as words.
+fn ask(directory: &Directory, message: &[u8], transport: Transport) -> String {
+    let client = sandbox("Front", "client", "10.0.0.99");
+    let bytes = match decide(directory, &client, message, transport, 1) {
+        Decision::Respond(bytes) => bytes,
+        other => return format!("{other:?}"),
+    };
+    assert!(transport == Transport::Tcp || bytes.len() <= 512);
+    let response = Packet::parse(&bytes).expect("a response");
+    assert_eq!(response.id(), 7);
+    let records = response.answers.iter().map(|record| match &record.rdata {
+        RData::A(data) => Ipv4Addr::from_bits(data.address).to_string(),
+        RData::AAAA(data) => Ipv6Addr::from_bits(data.address).to_string(),
+        RData::PTR(data) => data.0.to_string(),
+        other => panic!("{other:?}"),
+    });
+    let code = (response.rcode() != RCODE::NoError).then(|| format!("{:?}", response.rcode()));
+    let truncated = response.has_flags(PacketFlag::TRUNCATION).then(|| "truncated".to_owned());
+    records.chain(code).chain(truncated).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn answers_for_shared_networks_only() {
+    let mut directory = Directory::default();
+    directory.set("1".into(), sandbox("Front", "Web pool", "10.0.0.2 fd00::2"));
+    directory.set("2".into(), sandbox("Front", "app_web.1 pool", "10.0.0.3"));
+    directory.set("3".into(), sandbox("back", "db pool", "10.0.1.2"));
+    directory.set("4".into(), sandbox("Front", &"x".repeat(64), "10.0.0.4"));
+    for (name, kind, expect) in [
+        ("wEB", TYPE::A, "10.0.0.2"),
+        ("web", TYPE::AAAA, "fd00::2"),
+        ("web.front", TYPE::A, "10.0.0.2"),
+        ("linked", TYPE::A, "10.0.0.2"),
+        ("pool", TYPE::A, "10.0.0.3 10.0.0.2"),
+        ("app_web.1", TYPE::AAAA, ""),
+        ("web", TYPE::MX, ""),
+        ("web", TYPE::TXT, "Forward"),
+        ("web", TYPE::Unknown(4000), "Forward"),
+        ("webfront", TYPE::A, "Forward"),
+        ("db", TYPE::A, "Forward"),
+        ("db.back", TYPE::A, "Forward"),
+        ("3.0.0.10.in-addr.arpa", TYPE::PTR, "app_web.1.Front"),
+        ("4.0.0.10.in-addr.arpa", TYPE::PTR, ""),
+        ("2.1.0.10.in-addr.arpa", TYPE::PTR, "Forward"),
+        (&format!("2.{}d.f.ip6.arpa", "0.".repeat(29)), TYPE::PTR, "Web.Front"),
+    ] {
+        assert_eq!(ask(&directory, &query(name, kind), Transport::Udp), expect, "{name} {kind:?}");
+    }
+    directory.set("1".into(), sandbox("Front", "renamed", "10.0.0.2"));
+    assert_eq!(ask(&directory, &query("web", TYPE::A), Transport::Udp), "Forward");
+    assert_eq!(ask(&directory, &query("pool", TYPE::A), Transport::Udp), "10.0.0.3");
+}
+
+#[test]
+fn long_responses_are_truncated_over_udp() {
+    let mut directory = Directory::default();
+    for number in 0..100 {
+        directory.set(number.to_string(), sandbox("Front", "pool", &format!("10.0.0.{number}")));
+    }
+    let query = query("pool", TYPE::A);
+    assert!(ask(&directory, &query, Transport::Udp).ends_with("10.0.0.30 truncated"));
+    assert_eq!(ask(&directory, &query, Transport::Tcp).split(' ').count(), 100);
+}
+
+#[test]
+fn only_queries_are_forwarded() {
+    let directory = Directory::default();
+    for (index, byte, expect) in
+        [(2, 0x80, "Ignore"), (2, 5 << 3, "NotImplemented"), (5, 2, "FormatError")]
+    {
+        let mut message = query("web", TYPE::A);
+        message[index] = byte;
+        assert_eq!(ask(&directory, &message, Transport::Udp), expect);
+    }
+    assert_eq!(ask(&directory, &[0, 7, 0], Transport::Udp), "Ignore");
+}

@@ -1,0 +1,73 @@
+//! What the daemon tells the server: one line of JSON for each [`Request`], answered by one line with a [`Reply`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+/// The server's address in every container.
+pub const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
+/// The port of DNS.
+pub(crate) const PORT: u16 = 53;
+/// The name of the server's socket. The number is the version of this protocol: a daemon may find the server of an
+/// older daemon.
+pub(crate) const SOCKET_FILE: &str = "1.sock";
+
+/// A container's network namespace, as far as DNS is concerned.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sandbox {
+    /// The path that the namespace is mounted on.
+    pub netns: PathBuf,
+    /// Its networks. The first one that knows a name answers.
+    pub endpoints: Vec<Endpoint>,
+    /// The servers for all other names, in the order in which they are asked.
+    pub upstreams: Vec<Upstream>,
+}
+
+/// A container on one network.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// The network's name.
+    pub network: String,
+    /// The names by which others on the network find the container. Reverse lookups return the first.
+    pub names: Vec<String>,
+    /// Its addresses.
+    pub addresses: Vec<IpAddr>,
+    /// Aliases that only this container sees, in lower case, with the names that they stand for.
+    pub links: BTreeMap<String, String>,
+}
+
+/// A server that gets the queries for unknown names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upstream {
+    /// Its address.
+    pub address: IpAddr,
+    /// Whether queries leave from the host's namespace instead of the container's.
+    pub from_host: bool,
+}
+
+/// A change of the sandboxes, which are identified by their containers' IDs.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Request {
+    /// Adds or replaces a sandbox.
+    Set(String, Sandbox),
+    Remove(String),
+    /// Removes all other sandboxes.
+    Retain(BTreeSet<String>),
+}
+
+/// Sent when the change is in effect.
+pub(crate) type Reply = Result<(), String>;
+
+pub(crate) async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+) -> io::Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    stream.write_all(&line).await
+}

@@ -1,0 +1,76 @@
+//! The server's process: applies the requests of one daemon after the other.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+
+use crate::directory::Directory;
+use crate::listener::{View, listen};
+use crate::protocol::{Reply, Request, send};
+
+/// Serves until there is neither a daemon nor a container.
+pub fn serve(control: std::os::unix::net::UnixListener) -> io::Result<()> {
+    control.set_nonblocking(true)?;
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let control = UnixListener::from_std(control)?;
+        // Makes this process the peer that later daemons see, instead of the daemon that created the socket.
+        nix::sys::socket::listen(&control, nix::sys::socket::Backlog::MAXCONN)?;
+        let mut server = Server::default();
+        loop {
+            // An error means that the daemon has ended.
+            let _ = server.follow(control.accept().await?.0).await;
+            if server.listeners.is_empty() {
+                return Ok(());
+            }
+        }
+    })
+}
+
+#[derive(Default)]
+struct Server {
+    directory: Arc<RwLock<Directory>>,
+    listeners: HashMap<String, JoinSet<()>>,
+}
+
+impl Server {
+    async fn follow(&mut self, daemon: UnixStream) -> io::Result<()> {
+        let mut lines = BufReader::new(daemon).lines();
+        while let Some(line) = lines.next_line().await? {
+            let reply: Reply = self.apply(&line).await.map_err(|error| error.to_string());
+            send(lines.get_mut(), &reply).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, request: &str) -> io::Result<()> {
+        match serde_json::from_str(request)? {
+            Request::Set(id, sandbox) => {
+                if !self.listeners.contains_key(&id) {
+                    let view = View { directory: self.directory.clone(), id: id.as_str().into() };
+                    self.listeners.insert(id.clone(), listen(sandbox.netns.clone(), view).await?);
+                }
+                self.directory().set(id, sandbox);
+            }
+            Request::Remove(id) => self.remove(&id),
+            Request::Retain(ids) => {
+                let others: Vec<_> =
+                    self.listeners.keys().filter(|id| !ids.contains(*id)).cloned().collect();
+                others.iter().for_each(|id| self.remove(id));
+            }
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, id: &str) {
+        self.listeners.remove(id);
+        self.directory().remove(id);
+    }
+
+    fn directory(&self) -> RwLockWriteGuard<'_, Directory> {
+        self.directory.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}

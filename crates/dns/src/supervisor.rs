@@ -1,0 +1,187 @@
+//! The daemon's side: keeps the server running while containers need it, and tells it about them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::net::UnixStream;
+use tokio::process::Child;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use crate::protocol::{Reply, Request, SOCKET_FILE, Sandbox, send};
+
+/// A server that takes longer for one request hangs, and is replaced.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pause before a lost server is replaced. It limits the load if every new one fails.
+const RESTART_DELAY: Duration = Duration::from_millis(200);
+/// Further callers wait.
+const QUEUE_MAX: usize = 64;
+
+/// Starts a process that calls [`crate::serve`] with the socket.
+type Launch = Box<dyn Fn(OwnedFd) -> io::Result<Child> + Send + Sync>;
+
+/// The handle of the node's DNS server. The server keeps running when this is dropped.
+#[derive(Debug)]
+pub struct Supervisor {
+    requests: mpsc::Sender<(Request, oneshot::Sender<Reply>)>,
+}
+
+impl Supervisor {
+    /// Takes over the server whose socket is in `folder`, and makes it serve exactly these sandboxes. If there is none,
+    /// `launch` starts one when it is needed. The folder must be closed to other users.
+    pub fn start(folder: PathBuf, sandboxes: BTreeMap<String, Sandbox>, launch: Launch) -> Self {
+        let (requests, queue) = mpsc::channel(QUEUE_MAX);
+        tokio::spawn(Driver { folder, launch, sandboxes, connection: None }.run(queue));
+        Self { requests }
+    }
+
+    /// Adds or replaces a container's sandbox. Its names resolve when this returns.
+    pub async fn set(&self, id: &str, sandbox: Sandbox) -> io::Result<()> {
+        self.request(Request::Set(id.to_owned(), sandbox)).await
+    }
+
+    /// Removes a container's sandbox, if it has one.
+    pub async fn remove(&self, id: &str) -> io::Result<()> {
+        self.request(Request::Remove(id.to_owned())).await
+    }
+
+    async fn request(&self, request: Request) -> io::Result<()> {
+        let (reply, replied) = oneshot::channel();
+        // If the driver has ended, waiting for the reply fails.
+        let _ = self.requests.send((request, reply)).await;
+        replied.await.map_err(io::Error::other)?.map_err(io::Error::other)
+    }
+}
+
+struct Driver {
+    folder: PathBuf,
+    launch: Launch,
+    sandboxes: BTreeMap<String, Sandbox>,
+    connection: Option<Connection>,
+}
+
+impl Driver {
+    async fn run(mut self, mut queue: mpsc::Receiver<(Request, oneshot::Sender<Reply>)>) {
+        self.reconnect_or_warn().await;
+        loop {
+            tokio::select! {
+                next = queue.recv() => {
+                    let Some((request, reply)) = next else { return };
+                    let _ = reply.send(self.apply(request).await.unwrap_or_else(|error| Err(error.to_string())));
+                }
+                () = self.until_missing() => self.reconnect_or_warn().await,
+            }
+        }
+    }
+
+    /// Returns when containers need a server and there is none.
+    async fn until_missing(&mut self) {
+        if let Some(connection) = &mut self.connection {
+            let _ = connection.lines.next_line().await;
+            tracing::warn!("the DNS server has ended");
+            self.connection = None;
+        }
+        if self.sandboxes.is_empty() {
+            std::future::pending::<()>().await;
+        }
+        sleep(RESTART_DELAY).await;
+    }
+
+    async fn apply(&mut self, request: Request) -> io::Result<Reply> {
+        match &request {
+            Request::Set(id, sandbox) => drop(self.sandboxes.insert(id.clone(), sandbox.clone())),
+            Request::Remove(id) if self.sandboxes.remove(id).is_none() => return Ok(Ok(())),
+            Request::Remove(_) | Request::Retain(_) => {}
+        }
+        if let Some(connection) = &mut self.connection
+            && let Ok(reply) = connection.exchange(&request).await
+        {
+            return Ok(reply);
+        }
+        // The first attempt may reach a server that is about to end.
+        if self.reconnect().await.is_err() {
+            self.reconnect().await?;
+        }
+        match &mut self.connection {
+            Some(connection) => connection.exchange(&request).await,
+            None => Ok(Ok(())),
+        }
+    }
+
+    async fn reconnect_or_warn(&mut self) {
+        if let Err(error) = self.reconnect().await {
+            tracing::warn!(%error, "the DNS server is not available");
+        }
+    }
+
+    async fn reconnect(&mut self) -> io::Result<()> {
+        self.connection = None;
+        let Some(mut connection) = self.connect().await? else { return Ok(()) };
+        let retain = Request::Retain(self.sandboxes.keys().cloned().collect());
+        connection.exchange(&retain).await?.map_err(io::Error::other)?;
+        for (id, sandbox) in &self.sandboxes {
+            if let Err(error) =
+                connection.exchange(&Request::Set(id.clone(), sandbox.clone())).await?
+            {
+                tracing::warn!(container.id = id, error, "the DNS server can't serve a container");
+            }
+        }
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    /// Connects to the running server, or to a new one if containers need it.
+    async fn connect(&self) -> io::Result<Option<Connection>> {
+        // The folder's own path may be too long for the address of a socket.
+        let folder = File::open(&self.folder)?;
+        let path = format!("/proc/self/fd/{}/{SOCKET_FILE}", folder.as_raw_fd());
+        let (stream, pid) = match UnixStream::connect(&path).await {
+            Ok(stream) => {
+                let pid = stream.peer_cred()?.pid();
+                (stream, pid)
+            }
+            Err(_) if self.sandboxes.is_empty() => return Ok(None),
+            Err(_) => {
+                let _ = fs::remove_file(&path);
+                let listener = UnixListener::bind(&path)?;
+                // Connect first, so that the server ends if this daemon dies before its first request.
+                let stream = UnixStream::connect(&path).await?;
+                let mut child = (self.launch)(listener.into())?;
+                let pid = child.id().and_then(|pid| pid.try_into().ok());
+                tokio::spawn(async move { child.wait().await });
+                (stream, pid)
+            }
+        };
+        let pid = pid.filter(|pid| *pid > 1).map(Pid::from_raw).filter(|pid| *pid != Pid::this());
+        Ok(Some(Connection { lines: BufReader::new(stream).lines(), pid }))
+    }
+}
+
+struct Connection {
+    lines: Lines<BufReader<UnixStream>>,
+    /// The server's process.
+    pid: Option<Pid>,
+}
+
+impl Connection {
+    async fn exchange(&mut self, request: &Request) -> io::Result<Reply> {
+        let exchange = async {
+            send(self.lines.get_mut(), request).await?;
+            let line = self.lines.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            Ok(serde_json::from_str(&line)?)
+        };
+        let replied = timeout(REPLY_TIMEOUT, exchange).await;
+        if let (Err(_), Some(pid)) = (&replied, self.pid) {
+            let _ = kill(pid, Signal::SIGKILL);
+        }
+        replied?
+    }
+}

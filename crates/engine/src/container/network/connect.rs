@@ -1,0 +1,132 @@
+//! `docker network connect` and `docker network disconnect`. A failed change is undone.
+
+use std::sync::Arc;
+
+use bollard_stubs::models::EndpointSettings;
+
+use super::plan::{check_attachable, check_combination};
+use super::settings;
+use crate::container::{Container, Record, Status};
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::network::is_predefined;
+
+impl Engine {
+    /// Connects a container to a network: at once if it runs, or else from its next start on.
+    pub async fn connect_network(
+        &self,
+        network: &str,
+        container: &str,
+        settings: EndpointSettings,
+    ) -> Result<()> {
+        let container = self.container(container)?;
+        let network = self.inner.networks.find(network)?;
+        let name = &network.definition.name;
+        settings::parse(name, Some(&network), &settings)?;
+        if is_predefined(name) && settings.aliases.iter().flatten().next().is_some() {
+            return Err(Error::invalid(
+                "network-scoped alias is supported only for containers in user defined networks",
+            ));
+        }
+        let _operation = container.operation.lock().await;
+        let mut record = container.record();
+        check_attachable(&record, &network)?;
+        let is_running = record.is_running();
+        if record.networks.insert(name.clone(), settings::requested(settings)).is_some()
+            && is_running
+        {
+            return Err(Error::forbidden(format!(
+                "endpoint with name {} already exists in network {name}",
+                record.name
+            )));
+        }
+        self.change_networks(&container, record, name).await?;
+        if is_running {
+            network.publish(&self.inner.events, "connect", Some(container.id.as_str()));
+        }
+        Ok(())
+    }
+
+    /// Disconnects a container from a network, even if that no longer exists.
+    pub async fn disconnect_network(&self, network: &str, container: &str) -> Result<()> {
+        let container = self.container(container)?;
+        let _operation = container.operation.lock().await;
+        let mut record = container.record();
+        let name = match record.networks.contains_key(network) {
+            true => network.to_owned(),
+            false => self.inner.networks.find(network)?.definition.name.clone(),
+        };
+        if record.networks.remove(&name).is_none() {
+            let article = if record.is_running() { "" } else { "the " };
+            return Err(Error::system(format!(
+                "container {} is not connected to {article}network {name}",
+                record.id
+            )));
+        }
+        self.change_networks(&container, record, &name).await?;
+        if let Ok(network) = self.inner.networks.named(&name) {
+            network.publish(&self.inner.events, "disconnect", Some(container.id.as_str()));
+        }
+        self.release_swarm_networks(vec![name]).await;
+        Ok(())
+    }
+
+    /// Gives a container the networks of `wanted`, which differ from its present ones in `name`.
+    async fn change_networks(
+        &self,
+        container: &Arc<Container>,
+        mut wanted: Record,
+        name: &str,
+    ) -> Result<()> {
+        let id = container.id.as_str();
+        if wanted.state.status == Status::Removing {
+            return Err(Error::conflict(format!(
+                "Container {id} is marked for removal and cannot be connected or disconnected to the network"
+            )));
+        }
+        check_combination(&wanted)?;
+        if !wanted.is_running() {
+            return container.update(true, |record| record.networks = wanted.networks).map(drop);
+        }
+        if !self.inner.config.netns_path(id).exists() {
+            return Err(Error::conflict(format!("container {id} was started without networking")));
+        }
+        let before = container.record();
+        if wanted.networks.contains_key(name) {
+            self.attach_endpoint(&mut wanted, name).await?;
+        }
+        let gateway = self.choose_gateway(&wanted);
+        let changed = self.commit_networks(container, &mut wanted, gateway).await;
+        if changed.is_err() {
+            wanted.networks.clone_from(&before.networks);
+            wanted.sandbox.has_resolver = before.sandbox.has_resolver;
+            if let Err(error) =
+                self.commit_networks(container, &mut wanted, before.sandbox.gateway.clone()).await
+            {
+                tracing::error!(container.id = id, %error, "undoing a change of networks failed");
+            }
+        }
+        if !wanted.networks.contains_key(name) {
+            self.detach_endpoint(id, name).await?;
+        }
+        self.update_files(container, &before.sandbox);
+        changed
+    }
+
+    /// Makes gateway, names and the stored record follow `record`. Its sandbox may still have an endpoint that is to go.
+    async fn commit_networks(
+        &self,
+        container: &Container,
+        record: &mut Record,
+        gateway: Option<String>,
+    ) -> Result<()> {
+        self.move_gateway(container, record, gateway).await?;
+        self.publish_names(record).await?;
+        let saved = container.update(true, |stored| {
+            stored.networks.clone_from(&record.networks);
+            stored.sandbox.clone_from(&record.sandbox);
+            stored.sandbox.attachments.retain(|name, _| record.networks.contains_key(name));
+        });
+        saved.map(drop)
+    }
+}

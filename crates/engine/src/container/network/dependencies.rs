@@ -1,0 +1,79 @@
+//! Containers that need another one to run: `--network container:NAME`, and links.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::container::{Container, Record, files};
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::network::HOST;
+use crate::spec::NetworkNamespace;
+
+/// How long an automatic start waits for the containers that it needs. After a reboot they all start at once.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// The longest chain of containers that each share the namespace of the next. Renamed containers can form a circle.
+const CHAIN_MAX: usize = 16;
+
+impl Engine {
+    /// Gives a starting container the namespace, the host name and the files in `/etc` of another one.
+    pub(super) fn share_namespace(
+        &self,
+        container: &Container,
+        record: &mut Record,
+    ) -> Result<NetworkNamespace> {
+        let owner = self.namespace_owner(record)?;
+        files::share(container, &owner)?;
+        let owner = owner.record();
+        let path = self.inner.config.netns_path(owner.id.as_str());
+        record.config.hostname.clone_from(&owner.config.hostname);
+        match owner.network_mode() {
+            HOST => Ok(NetworkNamespace::Host),
+            _ if path.exists() => Ok(NetworkNamespace::Shared(path)),
+            _ => Err(Error::conflict(format!(
+                "container {} was started without networking",
+                owner.id
+            ))),
+        }
+    }
+
+    fn namespace_owner(&self, record: &Record) -> Result<Arc<Container>> {
+        let mut reference = record.network_container().unwrap_or_default().to_owned();
+        for _ in 0..CHAIN_MAX {
+            let other = self.container(&reference)?;
+            if other.id == record.id {
+                return Err(Error::invalid("cannot join own network"));
+            }
+            if !other.read(Record::is_running) {
+                return Err(Error::conflict(format!(
+                    "cannot join network of a non running container: {}",
+                    other.id
+                )));
+            }
+            match other.read(|record| record.network_container().map(str::to_owned)) {
+                Some(next) => reference = next,
+                None => return Ok(other),
+            }
+        }
+        Err(Error::invalid(format!(
+            "cannot join a network through more than {CHAIN_MAX} containers"
+        )))
+    }
+
+    /// Waits until the containers run that this one needs, or for [`WAIT_MAX`].
+    pub(crate) async fn await_dependencies(&self, container: &Container) {
+        let references: Vec<String> = container.read(|record| {
+            let linked = record.links.values().map(|id| id.as_str());
+            linked.chain(record.network_container()).map(str::to_owned).collect()
+        });
+        let deadline = tokio::time::Instant::now() + WAIT_MAX;
+        for reference in references {
+            let Ok(other) = self.container(&reference) else { continue };
+            let mut progress = other.progress.subscribe();
+            // After a reboot, a record says "running" until the daemon has found that the shim is gone.
+            let runs = progress.wait_for(|progress| {
+                progress.removed || progress.running && other.shim().is_some()
+            });
+            let _ = tokio::time::timeout_at(deadline, runs).await;
+        }
+    }
+}

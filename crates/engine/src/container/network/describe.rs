@@ -1,0 +1,47 @@
+//! A container's endpoints in `docker inspect` and `docker ps`.
+
+use std::collections::HashMap;
+
+use bollard_stubs::models::EndpointSettings;
+
+use super::resolver::dns_names;
+use crate::container::{Record, Status};
+use crate::engine::Engine;
+use crate::network::is_predefined;
+
+impl Engine {
+    /// The endpoints by the names of their networks.
+    pub(crate) fn endpoints(&self, record: &Record) -> HashMap<String, EndpointSettings> {
+        let networks = record.networks.iter();
+        networks
+            .map(|(name, requested)| (name.clone(), self.endpoint(record, name, requested)))
+            .collect()
+    }
+
+    fn endpoint(
+        &self,
+        record: &Record,
+        name: &str,
+        requested: &EndpointSettings,
+    ) -> EndpointSettings {
+        let mut endpoint = requested.clone();
+        // A container joins its networks at its first start.
+        if record.state.status != Status::Created {
+            endpoint.network_id =
+                self.inner.networks.named(name).ok().map(|network| network.definition.id.clone());
+            endpoint.dns_names = (!is_predefined(name)).then(|| dns_names(record, requested));
+        }
+        let Some(attachment) = record.sandbox.attachments.get(name) else { return endpoint };
+        EndpointSettings {
+            endpoint_id: Some(attachment.endpoint_id.clone()),
+            gateway: Some(attachment.gateway.to_string()),
+            ip_address: Some(attachment.ipv4.to_string()),
+            ip_prefix_len: Some(attachment.prefix_len.into()),
+            mac_address: Some(attachment.mac.to_string()),
+            ipv6_gateway: attachment.ipv6.map(|ipv6| ipv6.gateway.to_string()),
+            global_ipv6_address: attachment.ipv6.map(|ipv6| ipv6.address.addr().to_string()),
+            global_ipv6_prefix_len: attachment.ipv6.map(|ipv6| ipv6.address.prefix_len().into()),
+            ..endpoint
+        }
+    }
+}

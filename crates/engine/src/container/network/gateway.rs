@@ -1,0 +1,66 @@
+//! The network through which a container reaches the outside. It has the default route and the published ports.
+
+use std::cmp::Reverse;
+
+use swarm_network::netlink::Netlink;
+use swarm_network::netns;
+
+use super::port_requests::port_requests;
+use crate::container::{Container, Record, proxy};
+use crate::engine::Engine;
+use crate::error::Result;
+
+impl Engine {
+    /// Chooses as Docker does: by `--gw-priority`, then networks with IPv6, then by name. But the present gateway wins
+    /// a tie of priorities, since a change breaks the container's connections.
+    pub(super) fn choose_gateway(&self, record: &Record) -> Option<String> {
+        let ranked = record.networks.iter().filter_map(|(name, settings)| {
+            let network = self.inner.networks.named(name).ok()?;
+            let is_present = record.sandbox.gateway.as_ref() == Some(name);
+            let rank =
+                (settings.gw_priority.unwrap_or(0), is_present, network.definition.has_ipv6());
+            (network.bridge.is_some() && !network.definition.internal)
+                .then_some((rank, Reverse(name)))
+        });
+        ranked.max().map(|(_, Reverse(name))| name.clone())
+    }
+
+    /// Moves the default route and the published ports of a running container to this network, and updates the sandbox
+    /// in `record`. After an error the container has no gateway.
+    pub(super) async fn move_gateway(
+        &self,
+        container: &Container,
+        record: &mut Record,
+        to: Option<String>,
+    ) -> Result<()> {
+        if record.sandbox.gateway == to {
+            return Ok(());
+        }
+        let id = container.id.as_str();
+        record.sandbox.gateway = None;
+        proxy::kill_and_wait(container).await;
+        for (name, attachment) in &mut record.sandbox.attachments {
+            if !attachment.published().is_empty() {
+                *attachment = self
+                    .inner
+                    .networks
+                    .named(name)?
+                    .require_bridge()?
+                    .publish(id, &record.name, &[])
+                    .await?;
+            }
+        }
+        let Some(name) = to else { return Ok(()) };
+        let network = self.inner.networks.named(&name)?;
+        let ports = port_requests(record, network.definition.host_binding()?)?;
+        let attachment = network.require_bridge()?.publish(id, &record.name, &ports).await?;
+        let gateway = attachment.gateway;
+        record.sandbox.attachments.insert(name.clone(), attachment);
+        netns::run_in(self.inner.config.netns_path(id), || {
+            Netlink::open()?.add_default_route(gateway)
+        })??;
+        self.start_proxy(container, Some(&name)).await?;
+        record.sandbox.gateway = Some(name);
+        Ok(())
+    }
+}

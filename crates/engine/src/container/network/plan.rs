@@ -1,0 +1,92 @@
+//! The networks of a new container: checks the request, and replaces IDs of networks with their names.
+
+use std::collections::HashMap;
+
+use bollard_stubs::models::EndpointSettings;
+
+use super::settings;
+use crate::container::Record;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::network::{HOST, NONE, Network, is_predefined};
+
+impl Engine {
+    /// Completes `networks` and `links` of a new record. As in Docker, a network has to exist only at the start.
+    pub(crate) fn plan_networks(&self, record: &mut Record) -> Result<()> {
+        let requested = std::mem::take(&mut record.networks);
+        if let Some(other) = record.network_container() {
+            if let Ok(other) = self.container(other) {
+                record.host.network_mode = Some(format!("container:{}", other.id));
+                record.config.hostname = other.read(|other| other.config.hostname.clone());
+            }
+            return Ok(());
+        }
+        let first = self.network_name(record, record.network_mode());
+        let mut networks: HashMap<String, EndpointSettings> = HashMap::new();
+        for (key, settings) in requested {
+            let name = if ["", "default"].contains(&key.as_str()) {
+                first.clone()
+            } else {
+                self.network_name(record, &key)
+            };
+            // The MAC address of an old client may arrive under another key for the same network.
+            let mut settings = settings::requested(settings);
+            if let Some(mut other) = networks.remove(&name) {
+                let mac_address = settings.mac_address.take().max(other.mac_address.take());
+                let rest = if settings == EndpointSettings::default() { other } else { settings };
+                settings = EndpointSettings { mac_address, ..rest };
+            }
+            networks.insert(name, settings);
+        }
+        if [HOST, NONE].contains(&first.as_str()) {
+            record.host.network_mode = Some(first.clone());
+            networks.retain(|name, _| *name == first || !is_predefined(name));
+            networks.entry(first).or_default();
+        } else if networks.is_empty() {
+            networks.entry(first).or_default();
+        }
+        record.networks = networks;
+        check_combination(record)?;
+        for (name, settings) in &record.networks {
+            let network = self.inner.networks.named(name).ok();
+            network.as_ref().map(|network| check_attachable(record, network)).transpose()?;
+            settings::parse(name, network.as_deref(), settings)?;
+        }
+        self.plan_links(record)
+    }
+
+    /// Tasks always give names. Their networks may not exist yet, and a name such as `db` may begin another one's ID.
+    pub(super) fn network_name(&self, record: &Record, reference: &str) -> String {
+        let found = self.inner.networks.find(reference).ok().filter(|_| !record.is_task());
+        found.map_or_else(|| reference.to_owned(), |network| network.definition.name.clone())
+    }
+}
+
+/// `host` and `none` exclude all other networks.
+pub(super) fn check_combination(record: &Record) -> Result<()> {
+    let is_on = |name| record.networks.contains_key(name);
+    let shares = record.network_mode() == HOST || record.network_container().is_some();
+    Err(Error::invalid(match () {
+        () if shares && record.networks.keys().any(|name| name != HOST) => {
+            "container sharing network namespace with another container or host cannot be connected to any other network"
+        }
+        () if is_on(HOST) != (record.network_mode() == HOST) => {
+            "container cannot be disconnected from host network or connected to host network"
+        }
+        () if is_on(NONE) && record.networks.len() > 1 => {
+            "container cannot be connected to multiple networks with one of the networks in private (none) mode"
+        }
+        () => return Ok(()),
+    }))
+}
+
+pub(super) fn check_attachable(record: &Record, network: &Network) -> Result<()> {
+    let definition = &network.definition;
+    if definition.of_swarm && !definition.attachable && !record.is_task() {
+        return Err(Error::forbidden(format!(
+            "network {} not manually attachable",
+            definition.name
+        )));
+    }
+    Ok(())
+}

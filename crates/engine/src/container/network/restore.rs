@@ -1,0 +1,78 @@
+//! Makes the bridges and the DNS server match the records, when a daemon starts.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::container::{Container, ContainerId, Record};
+use crate::engine::Engine;
+use crate::network::is_predefined;
+
+impl Engine {
+    /// Keeps the endpoints of the containers that run or whose records can't be read, and removes all others.
+    pub(crate) async fn restore_networks(
+        &self,
+        running: &[Arc<Container>],
+        unreadable: &[ContainerId],
+    ) {
+        // The end of a container is handled afterwards.
+        let mut operations = Vec::new();
+        for container in running {
+            operations.push(container.operation.lock().await);
+        }
+        let running: Vec<_> = running.iter().filter(|c| c.read(Record::is_running)).collect();
+        let mut records: Vec<Record> = running.iter().map(|container| container.record()).collect();
+        self.restore_endpoints(&mut records, unreadable).await;
+        for (container, record) in running.into_iter().zip(&mut records) {
+            let gateway = self
+                .choose_gateway(record)
+                .filter(|name| record.sandbox.attachments.contains_key(name));
+            let moved = self.move_gateway(container, record, gateway.clone()).await;
+            if let Err(error) = moved.and(self.start_proxy(container, gateway.as_deref()).await) {
+                tracing::error!(container.id = %container.id, %error, "publishing its ports failed");
+            }
+            container.update_and_save_if(false, |stored| {
+                std::mem::replace(&mut stored.sandbox, record.sandbox.clone()) != record.sandbox
+            });
+        }
+        self.start_resolver(&records);
+        let names = self.inner.networks.all().iter().map(|n| n.definition.name.clone()).collect();
+        self.release_swarm_networks(names).await;
+    }
+
+    async fn restore_endpoints(&self, records: &mut [Record], unreadable: &[ContainerId]) {
+        for network in self.inner.networks.all() {
+            let (Some(bridge), name) = (&network.bridge, &network.definition.name) else {
+                continue;
+            };
+            let mut known: HashMap<_, _> = bridge.attachments().into_iter().collect();
+            let mut attached: Vec<_> =
+                unreadable.iter().filter_map(|id| known.remove_entry(id.as_str())).collect();
+            for record in records.iter_mut() {
+                let (sandbox, of_bridge) = (&mut record.sandbox, known.remove(record.id.as_str()));
+                if !record.networks.contains_key(name) {
+                    // The daemon was killed during a change, which may have moved the default route.
+                    sandbox.gateway.take_if(|_| of_bridge.is_some());
+                    continue;
+                }
+                // A daemon that was killed during a start has not saved the endpoint in the record.
+                let Some(attachment) = sandbox.attachments.get(name).cloned().or(of_bridge.clone())
+                else {
+                    continue;
+                };
+                if of_bridge.is_some_and(|of_bridge| of_bridge != attachment) {
+                    sandbox.gateway = None;
+                } else if !attachment.published().is_empty()
+                    && !sandbox.attachments.contains_key(name)
+                {
+                    sandbox.gateway = Some(name.clone());
+                }
+                sandbox.has_resolver |= !is_predefined(name);
+                sandbox.attachments.insert(name.clone(), attachment.clone());
+                attached.push((record.id.to_string(), attachment));
+            }
+            if let Err(error) = bridge.restore(&attached).await {
+                tracing::error!(network.name = name, %error, "restoring the network's endpoints failed");
+            }
+        }
+    }
+}

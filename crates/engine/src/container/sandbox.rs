@@ -1,0 +1,21 @@
+//! The state of a running container's network namespace, which Docker calls its sandbox.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarm_network::Attachment;
+
+/// Empty while the container does not run, or shares a namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Sandbox {
+    /// The endpoints, by the names of their networks.
+    pub(crate) attachments: BTreeMap<String, Attachment>,
+    /// The network that has the default route and the published ports.
+    pub(crate) gateway: Option<String>,
+    /// Whether the embedded DNS server serves the container. This lasts until the container ends, because programs read
+    /// `/etc/resolv.conf` once.
+    pub(crate) has_resolver: bool,
+    /// The environment variables that describe linked containers.
+    pub(crate) link_env: Vec<String>,
+}

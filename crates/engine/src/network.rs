@@ -1,0 +1,18 @@
+//! The networks of this node: `bridge`, `host`, `none`, and user-defined bridges. One file per operation.
+//!
+//! Names are unique, and containers refer to networks by name. How a container joins one is in `container::network`.
+
+mod addressing;
+mod create;
+mod definition;
+mod inspect;
+mod options;
+mod remove;
+mod store;
+
+pub(crate) use addressing::parse_optional;
+pub use create::check_request;
+pub use definition::is_predefined;
+pub(crate) use definition::{BRIDGE, HOST, NONE};
+pub(crate) use options::check_interface_name;
+pub(crate) use store::{Network, NetworkStore};

@@ -1,0 +1,179 @@
+//! `docker network create`.
+
+use std::net::Ipv6Addr;
+
+use bollard_stubs::models::{IpamConfig, NetworkCreateRequest};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use swarm_network::netlink::Netlink;
+use swarm_network::{BridgeConfig, free_subnet};
+
+use super::addressing::{self, Subnet};
+use super::definition::{BRIDGE, Definition, HOST, VERSION, is_predefined};
+use super::options::ENABLE_IPV6;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::timestamp;
+
+/// The longest name in DNS, where `CONTAINER.NETWORK` is looked up.
+const NAME_BYTES_MAX: usize = 253;
+
+impl Engine {
+    /// Creates a network of this node, and returns its ID.
+    pub async fn create_network(&self, request: NetworkCreateRequest) -> Result<String> {
+        let id = hex::encode(rand::random::<[u8; 32]>());
+        let definition = define(&id, request)?;
+        let _changes = self.inner.networks.changes.write().await;
+        self.add_network(definition).await.map(|()| id)
+    }
+
+    /// Creates this node's part of a network of the swarm, unless it exists. It is removed with its last container.
+    pub async fn ensure_swarm_network(
+        &self,
+        id: &str,
+        request: NetworkCreateRequest,
+    ) -> Result<()> {
+        if !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(Error::invalid(format!("invalid network ID {id:?}")));
+        }
+        let definition = Definition { of_swarm: true, ..define(id, request)? };
+        let _changes = self.inner.networks.changes.write().await;
+        match self.inner.networks.named(&definition.name) {
+            Ok(present) if present.definition.id == id => return Ok(()),
+            Ok(outdated) if outdated.definition.of_swarm => self.remove_unused(&outdated).await?,
+            _ => {}
+        }
+        self.add_network(definition).await
+    }
+
+    /// The IPv4 subnets of all networks of this node.
+    pub fn subnets(&self) -> Vec<Ipv4Net> {
+        let ipv4 = |prefix| match prefix {
+            IpNet::V4(prefix) => Some(prefix),
+            IpNet::V6(_) => None,
+        };
+        self.prefixes().into_iter().filter_map(ipv4).collect()
+    }
+
+    fn prefixes(&self) -> Vec<IpNet> {
+        let networks = self.inner.networks.all();
+        networks
+            .iter()
+            .flat_map(|network| &network.definition.subnets)
+            .map(|subnet| subnet.prefix)
+            .collect()
+    }
+
+    async fn add_network(&self, mut definition: Definition) -> Result<()> {
+        let store = &self.inner.networks;
+        if store.named(&definition.name).is_ok() {
+            return Err(Error::conflict(format!(
+                "network with name {} already exists",
+                definition.name
+            )));
+        }
+        if self
+            .prefixes()
+            .into_iter()
+            .any(|taken| definition.subnets.iter().any(|own| own.overlaps(taken)))
+        {
+            return Err(Error::forbidden("Pool overlaps with other one on this address space"));
+        }
+        if definition.subnets.iter().all(Subnet::is_ipv6) {
+            let prefix = free_subnet(&self.subnets())?;
+            definition.subnets.push(Subnet::new(prefix.into(), &IpamConfig::default())?);
+        }
+        definition.subnets.sort_by_key(Subnet::is_ipv6);
+        let interface = definition.bridge_config(&store.defaults)?.name;
+        if Netlink::open()?.link_by_name(&interface)?.is_some() {
+            return Err(Error::forbidden(format!(
+                "cannot create network {}: the interface {interface} already exists",
+                definition.name
+            )));
+        }
+        store.add(definition).await?.publish(&self.inner.events, "create", None);
+        Ok(())
+    }
+}
+
+/// Checks the parts of a request for a bridge network that do not depend on the node.
+pub fn check_request(request: &NetworkCreateRequest) -> Result<()> {
+    define("", request.clone()).map(drop)
+}
+
+/// The definition that a request asks for. It lacks the IPv4 subnet if the request names none.
+fn define(id: &str, request: NetworkCreateRequest) -> Result<Definition> {
+    check_name(&request.name)?;
+    check_features(&request)?;
+    let ipam = request.ipam.unwrap_or_default();
+    let mut definition = Definition {
+        version: VERSION,
+        id: id.to_owned(),
+        name: request.name,
+        created: timestamp::now(),
+        driver: BRIDGE.to_owned(),
+        internal: request.internal.unwrap_or(false),
+        attachable: request.attachable.unwrap_or(false),
+        ipam_options: ipam.options,
+        options: request.options.unwrap_or_default(),
+        labels: request.labels.unwrap_or_default(),
+        ..Definition::default()
+    };
+    let has_ipv6 = request.enable_ipv6.or(definition.flag(ENABLE_IPV6)?).unwrap_or(false);
+    definition.subnets = addressing::requested(&ipam.config.unwrap_or_default(), has_ipv6)?;
+    if has_ipv6 && !definition.has_ipv6() {
+        // A random prefix of unique local addresses (RFC 4193).
+        let address = Ipv6Addr::from_bits(0xfd << 120 | rand::random::<u128>() >> 8);
+        let prefix = Ipv6Net::new_assert(address, 64).trunc();
+        definition.subnets.push(Subnet::new(prefix.into(), &IpamConfig::default())?);
+    }
+    definition.bridge_config(&BridgeConfig::new(""))?;
+    Ok(definition)
+}
+
+fn check_name(name: &str) -> Result<()> {
+    if is_predefined(name) || name == "default" || name.starts_with("container:") {
+        return Err(Error::forbidden(format!(
+            "operation is not permitted on predefined {name} network "
+        )));
+    }
+    if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
+        return Err(Error::invalid(format!(
+            "invalid name: a network's name must have 1 to {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+fn check_features(request: &NetworkCreateRequest) -> Result<()> {
+    let no_plugin = |name| Err(Error::not_found(format!("plugin {name:?} not found")));
+    match request.driver.as_deref().unwrap_or_default() {
+        "" | BRIDGE => {}
+        driver @ (HOST | "null") => {
+            return Err(Error::forbidden(format!(
+                "only one instance of {driver:?} network is allowed"
+            )));
+        }
+        driver @ ("overlay" | "macvlan" | "ipvlan") => {
+            return Err(Error::unsupported(format!("the network driver {driver:?}")));
+        }
+        other => return no_plugin(other),
+    }
+    match request.ipam.as_ref().and_then(|ipam| ipam.driver.as_deref()).unwrap_or_default() {
+        "" | "default" => {}
+        other => return no_plugin(other),
+    }
+    let config_from = request.config_from.as_ref().and_then(|from| from.network.as_deref());
+    let scope = request.scope.as_deref().unwrap_or_default();
+    Err(match () {
+        () if request.ingress == Some(true) => {
+            Error::forbidden("Ingress network can only be global scope network")
+        }
+        () if request.config_only == Some(true) => Error::unsupported("ConfigOnly"),
+        () if config_from.is_some_and(|name| !name.is_empty()) => Error::unsupported("ConfigFrom"),
+        () if request.enable_ipv4 == Some(false) => Error::unsupported("a network without IPv4"),
+        () if !["", "local", "swarm"].contains(&scope) => {
+            Error::invalid(format!("invalid scope {scope:?}: it must be local or swarm"))
+        }
+        () => return Ok(()),
+    })
+}

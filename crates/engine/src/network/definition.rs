@@ -1,0 +1,63 @@
+//! What defines a network. User-defined ones are stored as `network/definitions/<id>.json`.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use serde::{Deserialize, Serialize};
+
+use super::addressing::Subnet;
+use crate::timestamp;
+
+/// Version of the file's format.
+pub(super) const VERSION: u32 = 1;
+
+pub(crate) const BRIDGE: &str = "bridge";
+pub(crate) const HOST: &str = "host";
+pub(crate) const NONE: &str = "none";
+
+/// Whether this is the name of a network that every node has.
+pub fn is_predefined(name: &str) -> bool {
+    [BRIDGE, HOST, NONE].contains(&name)
+}
+
+/// A network's settings, which never change.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    pub(super) version: u32,
+    pub(crate) id: String,
+    pub(crate) name: String,
+    /// RFC 3339.
+    pub(crate) created: String,
+    pub(crate) driver: String,
+    /// The network belongs to the swarm, and exists on this node while tasks use it.
+    pub(crate) of_swarm: bool,
+    pub(crate) internal: bool,
+    pub(crate) attachable: bool,
+    /// At most one for each address family, IPv4 first.
+    pub(crate) subnets: Vec<Subnet>,
+    pub(crate) ipam_options: Option<HashMap<String, String>>,
+    pub(crate) options: HashMap<String, String>,
+    pub(crate) labels: HashMap<String, String>,
+}
+
+impl Definition {
+    /// A predefined network. Its ID is constant for an engine and differs between engines.
+    pub(super) fn predefined(engine_id: &str, name: &str, driver: &str) -> Self {
+        let part = |index: u8| {
+            let mut hasher = DefaultHasher::new();
+            (engine_id, name, index).hash(&mut hasher);
+            format!("{:016x}", hasher.finish())
+        };
+        Self {
+            id: (0..4).map(part).collect(),
+            name: name.to_owned(),
+            created: timestamp::ZERO.to_owned(),
+            driver: driver.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_ipv6(&self) -> bool {
+        self.subnets.iter().any(Subnet::is_ipv6)
+    }
+}

@@ -1,0 +1,58 @@
+//! `docker network ls` and `docker network inspect`.
+
+use bollard_stubs::models::{ConfigReference, EndpointResource, Ipam, NetworkInspect};
+use swarm_network::{Attachment, Bridge};
+
+use super::addressing::Subnet;
+use super::store::Network;
+use crate::engine::Engine;
+
+impl Engine {
+    /// All networks of this node, with the containers that run on them.
+    pub fn networks(&self) -> Vec<NetworkInspect> {
+        self.inner.networks.all().iter().map(|network| self.describe_network(network)).collect()
+    }
+
+    fn describe_network(&self, network: &Network) -> NetworkInspect {
+        let definition = network.definition.clone();
+        let attachments = network.bridge.iter().flat_map(Bridge::attachments);
+        let containers =
+            attachments.map(|(id, attachment)| (id.clone(), self.describe_member(&id, attachment)));
+        NetworkInspect {
+            enable_ipv4: Some(true),
+            enable_ipv6: Some(definition.has_ipv6()),
+            name: Some(definition.name),
+            id: Some(definition.id),
+            created: Some(definition.created),
+            scope: Some(if definition.of_swarm { "swarm" } else { "local" }.to_owned()),
+            driver: Some(definition.driver),
+            ipam: Some(Ipam {
+                driver: Some("default".to_owned()),
+                config: Some(definition.subnets.iter().map(Subnet::json).collect()),
+                options: definition.ipam_options,
+            }),
+            internal: Some(definition.internal),
+            attachable: Some(definition.attachable),
+            ingress: Some(false),
+            config_from: Some(ConfigReference { network: Some(String::new()) }),
+            config_only: Some(false),
+            options: Some(definition.options),
+            labels: Some(definition.labels),
+            containers: Some(containers.collect()),
+            ..NetworkInspect::default()
+        }
+    }
+
+    fn describe_member(&self, id: &str, attachment: Attachment) -> EndpointResource {
+        let name = self.container(id).map(|container| container.read(|record| record.name.clone()));
+        EndpointResource {
+            name: Some(name.unwrap_or_default()),
+            endpoint_id: Some(attachment.endpoint_id),
+            mac_address: Some(attachment.mac.to_string()),
+            ipv4_address: Some(format!("{}/{}", attachment.ipv4, attachment.prefix_len)),
+            ipv6_address: Some(
+                attachment.ipv6.map(|ipv6| ipv6.address.to_string()).unwrap_or_default(),
+            ),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The options of the driver `bridge` (`--opt`), and the bridge that a definition describes. Pure.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use ipnet::{Ipv4Net, Ipv6Net};
+use swarm_network::BridgeConfig;
+
+use super::addressing::parse_optional;
+use super::definition::Definition;
+use crate::error::{Error, Result};
+
+const NAME: &str = "com.docker.network.bridge.name";
+const ICC: &str = "com.docker.network.bridge.enable_icc";
+const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+const MTU: &str = "com.docker.network.driver.mtu";
+const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
+const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
+pub(super) const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
+/// Docker's other options, with the only value that this engine supports. Like Docker, it ignores unknown ones.
+const FIXED: [(&str, &str); 8] = [
+    (DEFAULT_BRIDGE, "false"),
+    ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
+    ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
+    ("com.docker.network.bridge.inhibit_ipv4", "false"),
+    ("com.docker.network.bridge.trusted_host_interfaces", ""),
+    ("com.docker.network.enable_ipv4", "true"),
+    ("com.docker.network.host_ipv4", ""),
+    ("com.docker.network.host_ipv6", ""),
+];
+
+impl Definition {
+    /// The bridge of a user-defined network. Fails if an option is wrong.
+    pub(super) fn bridge_config(&self, defaults: &BridgeConfig) -> Result<BridgeConfig> {
+        for (key, supported) in FIXED {
+            if let Some(value) = self.option(key).filter(|value| *value != supported) {
+                return Err(Error::unsupported(format!("the option {key}={value}")));
+            }
+        }
+        self.host_binding()?;
+        check_interface_name(&format!("{}0", self.interface_prefix()))?;
+        let name = self.option(NAME).map_or_else(|| format!("br-{:.12}", self.id), str::to_owned);
+        check_interface_name(&name)?;
+        let mtu =
+            parse_optional(MTU, self.option(MTU))?.filter(|mtu| *mtu != 0).unwrap_or(defaults.mtu);
+        let least = if self.has_ipv6() { 1280 } else { 68 };
+        if !(least..=65535).contains(&mtu) {
+            return Err(Error::invalid(format!(
+                "invalid {MTU}: {mtu} is not between {least} and 65535"
+            )));
+        }
+        let mut config = BridgeConfig {
+            name,
+            mtu,
+            icc: self.flag(ICC)?.unwrap_or(true),
+            ip_masq: self.flag(MASQUERADE)?.unwrap_or(true),
+            internal: self.internal,
+            lowest_first: true,
+            ..defaults.clone()
+        };
+        for subnet in &self.subnets {
+            let length = subnet.prefix.prefix_len();
+            match subnet.gateway {
+                IpAddr::V4(gateway) => config.bip = Ipv4Net::new(gateway, length).ok(),
+                IpAddr::V6(gateway) => config.ipv6 = Ipv6Net::new(gateway, length).ok(),
+            }
+            config.ranges.extend(subnet.range);
+            config.reserved.extend(subnet.reserved.values());
+        }
+        Ok(config)
+    }
+
+    /// The host's address for published ports that name none; `None` means all addresses.
+    pub(crate) fn host_binding(&self) -> Result<Option<IpAddr>> {
+        parse_optional(
+            HOST_BINDING,
+            self.option(HOST_BINDING).filter(|address| *address != "0.0.0.0"),
+        )
+    }
+
+    /// How the names of containers' interfaces begin.
+    pub(crate) fn interface_prefix(&self) -> &str {
+        self.option(INTERFACE_PREFIX).unwrap_or("eth")
+    }
+
+    pub(super) fn flag(&self, key: &str) -> Result<Option<bool>> {
+        let parse = |text| {
+            swarm_base::boolean(text).ok_or_else(|| {
+                Error::invalid(format!("invalid {key}: {text} is neither true nor false"))
+            })
+        };
+        self.option(key).map(parse).transpose()
+    }
+
+    fn option(&self, key: &str) -> Option<&str> {
+        self.options.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+}
+
+/// The options that `docker network inspect bridge` shows.
+pub(super) fn of_default_bridge(config: &BridgeConfig) -> HashMap<String, String> {
+    let options = [
+        (DEFAULT_BRIDGE, "true".to_owned()),
+        (ICC, config.icc.to_string()),
+        (MASQUERADE, config.ip_masq.to_string()),
+        (HOST_BINDING, "0.0.0.0".to_owned()),
+        (NAME, config.name.clone()),
+        (MTU, config.mtu.to_string()),
+    ];
+    options.map(|(key, value)| (key.to_owned(), value)).into()
+}
+
+/// Stricter than the kernel, because the name becomes a part of packet rules and of paths.
+pub(crate) fn check_interface_name(name: &str) -> Result<()> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
+    if is_plain && (1..=15).contains(&name.len()) && ![".", "..", "all", "default"].contains(&name)
+    {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "invalid interface name {name:?}: use at most 15 letters, digits, '_', '.' or '-'"
+    )))
+}

@@ -1,0 +1,76 @@
+//! `docker network rm` and `docker network prune`.
+
+use bollard_stubs::models::EventMessageTypeEnum;
+
+use super::definition::{Definition, is_predefined};
+use super::store::Network;
+use crate::container::selection::PruneSelection;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::image::filter::Filters;
+
+impl Engine {
+    /// Removes a network on which no container runs.
+    pub async fn remove_network(&self, reference: &str) -> Result<()> {
+        let _changes = self.inner.networks.changes.write().await;
+        self.remove_unused(&*self.inner.networks.find(reference)?).await
+    }
+
+    /// Removes the node's own networks that pass the filters and on which no container runs. Returns their names.
+    pub async fn prune_networks(&self, filters: &Filters) -> Result<Vec<String>> {
+        let selection = PruneSelection::new(filters)?;
+        let mut removed = Vec::new();
+        for network in self.inner.networks.all() {
+            let Definition { id, name, created, labels, of_swarm, .. } = &network.definition;
+            if !of_swarm
+                && selection.admits(created, labels)
+                && self.remove_network(id).await.is_ok()
+            {
+                removed.push(name.clone());
+            }
+        }
+        self.inner.events.publish_pruned(EventMessageTypeEnum::NETWORK, 0);
+        Ok(removed)
+    }
+
+    /// Removes this node's part of those networks that belong to the swarm and that no container refers to.
+    pub(crate) async fn release_swarm_networks(&self, names: Vec<String>) {
+        let unused = |name: &str| {
+            let network = self.inner.networks.named(name).ok().filter(|n| n.definition.of_swarm)?;
+            let is_used = self
+                .containers()
+                .iter()
+                .any(|c| c.read(|record| record.networks.contains_key(name)));
+            (!is_used).then_some(network)
+        };
+        for name in names {
+            if unused(&name).is_none() {
+                continue;
+            }
+            let _changes = self.inner.networks.changes.write().await;
+            if let Some(network) = unused(&name)
+                && let Err(error) = self.remove_unused(&network).await
+            {
+                tracing::warn!(network.name = name, %error, "removing an unused network failed");
+            }
+        }
+    }
+
+    /// The caller holds the store's lock for changes.
+    pub(super) async fn remove_unused(&self, network: &Network) -> Result<()> {
+        let Definition { id, name, .. } = &network.definition;
+        if is_predefined(name) {
+            return Err(Error::forbidden(format!(
+                "{name} is a pre-defined network and cannot be removed"
+            )));
+        }
+        if network.bridge.as_ref().is_some_and(|bridge| !bridge.attachments().is_empty()) {
+            return Err(Error::forbidden(format!(
+                "error while removing network: network {name} id {id} has active endpoints"
+            )));
+        }
+        self.inner.networks.remove(&network.definition).await?;
+        network.publish(&self.inner.events, "destroy", None);
+        Ok(())
+    }
+}

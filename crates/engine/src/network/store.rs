@@ -1,0 +1,179 @@
+//! The networks in memory, by name, and the files of the user-defined ones.
+//!
+//! A file is written before its bridge is created, and removed after it. So a killed daemon leaves no unknown bridge.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
+use swarm_base::file::{self, Durability};
+use swarm_network::{Bridge, BridgeConfig};
+
+use super::addressing::Subnet;
+use super::definition::{BRIDGE, Definition, HOST, NONE, VERSION};
+use super::options;
+use crate::config::EngineConfig;
+use crate::error::{Error, Result, io as io_error};
+use crate::events::EventBus;
+use crate::record_file;
+
+/// A network of this node.
+#[derive(Debug)]
+pub(crate) struct Network {
+    pub(crate) definition: Definition,
+    /// `None` for `host` and `none`, and if the bridge could not be restored.
+    pub(crate) bridge: Option<Bridge>,
+}
+
+impl Network {
+    pub(crate) fn require_bridge(&self) -> Result<&Bridge> {
+        let name = &self.definition.name;
+        self.bridge.as_ref().ok_or_else(|| {
+            Error::system(format!("network {name} has no bridge; the daemon's log says why"))
+        })
+    }
+
+    /// Publishes an event about this network with Docker's attributes.
+    pub(crate) fn publish(&self, bus: &EventBus, action: &str, container: Option<&str>) {
+        let Definition { id, name, driver, .. } = &self.definition;
+        let mut attributes =
+            HashMap::from([("name".into(), name.clone()), ("type".into(), driver.clone())]);
+        attributes.extend(container.map(|id| ("container".into(), id.into())));
+        bus.publish(NETWORK, action, id, attributes);
+    }
+}
+
+/// All networks of the engine.
+#[derive(Debug)]
+pub(crate) struct NetworkStore {
+    folder: PathBuf,
+    /// What all bridges have in common.
+    pub(super) defaults: BridgeConfig,
+    by_name: Mutex<BTreeMap<String, Arc<Network>>>,
+    /// Locked exclusively to add or remove a network, and shared to attach a container.
+    pub(crate) changes: tokio::sync::RwLock<()>,
+}
+
+impl NetworkStore {
+    /// Loads the networks and restores their bridges. A network that fails does not affect the others.
+    pub(crate) async fn open(config: &EngineConfig, bridge: Option<Bridge>) -> Result<Self> {
+        let mut defaults = BridgeConfig::new(config.data_root.join("network"));
+        if let Some(bridge) = &bridge {
+            defaults.ports = bridge.config().ports.clone();
+        }
+        let folder = defaults.state_dir.join("definitions");
+        let store =
+            Self { folder, defaults, by_name: Mutex::default(), changes: Default::default() };
+        store.insert(Definition::predefined(&config.id, HOST, HOST), None);
+        store.insert(Definition::predefined(&config.id, NONE, "null"), None);
+        if let Some(bridge) = bridge {
+            let (prefix, gateway) = (bridge.subnet().into(), bridge.gateway().into());
+            let definition = Definition {
+                subnets: vec![Subnet { prefix, gateway, range: None, reserved: BTreeMap::new() }],
+                options: options::of_default_bridge(bridge.config()),
+                ..Definition::predefined(&config.id, BRIDGE, BRIDGE)
+            };
+            store.insert(definition, Some(bridge));
+        }
+        if !store.folder.exists() {
+            return Ok(store);
+        }
+        for entry in
+            fs::read_dir(&store.folder).map_err(io_error(store.folder.display()))?.flatten()
+        {
+            let path = entry.path();
+            if path.extension().is_some_and(|extension| extension == "json")
+                && let Err(error) = store.load(&path).await
+            {
+                tracing::error!(path = %path.display(), %error, "a network can't be used");
+            }
+        }
+        Ok(store)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Network>> {
+        self.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Result<Arc<Network>> {
+        self.lock().get(name).cloned().ok_or_else(|| not_found(name))
+    }
+
+    /// Finds a network by its ID, then by name, then by a unique prefix of the ID.
+    pub(crate) fn find(&self, wanted: &str) -> Result<Arc<Network>> {
+        let all = self.lock();
+        let has_prefix = |network: &&Arc<Network>| {
+            !wanted.is_empty() && network.definition.id.starts_with(wanted)
+        };
+        let matching: Vec<_> = all.values().filter(has_prefix).collect();
+        let exact = matching.iter().copied().find(|network| network.definition.id == wanted);
+        match (exact.or(all.get(wanted)), matching.as_slice()) {
+            (Some(network), _) | (None, &[network]) => Ok(network.clone()),
+            (None, []) => Err(not_found(wanted)),
+            (None, many) => Err(Error::invalid(format!(
+                "network {wanted} is ambiguous ({} matches found based on ID prefix)",
+                many.len()
+            ))),
+        }
+    }
+
+    /// Adds a network. The caller holds `changes`. After an error nothing is left of it.
+    pub(super) async fn add(&self, definition: Definition) -> Result<Arc<Network>> {
+        let config = definition.bridge_config(&self.defaults)?;
+        let path = self.path(&definition);
+        let write = || {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+            file::sync_parent(&self.folder)?;
+            file::replace(&path, &serde_json::to_vec(&definition)?, 0o600, Durability::Synced)
+        };
+        write().map_err(io_error(path.display()))?;
+        match Bridge::open_isolated(config.clone()).await {
+            Ok(bridge) => Ok(self.insert(definition, Some(bridge))),
+            Err(error) => {
+                let _ = Bridge::remove(config).await;
+                let _ = file::remove(&path);
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Removes a user-defined network. The caller holds `changes`.
+    pub(super) async fn remove(&self, definition: &Definition) -> Result<()> {
+        Bridge::remove(definition.bridge_config(&self.defaults)?).await?;
+        let path = self.path(definition);
+        file::remove(&path)
+            .and_then(|()| file::sync_parent(&path))
+            .map_err(io_error(path.display()))?;
+        self.lock().remove(&definition.name);
+        Ok(())
+    }
+
+    async fn load(&self, path: &Path) -> Result<()> {
+        let definition: Definition = record_file::read(path, VERSION)?;
+        let opened = Bridge::open_isolated(definition.bridge_config(&self.defaults)?).await;
+        // Even without its bridge, the network can be inspected and removed.
+        self.insert(definition, opened.as_ref().ok().cloned());
+        Ok(opened.map(drop)?)
+    }
+
+    fn insert(&self, definition: Definition, bridge: Option<Bridge>) -> Arc<Network> {
+        let network = Arc::new(Network { definition, bridge });
+        self.lock().insert(network.definition.name.clone(), network.clone());
+        network
+    }
+
+    fn path(&self, definition: &Definition) -> PathBuf {
+        self.folder.join(format!("{}.json", definition.id))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Network>>> {
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn not_found(name: &str) -> Error {
+    Error::not_found(format!("network {name} not found"))
+}
