@@ -275,6 +275,8 @@ pub trait EngineBackend: Send + Sync {
 
     /// This node's networks.
     async fn list_networks(&self) -> EngineResult<Vec<NetworkInspect>>;
+    /// Checks the parts of a request for a network that do not depend on the node.
+    fn check_network(&self, request: &NetworkCreateRequest) -> EngineResult<()>;
     /// Creates a network of this node, and returns its ID.
     async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String>;
     /// Removes a network of this node.

@@ -432,6 +432,10 @@ impl EngineBackend for EmbeddedEngine {
         Ok(self.engine.networks())
     }
 
+    fn check_network(&self, request: &NetworkCreateRequest) -> EngineResult<()> {
+        swarm_engine::network::check_request(request).map_err(refused)
+    }
+
     async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String> {
         self.uninterrupted("", |engine, _| async move { engine.create_network(request).await })
             .await

@@ -68,6 +68,12 @@ impl Error {
     }
 }
 
+impl From<swarm_syntax::Error> for Error {
+    fn from(error: swarm_syntax::Error) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
 /// The message includes all causes, since Docker shows them in one line.
 impl From<swarm_network::Error> for Error {
     fn from(error: swarm_network::Error) -> Self {

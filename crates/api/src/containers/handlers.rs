@@ -7,7 +7,7 @@ use bollard_stubs::models::{
     FilesystemChange,
 };
 use http::{StatusCode, Uri};
-use swarm_engine::filters;
+use swarm_syntax::filter_keys;
 
 use super::{create_body, inspect};
 use crate::engine_backend::{ListContainers, WaitUntil};
@@ -31,7 +31,7 @@ pub(super) async fn list(
         all: params.flag("all"),
         limit: limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0),
         size: params.flag("size"),
-        filters: params.filters(&filters::CONTAINERS)?,
+        filters: params.filters(&filter_keys::CONTAINERS)?,
     };
     state.engine.list_containers(options).await.map(Json)
 }
@@ -185,7 +185,7 @@ pub(super) async fn prune(
     State(state): State<ApiState>,
     params: Params,
 ) -> Result<Json<ContainerPruneResponse>, ApiError> {
-    state.engine.prune_containers(params.filters(&filters::CONTAINER_PRUNE)?).await.map(Json)
+    state.engine.prune_containers(params.filters(&filter_keys::CONTAINER_PRUNE)?).await.map(Json)
 }
 
 pub(super) async fn unsupported(uri: Uri) -> ApiError {

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use bollard_stubs::models::{ImageDeleteResponseItem, ImagePruneResponse, ImageSummary};
 use futures::{StreamExt, future};
 use http::{HeaderMap, StatusCode};
-use swarm_engine::filters;
+use swarm_syntax::filter_keys;
 
 use super::{platform, shape};
 use crate::engine_backend::{ImportImage, ListImages};
@@ -31,7 +31,7 @@ pub(super) async fn list(
     let options = ListImages {
         all: params.flag("all"),
         digests: params.flag("digests"),
-        filters: params.filters(&filters::IMAGES)?,
+        filters: params.filters(&filter_keys::IMAGES)?,
     };
     let images = state.engine.list_images(options).await?;
     Ok(Json(images.into_iter().map(|image| shape::summary(version, image)).collect()))
@@ -157,7 +157,7 @@ pub(super) async fn prune(
     State(state): State<ApiState>,
     params: Params,
 ) -> Result<Json<ImagePruneResponse>, ApiError> {
-    state.engine.prune_images(params.filters(&filters::IMAGE_PRUNE)?).await.map(Json)
+    state.engine.prune_images(params.filters(&filter_keys::IMAGE_PRUNE)?).await.map(Json)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Mirrors moby's `daemon/network/filter.go`.
 
 use bollard_stubs::models::NetworkInspect;
-use swarm_engine::Expressions;
+use swarm_syntax::expressions::Expressions;
 
 use crate::error::ApiError;
 use crate::http::filters::Filters;

@@ -7,8 +7,8 @@ use bollard_stubs::models::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_engine::PruneSelection;
 use swarm_proto::v1;
+use swarm_syntax::filter::PruneSelection;
 
 use super::filter::{ACCEPTED, PREDEFINED, Selection};
 use crate::control::expected;
@@ -53,10 +53,6 @@ async fn look_up(state: &ApiState, input: &str, scope: &str) -> Result<NetworkIn
 
 fn is_local(network: &NetworkInspect) -> bool {
     network.scope.as_deref() == Some("local")
-}
-
-fn refused(error: swarm_engine::Error) -> ApiError {
-    ApiError::new(error.class(), error.to_string())
 }
 
 /// Whether clients see a network. The swarm has node-local networks with the predefined names; clients see the node's
@@ -118,7 +114,7 @@ pub(super) async fn create(
     State(state): State<ApiState>,
     JsonBody(body): JsonBody<NetworkCreateRequest>,
 ) -> Result<(StatusCode, Json<NetworkCreateResponse>), ApiError> {
-    swarm_engine::network::check_request(&body).map_err(refused)?;
+    state.engine.check_network(&body)?;
     let is_of_swarm = body.scope.as_deref() == Some("swarm");
     let others =
         if is_of_swarm { all(&state).await? } else { of_swarm(&state).await.unwrap_or_default() };
@@ -170,7 +166,8 @@ pub(super) async fn prune(
 ) -> Result<Json<Value>, ApiError> {
     let filters = params.filters(&["label", "label!", "until"])?;
     let by_key = filters.to_map();
-    let selection = PruneSelection::new(&by_key).map_err(refused)?;
+    let selection =
+        PruneSelection::new(&by_key).map_err(|error| ApiError::invalid(error.to_string()))?;
     let mut deleted = state.engine.prune_networks(filters).await?;
     for network in of_swarm(&state).await.unwrap_or_default() {
         let labels = network.labels.clone().unwrap_or_default();

@@ -4,7 +4,7 @@
 
 use bollard_stubs::models::EventMessage;
 use serde_json::{Value, json};
-use swarm_engine::image::Reference;
+use swarm_syntax::reference::Reference;
 
 use crate::http::filters::Filters;
 

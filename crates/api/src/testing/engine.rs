@@ -342,6 +342,10 @@ impl EngineBackend for FakeEngine {
         Ok(stream::iter([json!({ "status": "Pulled" })]).boxed())
     }
 
+    fn check_network(&self, request: &NetworkCreateRequest) -> EngineResult<()> {
+        request.driver.clone().map_or(Ok(()), |driver| Err(ApiError::not_implemented(driver)))
+    }
+
     async fn create_network(&self, _: NetworkCreateRequest) -> EngineResult<String> {
         Ok(Default::default())
     }

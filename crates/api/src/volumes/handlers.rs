@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use bollard_stubs::models::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use http::StatusCode;
 use serde_json::{Value, json};
-use swarm_engine::filters;
+use swarm_syntax::filter_keys;
 
 use crate::error::ApiError;
 use crate::http::body::JsonBody;
@@ -16,7 +16,7 @@ pub(super) async fn list(
     State(state): State<ApiState>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let volumes = state.engine.list_volumes(params.filters(&filters::VOLUMES)?).await?;
+    let volumes = state.engine.list_volumes(params.filters(&filter_keys::VOLUMES)?).await?;
     Ok(Json(json!({ "Volumes": volumes, "Warnings": null })))
 }
 
@@ -50,5 +50,5 @@ pub(super) async fn prune(
     State(state): State<ApiState>,
     params: Params,
 ) -> Result<Json<VolumePruneResponse>, ApiError> {
-    state.engine.prune_volumes(params.filters(&filters::VOLUME_PRUNE)?).await.map(Json)
+    state.engine.prune_volumes(params.filters(&filter_keys::VOLUME_PRUNE)?).await.map(Json)
 }

@@ -2,6 +2,7 @@
 
 use swarm_api::ApiError;
 
-pub(super) fn refused(error: swarm_engine::Error) -> ApiError {
+pub(super) fn refused(error: impl Into<swarm_engine::Error>) -> ApiError {
+    let error = error.into();
     ApiError::new(error.class(), error.to_string())
 }

@@ -3,9 +3,10 @@
 use bollard_stubs::models::EventMessageTypeEnum;
 
 use super::Status;
-use super::selection::{ListOptions, PruneSelection};
+use super::selection::ListOptions;
 use crate::engine::Engine;
 use crate::error::Result;
+use crate::image::filter::PruneSelection;
 
 /// The result of pruning containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,7 +25,9 @@ impl Engine {
         for container in self.containers() {
             let record = container.record();
             let stopped = matches!(record.state.status, Status::Created | Status::Exited);
-            if !stopped || !selection.matches(&record) {
+            if !stopped
+                || !selection.admits(&record.created, &record.config.labels.unwrap_or_default())
+            {
                 continue;
             }
             let size = super::inspect::folder_size(&container.overlay.upper());

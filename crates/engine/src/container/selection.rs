@@ -1,9 +1,8 @@
-//! Selects the containers that a list shows or a prune removes, by the API's filters.
+//! Selects the containers that a list shows, by the API's filters.
 //!
 //! Mirrors moby's `daemon/list.go`: the values of one key are alternatives (except for `label`), and all keys must
 //! match.
 
-use std::collections::HashMap;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
@@ -119,33 +118,6 @@ impl<'a> Selection<'a> {
             && (self.ports.is_empty()
                 || ports(record).iter().any(|port| self.ports.iter().any(|p| p.matches(port))))
             && values("label").iter().all(|label| has_label(label))
-    }
-}
-
-/// The filters of a prune, parsed once.
-pub struct PruneSelection<'a> {
-    filters: &'a Filters,
-    until: Option<u64>,
-}
-
-impl<'a> PruneSelection<'a> {
-    /// Parses `until`, `label` and `label!`.
-    pub fn new(filters: &'a Filters) -> Result<Self> {
-        filter::check_keys(filters, &filters::CONTAINER_PRUNE)?;
-        let until = filter::values(filters, "until").iter().map(|text| filter::until(text));
-        Ok(Self { filters, until: until.collect::<Result<Vec<_>>>()?.into_iter().min() })
-    }
-
-    pub(super) fn matches(&self, record: &Record) -> bool {
-        self.admits(&record.created, &record.config.labels.clone().unwrap_or_default())
-    }
-
-    /// Whether an object with this time of creation (RFC 3339) and these labels is to be removed.
-    pub fn admits(&self, created: &str, labels: &HashMap<String, String>) -> bool {
-        let values = |key| filter::values(self.filters, key).iter();
-        self.until.is_none_or(|until| timestamp::parse(created).unwrap_or(0) <= until)
-            && values("label").all(|wanted| filter::has_label(labels, wanted))
-            && !values("label!").any(|wanted| filter::has_label(labels, wanted))
     }
 }
 

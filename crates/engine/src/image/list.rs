@@ -64,7 +64,7 @@ impl<'a> Selection<'a> {
             dangling: boolean(filters, "dangling")?,
             references: values(filters, "reference")
                 .iter()
-                .map(|text| Pattern::parse(text))
+                .map(|text| Ok(Pattern::parse(text)?))
                 .collect::<Result<_>>()?,
             labels: values(filters, "label"),
             labels_not: values(filters, "label!"),

@@ -4,10 +4,9 @@ use bollard_stubs::models::EventMessageTypeEnum;
 
 use super::definition::{Definition, is_predefined};
 use super::store::Network;
-use crate::container::selection::PruneSelection;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::image::filter::Filters;
+use crate::image::filter::{Filters, PruneSelection};
 
 impl Engine {
     /// Removes a network on which no container runs.

@@ -7,9 +7,9 @@ use axum::body::Body;
 use http::{HeaderMap, Method, Request, StatusCode};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use swarm_engine::human_duration;
 use swarm_http::json::{self, Object};
 use swarm_http::percent::{encoded, encoded_name};
+use swarm_syntax::human_duration;
 
 use super::forward::forward;
 use super::query::{Filters, Query, with_value};

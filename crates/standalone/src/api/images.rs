@@ -9,8 +9,8 @@ use axum::body::Body;
 use futures::future::join_all;
 use http::{HeaderMap, Method, Request, StatusCode};
 use serde_json::{Map, Value, json};
-use swarm_engine::image::Pattern;
 use swarm_http::percent::encoded_name;
+use swarm_syntax::pattern::Pattern;
 
 use super::forward::forward;
 use super::query::{Filters, Query};

@@ -90,38 +90,41 @@ impl From<Digest> for String {
 }
 
 /// Whether `text` consists of lower-case hexadecimal digits.
-pub(crate) fn is_lower_hex(text: &str) -> bool {
+pub fn is_lower_hex(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
 /// Computes a digest incrementally.
 #[derive(Default)]
-pub(crate) struct Hasher(Sha256);
+pub struct Hasher(Sha256);
 
 impl Hasher {
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
+    /// Adds bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    pub(crate) fn finish(self) -> Digest {
+    /// The digest of all bytes.
+    pub fn finish(self) -> Digest {
         Digest::from_hash(self.0.finalize().as_slice())
     }
 }
 
 /// Passes bytes through, counts them and computes their digest.
-pub(crate) struct HashingReader<R> {
+pub struct HashingReader<R> {
     inner: R,
     hash: Hasher,
     size: u64,
 }
 
 impl<R: Read> HashingReader<R> {
-    pub(crate) fn new(inner: R) -> Self {
+    /// Wraps a reader.
+    pub fn new(inner: R) -> Self {
         Self { inner, hash: Hasher::default(), size: 0 }
     }
 
     /// Reads the rest, so that the digest also covers the padding after the end of an archive.
-    pub(crate) fn finish(mut self) -> io::Result<(Digest, u64)> {
+    pub fn finish(mut self) -> io::Result<(Digest, u64)> {
         io::copy(&mut self, &mut io::sink())?;
         Ok((self.hash.finish(), self.size))
     }

@@ -134,7 +134,7 @@ impl Reference {
     }
 
     /// Its key in the store: by digest if it has one (the tag may have moved since), else by tag.
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         match &self.digest {
             Some(digest) => self.with_digest(digest.clone()).to_string(),
             None => self.clone().or_latest().to_string(),

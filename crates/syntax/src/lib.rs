@@ -1,0 +1,17 @@
+//! Docker's syntax for what users type and read: image references, digests, filters and times.
+//!
+//! The engine, the API and standalone Swarm share it, so that neither API depends on the engine.
+
+pub mod digest;
+mod error;
+pub mod expressions;
+pub mod filter;
+pub mod filter_keys;
+mod grammar;
+mod human_duration;
+pub mod pattern;
+pub mod reference;
+pub mod timestamp;
+
+pub use error::Error;
+pub use human_duration::human_duration;
