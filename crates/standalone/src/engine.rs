@@ -25,7 +25,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use connect::is_to_itself;
+pub(crate) use connect::{Unsent, is_to_itself};
 pub(crate) use error::EngineError;
 pub(crate) use events::{EngineEvent, EventHub, Origin};
 pub(crate) use follow::EVENT_BYTES_MAX;

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::Manager;
 use super::reply::Failure;
 use super::route::{Route, route};
-use crate::engine::{Bounds, Reached, Target};
+use crate::engine::{Bounds, Reached, Target, Unsent};
 use crate::leadership::{Leadership, Role};
 
 /// How long a change waits for a primary to be elected.
@@ -84,7 +84,8 @@ pub(super) async fn pass_on(manager: &Manager, mut request: Request<Body>) -> Ou
             }
         };
         let target = Target::new(primary.as_str(), manager.dial.clone());
-        match target.reach().await {
+        let unsent = Unsent::of(request.method(), request.headers());
+        match target.reach(unsent).await {
             Ok(reached) => return to_primary(manager, &target, reached, request).await,
             Err(_) if is_read => return Outcome::Ours(request),
             Err(error) => {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
+use http::{HeaderMap, Method, header};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{setsockopt, sockopt};
@@ -34,6 +35,25 @@ const KEEPALIVE_INTERVAL_S: u32 = 5;
 
 /// Sends requests on one connection.
 pub(super) type Sender = SendRequest<Body>;
+
+/// What happens to data that the peer has not received when a connection is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unsent {
+    /// The kernel keeps sending it, for up to a minute.
+    Deliver,
+    Discard,
+}
+
+impl Unsent {
+    /// A change that the manager gave up on must not arrive when the link is back: it could undo a later one. The
+    /// input of an upgraded connection must arrive to its end.
+    pub(crate) fn of(method: &Method, headers: &HeaderMap) -> Self {
+        match method.is_safe() || headers.contains_key(header::UPGRADE) {
+            true => Self::Deliver,
+            false => Self::Discard,
+        }
+    }
+}
 
 /// Connections to one address.
 #[derive(Debug)]
@@ -84,11 +104,11 @@ impl Connections {
     }
 
     /// Opens a new connection.
-    pub(super) async fn make(&self) -> Result<Sender, EngineError> {
+    pub(super) async fn make(&self, unsent: Unsent) -> Result<Sender, EngineError> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.addr)).await;
         let stream = stream.map_err(late).flatten().map_err(|error| self.not_connected(&error))?;
-        prepare(&stream).map_err(|error| self.unreachable(&error))?;
+        prepare(&stream, unsent).map_err(|error| self.unreachable(&error))?;
         self.is_beside.store(is_to_itself(&stream), Ordering::Relaxed);
         let Some(tls) = &self.tls else { return self.handshake(stream).await };
         let host = Entry::parse(&self.addr).map(|entry| entry.host).unwrap_or_default();
@@ -141,12 +161,41 @@ pub(crate) fn is_to_itself(stream: &TcpStream) -> bool {
     matches!(ends, (Ok(own), Ok(peer)) if own.ip() == peer.ip())
 }
 
-/// Sets the socket options that let the kernel detect a dead peer.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
+/// Sets the socket options, most of which let the kernel detect a dead peer.
+fn prepare(stream: &TcpStream, unsent: Unsent) -> io::Result<()> {
+    if unsent == Unsent::Discard {
+        setsockopt(stream, sockopt::Linger, &nix::libc::linger { l_onoff: 1, l_linger: 0 })?;
+    }
     stream.set_nodelay(true)?;
     setsockopt(stream, sockopt::KeepAlive, &true)?;
     setsockopt(stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE_S)?;
     setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL_S)?;
     let untaken = u32::try_from(UNTAKEN_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
     Ok(setsockopt(stream, sockopt::TcpUserTimeout, &untaken)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_connection_of_a_change_is_aborted() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let upgrade = HeaderMap::from_iter([(header::UPGRADE, "tcp".parse().expect("a value"))]);
+        for (method, headers, expect) in [
+            (Method::GET, HeaderMap::new(), Ok(0)),
+            (Method::POST, upgrade, Ok(0)),
+            (Method::POST, HeaderMap::new(), Err(io::ErrorKind::ConnectionReset)),
+        ] {
+            let addr = listener.local_addr().expect("an address");
+            let stream = TcpStream::connect(addr).await.expect("connect");
+            let (mut peer, _) = listener.accept().await.expect("accept");
+            prepare(&stream, Unsent::of(&method, &headers)).expect("options");
+            drop(stream);
+            assert_eq!(peer.read(&mut [0]).await.map_err(|error| error.kind()), expect, "{method}");
+        }
+    }
 }

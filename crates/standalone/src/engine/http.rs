@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::EngineError;
-use super::connect::{Connections, Sender};
+use super::connect::{Connections, Sender, Unsent};
 use super::error::message;
 use super::join::{Cut, join};
 use super::loss::{Loss, Lost, UntilLost};
@@ -183,7 +183,7 @@ impl Target {
         let (sender, response) = match kept {
             Some(kept) => kept,
             None => {
-                let mut sender = self.connections.make().await?;
+                let mut sender = self.connections.make(Unsent::of(&method, &headers)).await?;
                 // Only the engine can be at fault here. But a change that was sent may have taken effect.
                 let is_question = method == Method::GET;
                 let sent = self.send_on(&mut sender, request()).await;
@@ -251,7 +251,8 @@ impl Target {
         request: Request<Body>,
     ) -> Result<Response<Incoming>, EngineError> {
         self.until_lost(async {
-            let mut sender = self.connections.make().await?;
+            let unsent = Unsent::of(request.method(), request.headers());
+            let mut sender = self.connections.make(unsent).await?;
             self.send_on(&mut sender, request).await
         })
         .await
@@ -287,8 +288,8 @@ impl Target {
     }
 
     /// Opens a connection without sending anything.
-    pub(crate) async fn reach(&self) -> Result<Reached, EngineError> {
-        self.connections.make().await.map(Reached)
+    pub(crate) async fn reach(&self, unsent: Unsent) -> Result<Reached, EngineError> {
+        self.connections.make(unsent).await.map(Reached)
     }
 
     /// Forwards a client's request and returns the answer. Streams run both ways until they end or the engine is lost.
@@ -297,7 +298,8 @@ impl Target {
         request: Request<Body>,
         path_and_query: &str,
     ) -> Result<Response<Body>, EngineError> {
-        let reached = self.until_lost(self.reach()).await?;
+        let unsent = Unsent::of(request.method(), request.headers());
+        let reached = self.until_lost(self.reach(unsent)).await?;
         let lost = self.loss.token().cancelled_owned();
         self.until_lost(self.forward_on(reached, request, path_and_query, lost, None)).await
     }

@@ -12,7 +12,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_http::percent::encoded;
 
-use super::{Bounds, Engine, EngineError, Health, ImageRecord, Record, Run, Specs, Verbatim};
+use super::{
+    Bounds, Engine, EngineError, Health, ImageRecord, Record, Run, Specs, Unsent, Verbatim,
+};
 use crate::text::shown;
 
 /// Time limit for answers that engines give from memory.
@@ -205,7 +207,8 @@ async fn is_interrupted(engine: &Engine, record: &Record) -> bool {
         None if picture.was_at_rest(id, &record.state.started_at) => return false,
         None => {}
     }
-    engine.target().reach().await.is_err() || was_restarted(engine).await.unwrap_or(true)
+    engine.target().reach(Unsent::Deliver).await.is_err()
+        || was_restarted(engine).await.unwrap_or(true)
 }
 
 /// Reads one container again.
