@@ -39,8 +39,10 @@ pub(crate) enum Depth {
 
 /// Reads the engine's specifications, including its clock.
 pub(super) async fn read_specs(engine: &Engine) -> Result<Specs, EngineError> {
+    let sent_at = SystemTime::now();
     let info: Value = engine.target().get("/info", ONE).await?;
-    Specs::read(engine.addr(), &info).map_err(|problem| engine.target().nonsense(problem))
+    let specs = Specs::read(engine.addr(), &info).map(|specs| specs.requested_at(sent_at));
+    specs.map_err(|problem| engine.target().nonsense(problem))
 }
 
 /// Reads the specifications again.

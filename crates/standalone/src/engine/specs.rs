@@ -53,6 +53,15 @@ impl Specs {
         moved.unwrap_or(time)
     }
 
+    /// Takes into account that the engine read its clock at some time between `sent_at` and its answer. A slow answer
+    /// is no sign that the clocks differ.
+    pub(super) fn requested_at(mut self, sent_at: SystemTime) -> Self {
+        if let (Some(theirs), Some(answered_at)) = (self.system_time, self.asked_at) {
+            self.asked_at = Some(theirs.max(sent_at).min(answered_at));
+        }
+        self
+    }
+
     /// Clears the time at which the specifications were read.
     pub(super) fn forget_time(&mut self) {
         (self.system_time, self.asked_at) = (None, None);
@@ -119,6 +128,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_slow_answer_is_no_difference_of_clocks() {
+        let at = |second| SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+        for (theirs, expect) in [(12, 100), (5, 105), (30, 90)] {
+            let specs =
+                Specs { system_time: Some(at(theirs)), asked_at: Some(at(20)), ..Specs::default() };
+            assert_eq!(specs.requested_at(at(10)).in_own_time(at(100)), at(expect), "{theirs}");
+        }
+    }
 
     #[test]
     fn labels_are_the_engines_and_its_own() {
