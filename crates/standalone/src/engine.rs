@@ -260,6 +260,8 @@ impl Engine {
                 if picture.health == Health::Unhealthy {
                     picture.health = Health::Healthy;
                     picture.lost_since = None;
+                    picture.back_at = Some(SystemTime::now());
+                    picture.is_stale = true;
                     self.target.is_back();
                     tracing::info!(
                         name = picture.specs.name,

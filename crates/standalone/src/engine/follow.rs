@@ -101,8 +101,8 @@ async fn stream(
         return Err(target.refusal(response).await);
     }
     // A restarted engine does not remember events from before the restart.
-    if was_restarted(engine).await? {
-        read_all(engine, Depth::Changed).await?;
+    if was_restarted(engine, &engine.picture().bridge).await? {
+        read_all(engine, Depth::Full).await?;
     }
     let body = Body::new(response.into_body()).into_data_stream();
     let body = body.map(|chunk| chunk.map_err(std::io::Error::other));
@@ -158,6 +158,9 @@ async fn take(engine: &Engine, event: &Value) -> Result<(), EngineError> {
         "daemon" => refresh_specs(engine).await,
         _ => Ok(()),
     };
+    if read.as_ref().is_err_and(EngineError::is_connection) {
+        engine.change(|picture| picture.is_stale = true);
+    }
     match read {
         Err(error @ (EngineError::Unreachable { .. } | EngineError::Replaced { .. })) => Err(error),
         Err(error) => {

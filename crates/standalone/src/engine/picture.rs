@@ -34,6 +34,10 @@ pub(crate) struct Picture {
     pub(crate) failures: u32,
     /// When the engine became unhealthy, if it is.
     pub(crate) lost_since: Option<Instant>,
+    /// When the engine last became healthy.
+    pub(crate) back_at: Option<SystemTime>,
+    /// Changes may have been missed, so everything has to be read again.
+    pub(super) is_stale: bool,
     /// The last error; empty after a success.
     pub(crate) error: String,
     pub(crate) updated_at: SystemTime,
@@ -71,6 +75,8 @@ impl Picture {
             times_told: 0,
             failures: 0,
             lost_since: None,
+            back_at: None,
+            is_stale: false,
             error: String::new(),
             updated_at: SystemTime::now(),
             view: None,

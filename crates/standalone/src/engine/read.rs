@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures::StreamExt as _;
 use http::{HeaderMap, Method};
@@ -75,17 +75,20 @@ async fn read_bridge(engine: &Engine) -> Result<String, EngineError> {
     }
 }
 
-/// Whether the engine was restarted since all its containers were read.
-pub(super) async fn was_restarted(engine: &Engine) -> Result<bool, EngineError> {
-    let (before, now) = (engine.picture().bridge, read_bridge(engine).await?);
+/// Whether the engine was restarted since it had the bridge `before`.
+pub(super) async fn was_restarted(engine: &Engine, before: &str) -> Result<bool, EngineError> {
+    let now = read_bridge(engine).await?;
     Ok(!before.is_empty() && !now.is_empty() && before != now)
 }
 
 /// Reads the engine's containers, images, networks and volumes.
 pub(crate) async fn read_all(engine: &Engine, depth: Depth) -> Result<(), EngineError> {
     let bridge = read_bridge(engine).await?;
-    read_containers(engine, depth).await?;
-    engine.change(|picture| picture.bridge = bridge);
+    let is_new = !bridge.is_empty() && bridge != engine.picture().bridge;
+    read_containers(engine, if is_new { Depth::Full } else { depth }).await?;
+    if is_new {
+        engine.change(|picture| picture.bridge = bridge);
+    }
     read_images(engine).await?;
     read_networks(engine).await?;
     read_volumes(engine).await
@@ -124,14 +127,14 @@ async fn read_containers(engine: &Engine, depth: Depth) -> Result<(), EngineErro
             // The container was removed in the meantime.
             Ok(None) => engine.change(|picture| picture.forget(&known.container.id)),
             Err(error @ (EngineError::Silent { .. } | EngineError::Nonsense { .. }))
-                if unreadable < UNREADABLE_MAX =>
+                if unreadable < UNREADABLE_MAX && !(error.is_loss() && engine.is_lost()) =>
             {
                 unreadable += 1;
                 tracing::error!(
                     "Unable to update state of container \"{}\": {error}",
                     shown(&known.container.id, 64)
                 );
-                put(engine, known)?;
+                put(engine, with_known_details(engine, known).await)?;
             }
             Err(error) => return Err(error),
         }
@@ -141,6 +144,19 @@ async fn read_containers(engine: &Engine, depth: Depth) -> Result<(), EngineErro
         read_container(engine, id).await?;
     }
     Ok(())
+}
+
+/// The record of a container that is listed but can't be inspected. One that may have to be rescheduled keeps its
+/// details, and its old list entry, so that the next refresh inspects it again if it has changed.
+async fn with_known_details(engine: &Engine, listed: Record) -> Record {
+    let known = engine.picture().containers.get(&listed.container.id).cloned();
+    let Some(known) = known.filter(|known| known.wishes.is_rescheduled()) else { return listed };
+    let mut record = Record::clone(&known);
+    if listed.run.is_up() != known.run.is_up() {
+        record.run = if listed.run.is_up() { listed.run } else { Run::Exited };
+        record.is_interrupted = is_interrupted(engine, &record).await;
+    }
+    record
 }
 
 fn id_of(summary: &Value) -> String {
@@ -162,7 +178,13 @@ fn differs(one: &Value, other: &Value) -> bool {
 
 fn put(engine: &Engine, record: Record) -> Result<(), EngineError> {
     let mut is_kept = true;
-    engine.change(|picture| is_kept = picture.put(record));
+    engine.change(|picture| {
+        // Concurrent reads may finish in any order.
+        let known = picture.containers.get(&record.container.id).and_then(|known| known.asked_at);
+        if record.asked_at.is_none() || known <= record.asked_at {
+            is_kept = picture.put(record);
+        }
+    });
     match is_kept {
         true => Ok(()),
         false => Err(engine.target().nonsense("its containers are larger than any are")),
@@ -174,6 +196,7 @@ async fn inspect(engine: &Engine, summary: Verbatim) -> Result<Option<Record>, E
     let cpus = engine.picture().specs.cpus;
     let target = engine.target();
     let path = format!("/containers/{id}/json");
+    let asked_at = Instant::now();
     match target.read(Method::GET, &path, HeaderMap::new(), None, ONE).await {
         Ok(bytes) => {
             let details: Value = target.parse(&bytes, ONE)?;
@@ -181,6 +204,7 @@ async fn inspect(engine: &Engine, summary: Verbatim) -> Result<Option<Record>, E
                 return Err(target.nonsense(format!("another container in place of {id}")));
             }
             let mut record = Record::read(summary, details, cpus, bytes.len());
+            record.asked_at = Some(asked_at);
             record.is_interrupted = is_interrupted(engine, &record).await;
             Ok(Some(record))
         }
@@ -209,8 +233,9 @@ async fn is_interrupted(engine: &Engine, record: &Record) -> bool {
         None if picture.was_at_rest(id, &record.state.started_at) => return false,
         None => {}
     }
+    // A concurrent read may store the new bridge at any moment, so compare with the one that belongs to this picture.
     engine.target().reach(Unsent::Deliver).await.is_err()
-        || was_restarted(engine).await.unwrap_or(true)
+        || was_restarted(engine, &picture.bridge).await.unwrap_or(true)
 }
 
 /// Reads one container again.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use serde_json::{Map, Value};
 
@@ -123,6 +123,8 @@ pub(crate) struct Record {
     pub(crate) details: Option<Document>,
     /// Size of the engine's answers about the container.
     pub(crate) bytes: usize,
+    /// When this manager asked the engine; none if it has the record from elsewhere.
+    pub(super) asked_at: Option<Instant>,
 }
 
 /// Upper limit for reserved memory, in bytes, and for reserved processors. It keeps sums from overflowing.
@@ -184,6 +186,7 @@ impl Record {
             summary: Document(summary.text().into()),
             // A list entry is less than half as long as the full answer about a container.
             bytes: bytes + bytes / 2,
+            asked_at: None,
         }
     }
 

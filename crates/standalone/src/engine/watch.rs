@@ -93,6 +93,7 @@ async fn reach(engine: &Engine) -> Result<u64, EngineError> {
                 picture.health = Health::Healthy;
                 picture.failures = 0;
                 picture.lost_since = None;
+                picture.back_at = Some(SystemTime::now());
             }
         });
         if is_own {
@@ -101,27 +102,33 @@ async fn reach(engine: &Engine) -> Result<u64, EngineError> {
     }
 }
 
-/// Pings the engine every second.
+/// Pings the engine every second, and reads everything again if changes may have been missed.
 async fn ping(engine: &Arc<Engine>, events: &EventHub) {
     let mut was_healthy = true;
     loop {
-        let is_suspect = engine.picture().failures > 0;
-        tokio::time::sleep(if is_suspect { PING_AGAIN } else { PING_INTERVAL }).await;
-        let answer = engine.target().ping(PING).await;
-        engine.note(&answer);
-        match (was_healthy, engine.is_healthy()) {
-            (true, false) => tell(engine, events, "engine_disconnect"),
-            (false, true) => {
-                // Its containers may have been rescheduled to other engines.
-                if look(engine, Depth::Full).await.is_err() {
-                    return;
-                }
-                tell(engine, events, "engine_reconnect");
+        ping_once(engine).await;
+        if engine.is_healthy() && engine.picture().is_stale {
+            engine.change(|picture| picture.is_stale = false);
+            // The pings go on, because the engine may be lost again before it has answered.
+            tokio::select! {
+                looked = look(engine, Depth::Full) => if looked.is_err() { return },
+                () = async { loop { ping_once(engine).await } } => {}
             }
+        }
+        let is_healthy = engine.is_healthy();
+        match (was_healthy, is_healthy) {
+            (true, false) => tell(engine, events, "engine_disconnect"),
+            (false, true) => tell(engine, events, "engine_reconnect"),
             _ => {}
         }
-        was_healthy = engine.is_healthy();
+        was_healthy = is_healthy;
     }
+}
+
+async fn ping_once(engine: &Engine) {
+    let is_suspect = engine.picture().failures > 0;
+    tokio::time::sleep(if is_suspect { PING_AGAIN } else { PING_INTERVAL }).await;
+    engine.note(&engine.target().ping(PING).await);
 }
 
 /// Refreshes everything from time to time. Events cover all changes, but only if the engine sends all of its events.
@@ -150,6 +157,7 @@ async fn look(engine: &Engine, depth: Depth) -> Result<(), Replaced> {
         Err(EngineError::Replaced { .. }) => return Err(Replaced),
         Err(error) => {
             tracing::debug!(addr = engine.addr(), %error, "Engine refresh failed");
+            engine.change(|picture| picture.is_stale |= error.is_connection());
             engine.note::<()>(&Err(error));
         }
     }
