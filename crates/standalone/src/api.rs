@@ -183,7 +183,7 @@ impl Manager {
             Route::Ping => Ok(info::ping(&method)),
             Route::Version => reply::json(&info::version(self)),
             Route::Info => reply::json(&info::info(self)),
-            Route::Engine(addr) => report::tell(self, addr),
+            Route::Engine(addr) => report::tell(self, addr, &query),
             Route::EngineTold(addr) => report::take(self, addr, request).await,
             Route::Events => events::follow(self, &query).await,
             Route::ContainerList => containers::list(self, &query).await,

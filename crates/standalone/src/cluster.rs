@@ -67,6 +67,8 @@ struct State {
     departed: BTreeMap<String, Watched>,
     strays: Strays,
     intents: Intents,
+    /// When a replica on another machine last asked about an engine that it does not reach.
+    witnessed_at: Option<Instant>,
 }
 
 impl Cluster {

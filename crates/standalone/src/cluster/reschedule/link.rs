@@ -1,7 +1,7 @@
 //! Decides whether engines are lost or the manager's own link is down. Pure.
 //!
 //! A manager that loses most of its engines at once, or all engines on other machines, must suspect its own link first.
-//! Its store can clear it of suspicion if it answers from another machine. Otherwise the manager waits.
+//! A peer on another machine, its store or a replica, can clear it of suspicion. Otherwise the manager waits.
 
 use std::time::{Duration, Instant};
 
@@ -31,8 +31,8 @@ pub(super) enum Sight {
 pub(super) struct Link {
     /// Nothing is rescheduled before this time.
     calm_until: Option<Instant>,
-    /// Since when the store has answered every check while the link is in doubt.
-    store_since: Option<Instant>,
+    /// Since when a peer has answered every check while the link is in doubt.
+    peer_since: Option<Instant>,
 }
 
 /// Whether a failure of the manager's link may explain the state of the engines.
@@ -53,19 +53,19 @@ pub(super) fn is_doubtful(now: Instant, sights: &[Sight]) -> bool {
 }
 
 impl Link {
-    /// Takes in the state of the engines, and whether the store answers from another machine.
-    pub(super) fn look(&mut self, now: Instant, sights: &[Sight], store_answers: bool) {
+    /// Takes in the state of the engines, and whether a peer answers from another machine.
+    pub(super) fn look(&mut self, now: Instant, sights: &[Sight], peer_answers: bool) {
         if !is_doubtful(now, sights) {
-            self.store_since = None;
+            self.peer_since = None;
             return;
         }
-        // If no engine answers at all, the path to the engines is down, whatever the store says.
+        // If no engine answers at all, the path to the engines is down, whatever a peer says.
         let is_alone = sights.iter().all(|sight| matches!(sight, Sight::Lost { .. }));
-        let is_cleared = store_answers && !is_alone;
-        self.store_since = self.store_since.filter(|_| is_cleared);
+        let is_cleared = peer_answers && !is_alone;
+        self.peer_since = self.peer_since.filter(|_| is_cleared);
         let since = match is_cleared {
-            // The store may have come back before the engines.
-            true => *self.store_since.get_or_insert(now),
+            // The peer may have come back before the engines.
+            true => *self.peer_since.get_or_insert(now),
             false => now,
         };
         self.calm_until = self.calm_until.max(Some(since + RETURN_TIME));

@@ -1,4 +1,4 @@
-//! Checks the engines, and the store if that helps, to tell lost engines from a failure of the manager's own link.
+//! Checks the engines, the replicas and the store, to tell lost engines from a failure of the manager's own link.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,20 @@ use crate::engine::{Engine, is_to_itself};
 
 /// A store that accepts no connection within this time is unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a replica's question counts as proof of the link: longer than the pause between two questions, but so short
+/// that the last one before a failure does not end the doubt.
+const WITNESS_TIME: Duration = Duration::from_secs(3);
+
+impl Cluster {
+    /// Notes that a replica on another machine reaches this manager, but not one of the engines.
+    pub(crate) fn note_witness(&self) {
+        self.lock().witnessed_at = Some(Instant::now());
+    }
+
+    pub(super) fn has_witness(&self, now: Instant) -> bool {
+        self.lock().witnessed_at.is_some_and(|at| now < at + WITNESS_TIME)
+    }
+}
 
 /// The manager's view of its own link.
 #[derive(Debug)]
@@ -31,9 +45,9 @@ impl Outlook {
     pub(super) async fn look(&mut self, cluster: &Cluster) {
         let sights: Vec<Sight> =
             cluster.engines().iter().filter_map(|engine| sight(engine)).collect();
-        let store_answers =
-            is_doubtful(Instant::now(), &sights) && answers_elsewhere(&self.store).await;
-        self.link.look(Instant::now(), &sights, store_answers);
+        let peer_answers = is_doubtful(Instant::now(), &sights)
+            && (cluster.has_witness(Instant::now()) || answers_elsewhere(&self.store).await);
+        self.link.look(Instant::now(), &sights, peer_answers);
     }
 
     /// Whether the engine answers, or its containers count as lost.
