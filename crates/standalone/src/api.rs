@@ -5,6 +5,7 @@
 mod accepted;
 mod build;
 mod build_nodes;
+mod changes;
 mod containers;
 mod distribute;
 mod event_filter;
@@ -189,17 +190,19 @@ impl Manager {
             Route::ContainerList => containers::list(self, &query).await,
             Route::ContainerCreate => containers::create(self, &query, request).await,
             Route::ContainerInspect(name) => containers::inspect(self, name, &raw_query).await,
-            Route::ContainerRemove(name) => {
-                containers::remove(self, name, &query, &raw_query).await
-            }
+            Route::ContainerRemove(name) => changes::remove(self, name, &query, &raw_query).await,
             Route::Commit => containers::commit(self, &query, request).await,
             Route::Build => build::build(self, &query, request).await,
             Route::BuildCancel => build::cancel(self, &query, request).await,
             Route::Session => build::session(self, request).await,
-            Route::ContainerRename(name) => containers::rename(self, name, &query).await,
+            Route::ContainerRename(name) => changes::rename(self, name, &query).await,
             Route::ExecCreate(name) => containers::exec_create(self, name, request).await,
-            Route::ContainerPass { name, verb, is_change } => {
-                containers::pass(self, name, verb, is_change, request).await
+            // `wait` returns when the container has ended, and the container's events report its new state.
+            Route::ContainerPass { name, verb, is_change: true } if verb != "wait" => {
+                changes::pass(self, name, verb, request).await
+            }
+            Route::ContainerPass { name, verb, .. } => {
+                containers::pass(self, name, verb, request).await
             }
             Route::ExecPass { id, verb } => containers::exec_pass(self, id, verb, request).await,
             Route::ImageList => images::list(self, &query),

@@ -8,6 +8,7 @@ mod endpoints;
 mod initial_scan;
 mod intents;
 mod late_creates;
+mod locks;
 mod lookup;
 mod name_conflicts;
 mod networks;
@@ -32,9 +33,10 @@ use unregistered::Unnamed;
 pub(crate) use create::{CreateError, Creation};
 pub(crate) use initial_scan::NotDiscovered;
 pub(crate) use intents::{Deed, Records, share};
+pub(crate) use locks::UserLock;
 pub(crate) use lookup::{Found, Unclear};
 pub(crate) use networks::Network;
-pub(crate) use reschedule::swarm_id;
+pub(crate) use reschedule::{is_moved, swarm_id};
 pub(crate) use saved_engines::NotRemembered;
 
 /// The pool of engines.
@@ -67,6 +69,9 @@ struct State {
     departed: BTreeMap<String, Watched>,
     strays: Strays,
     intents: Intents,
+    /// The last term as the primary in which this manager read the store.
+    loaded_term: Option<u64>,
+    locks: locks::Locks,
     /// When a replica on another machine last asked about an engine that it does not reach.
     witnessed_at: Option<Instant>,
 }

@@ -4,6 +4,7 @@
 //! notified of anything. Everything that makes a change checks [`Leadership::is_primary`] first.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -36,13 +37,14 @@ pub(crate) struct ElectionState {
 pub(crate) struct Leadership {
     /// `None` for a manager without replication.
     standing: Option<Arc<watch::Sender<ElectionState>>>,
+    term: Arc<AtomicU64>,
 }
 
 impl Leadership {
     /// The role of a manager that takes part in an election and has no result yet.
     pub(crate) fn candidate() -> Self {
         let (standing, _) = watch::channel(ElectionState::default());
-        Self { standing: Some(Arc::new(standing)) }
+        Self { standing: Some(Arc::new(standing)), term: Arc::default() }
     }
 
     /// Stores a result of the election.
@@ -50,6 +52,9 @@ impl Leadership {
         if let Some(standing) = &self.standing {
             standing.send_if_modified(|standing| {
                 let is_new = *standing != told;
+                if told.until.is_some() && role(standing, clock::now()) != Role::Primary {
+                    self.term.fetch_add(1, Ordering::SeqCst);
+                }
                 *standing = told;
                 is_new
             });
@@ -66,6 +71,11 @@ impl Leadership {
     /// Whether this manager may make changes now.
     pub(crate) fn is_primary(&self) -> bool {
         self.role() == Role::Primary
+    }
+
+    /// A number that stays the same while this manager is the primary without a break; none for a replica.
+    pub(crate) fn term(&self) -> Option<u64> {
+        self.is_primary().then(|| self.term.load(Ordering::SeqCst))
     }
 
     /// Waits until the role meets a condition, up to a time limit, and returns the role.

@@ -1,4 +1,4 @@
-//! Containers of all engines: lists, inspects, creates and removes them, and passes other requests on to their engines.
+//! Containers of all engines: lists, inspects and creates them, and passes other requests on to their engines.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -9,20 +9,18 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use swarm_engine::human_duration;
 use swarm_http::json::{self, Object};
-use swarm_http::percent::{encoded, encoded_name};
+use swarm_http::percent::encoded;
 
 use super::forward::forward;
 use super::query::{Filters, Query, with_value};
-use super::reply::{Failure, Reply, empty, json as json_reply, json_list, json_with};
+use super::reply::{Failure, Reply, json as json_reply, json_list, json_with};
 use super::{Manager, accepted, body_object};
-use crate::cluster::{Creation, Deed, Found, Unclear, swarm_id};
-use crate::engine::{
-    Depth, Engine, EngineError, InOrder, Run, read_all, read_container, read_images,
-};
+use crate::cluster::{Creation, Found};
+use crate::engine::{Depth, Engine, EngineError, InOrder, Run, read_all, read_images};
 use crate::text::parse_rfc3339;
 
 /// How long an engine may take to remove a container, or to answer a request about one.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
     let filters = query.filters(accepted::CONTAINERS)?;
@@ -277,100 +275,16 @@ fn localize_endpoints(manager: &Manager, body: &mut Object) -> Result<(), json::
     Ok(())
 }
 
-pub(super) async fn remove(manager: &Manager, name: &str, query: &Query, raw_query: &str) -> Reply {
-    let missing = format!("Container {name} not found");
-    be_sure(manager, name, &missing)?;
-    let found = called(manager, name, missing)?;
-    let id = found.record.container.id.as_str();
-    // Removing a link takes the link's name, and leaves the container.
-    let is_link = query.flag("link");
-    let wanted = if is_link { own_name(&found, name) } else { id };
-    let path = format!("/containers/{}{raw_query}", encoded_name(wanted));
-    tell(&found, Method::DELETE, &path).await?;
-    if !is_link {
-        manager.cluster.note_intent(&found, Deed::Removed).await;
-    }
-    match is_link {
-        true => read_container(&found.engine, id).await?,
-        false => found.engine.change(|picture| picture.forget(id)),
-    }
-    manager.cluster.remember(&found).await?;
-    empty(StatusCode::NO_CONTENT)
-}
-
-/// A container's name without its engine's: `web/db` for `node-1/web/db`.
-fn own_name<'n>(found: &'n Found, name: &'n str) -> &'n str {
-    let own = found.record.container.names.iter().map(|own| own.trim_start_matches('/'));
-    let is_meant = |own: &&str| {
-        name.strip_suffix(own).is_some_and(|node| node.is_empty() || node.ends_with('/'))
-    };
-    own.filter(is_meant).max_by_key(|own| own.len()).unwrap_or(name)
-}
-
-pub(super) async fn rename(manager: &Manager, name: &str, query: &Query) -> Reply {
-    let found = find(manager, name, format!("No such container {name}"))?;
-    let wanted = query.text("name").trim_start_matches('/');
-    let slashed = format!("/{wanted}");
-    let is_taken = |found: &Found| found.record.container.names.contains(&slashed);
-    if manager.cluster.containers().iter().any(is_taken) {
-        let message = format!(
-            "Conflict: The name {wanted} is already assigned. You have to delete (or rename) that container to be able to assign {wanted} to a container again."
-        );
-        return Err(Failure::new(StatusCode::CONFLICT, message));
-    }
-    let path = format!("/containers/{}/rename?name={}", found.record.container.id, encoded(wanted));
-    tell(&found, Method::POST, &path).await?;
-    manager.cluster.forget_intent(swarm_id(&found), wanted).await;
-    // No copy of the container may come back under the old name.
-    manager.cluster.note_intent(&found, Deed::Removed).await;
-    read_container(&found.engine, &found.record.container.id).await?;
-    manager.cluster.remember(&found).await?;
-    empty(StatusCode::NO_CONTENT)
-}
-
-async fn tell(found: &Found, method: Method, path: &str) -> Result<(), EngineError> {
-    let answer: Result<Value, EngineError> =
-        found.engine.target().ask(method, path, HeaderMap::new(), None, ANSWER_TIMEOUT).await;
-    found.engine.note(&answer);
-    answer.map(drop)
-}
-
-/// Passes a request on to the container's engine, and returns the response.
+/// Passes a request that changes nothing on to the container's engine, and returns the response.
 pub(super) async fn pass(
     manager: &Manager,
     name: &str,
     verb: &str,
-    is_change: bool,
     request: Request<Body>,
 ) -> Reply {
-    let missing = format!("No such container: {name}");
-    if is_change {
-        be_sure(manager, name, &missing)?;
-    }
-    let found = find(manager, name, missing)?;
-    let id = found.record.container.id.clone();
-    if ["start", "restart"].contains(&verb) {
-        manager.cluster.forget_intent(swarm_id(&found), found.record.name()).await;
-    }
-    let response = forward(&found.engine, request, &format!("/containers/{id}/{verb}")).await?;
-    // `wait` returns when the container has ended, and the container's events report its new state.
-    if is_change && verb != "wait" {
-        note_failure(&found.engine, read_container(&found.engine, &id).await);
-    }
-    let is_done = response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED;
-    if is_done && (verb == "stop" || (verb == "kill" && has_ended(&found))) {
-        manager.cluster.note_intent(&found, Deed::Stopped).await;
-    }
-    if is_done && is_change && verb != "wait" {
-        manager.cluster.remember(&found).await?;
-    }
-    Ok(response)
-}
-
-/// Whether a container that was running has stopped.
-fn has_ended(found: &Found) -> bool {
-    let known = found.engine.picture().containers.get(&found.record.container.id).cloned();
-    known.is_none_or(|known| !known.run.is_up())
+    let found = find(manager, name, format!("No such container: {name}"))?;
+    forward(&found.engine, request, &format!("/containers/{}/{verb}", found.record.container.id))
+        .await
 }
 
 /// Creates an image from a container, on the container's engine.
@@ -438,21 +352,8 @@ async fn find_exec(manager: &Manager, id: &str) -> Result<Arc<Engine>, Failure> 
 }
 
 /// Finds the container with this name.
-fn called(manager: &Manager, name: &str, missing: String) -> Result<Found, Failure> {
+pub(super) fn called(manager: &Manager, name: &str, missing: String) -> Result<Found, Failure> {
     manager.cluster.container_called(name).map_err(|why| Failure::unclear(name, why, missing))
-}
-
-/// Fails if the container may exist on an engine that this manager has never reached. Clients rely on the answer that a
-/// container does not exist.
-fn be_sure(manager: &Manager, name: &str, missing: &str) -> Result<(), Failure> {
-    if matches!(manager.cluster.container_called(name), Err(Unclear::Nothing))
-        && let Some(unknown) = manager.cluster.never_reached()
-    {
-        return Err(Failure::internal(format!(
-            "{missing}: it may be on {unknown}, which has not answered since this manager began"
-        )));
-    }
-    Ok(())
 }
 
 /// Finds the container with this name, and fails if its engine does not answer.

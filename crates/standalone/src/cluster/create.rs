@@ -1,6 +1,6 @@
 //! Creates containers: picks an engine, and retries when the creation fails.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use http::{HeaderMap, HeaderValue, Method};
@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use swarm_http::json::{self, Object};
 use thiserror::Error;
 
-use super::{Cluster, Network};
+use super::intents::Intent;
+use super::{Cluster, Deed, Network, NotRemembered};
 use crate::container_config::{ATTEMPT_LABEL, ConfigError, ID_LABEL, Wishes, labels};
 use crate::engine::{Engine, EngineError, cpus_to_shares, read_container};
 use crate::scheduler::{PlacementError, Request, is_same_image};
@@ -52,6 +53,9 @@ pub(crate) enum CreateError {
     /// The engine refused.
     #[error(transparent)]
     Engine(#[from] EngineError),
+    /// The store is unavailable.
+    #[error(transparent)]
+    Store(#[from] NotRemembered),
 }
 
 impl Cluster {
@@ -60,9 +64,12 @@ impl Cluster {
         let mut wishes = Wishes::take(&mut creation.body)?;
         self.place_in_network(&mut creation.body, &mut wishes)?;
         let swarm_id = identify(&mut creation.body)?;
-        if creation.successor_to.is_none() {
-            self.forget_intent(&swarm_id, &creation.name).await;
-        }
+        let is_new = creation.successor_to.is_none();
+        let _lock = match is_new {
+            true => Some(self.lock_for_user(&swarm_id).await),
+            false => None,
+        };
+        self.take_charge().await?;
         let image: String = creation.body.get("Image")?.unwrap_or_default();
         let mut tried: Vec<String> = creation.successor_to.iter().cloned().collect();
         let mut asked = Asked::of(self, &swarm_id, &creation);
@@ -72,10 +79,23 @@ impl Cluster {
             let reservation = self.reserve(&request, &creation, &tried)?;
             let engine = reservation.engine.clone();
             let body = for_engine(&engine, &creation.body, &request)?;
+            if wishes.is_rescheduled() {
+                asked.announce().await?;
+            }
             asked.begin(engine.addr());
             let error = match make(&engine, &creation, &body, &image, &swarm_id).await {
+                // Without its details, the container could be neither rescheduled nor removed.
+                Ok(id)
+                    if wishes.is_rescheduled()
+                        && !engine.picture().containers.contains_key(&id) =>
+                {
+                    EngineError::Silent { addr: engine.addr().to_owned() }
+                }
                 Ok(id) => {
                     asked.is_made = true;
+                    if is_new {
+                        self.cancel_intent(&swarm_id, &creation.name).await?;
+                    }
                     return Ok(id);
                 }
                 Err(error) => error,
@@ -153,7 +173,7 @@ impl Cluster {
 struct Asked<'c> {
     cluster: &'c Cluster,
     swarm_id: &'c str,
-    /// None when rescheduling a lost container, which is retried.
+    /// None when rescheduling a lost container, which is retried, and once the creation is announced.
     name: Option<String>,
     addrs: Vec<String>,
     /// Whether the last engine created it.
@@ -164,6 +184,14 @@ impl<'c> Asked<'c> {
     fn of(cluster: &'c Cluster, swarm_id: &'c str, creation: &Creation) -> Self {
         let name = creation.successor_to.is_none().then(|| creation.name.clone());
         Self { cluster, swarm_id, name, addrs: Vec::new(), is_made: false }
+    }
+
+    /// Records the creation as failed until it has succeeded. If this manager fails meanwhile, the client tries again,
+    /// and the next primary has to know which container of that name to remove.
+    async fn announce(&mut self) -> Result<(), NotRemembered> {
+        let Some(name) = self.name.take_if(|name| !name.is_empty()) else { return Ok(()) };
+        let intent = Intent::new(self.swarm_id, &name, "", Deed::NotMade, SystemTime::now());
+        self.cluster.record(intent).await
     }
 
     fn begin(&mut self, addr: &str) {

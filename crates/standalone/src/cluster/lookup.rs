@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::Cluster;
-use super::reschedule::{is_moved, swarm_id};
+use super::reschedule::{attempt, is_moved, swarm_id};
 use crate::engine::{Engine, Record};
 
 /// A container and its engine.
@@ -15,6 +15,11 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
+        let id = swarm_id(self);
+        !id.is_empty() && id == swarm_id(other) && self.record.name() == other.record.name()
+    }
+
     /// The name that is unique across engines: `node-1/web`.
     pub(super) fn full_name(&self) -> String {
         let names = self.record.container.names.iter();
@@ -42,6 +47,13 @@ impl<'f> Twin<'f> {
 fn standing(found: &Found) -> (bool, bool, (bool, &str)) {
     let (is_healthy, worth) = (found.engine.is_healthy(), found.record.worth());
     (is_healthy && found.record.run.is_up(), !is_healthy, worth)
+}
+
+/// Ranks copies of one container: the greatest gets the commands. What an engine created too late is the newest copy,
+/// but not the one that its client knows.
+fn rank(found: &Found) -> (bool, u32, &str) {
+    let (is_up, created) = found.record.worth();
+    (is_up, attempt(found), created)
 }
 
 /// Why a name does not identify one container.
@@ -81,12 +93,19 @@ impl Cluster {
         all.iter().filter(is_shown).cloned().collect()
     }
 
+    /// All copies of a container, including this one if it still exists.
+    pub(crate) fn copies(&self, of: &Found) -> Vec<Found> {
+        let mut all = self.containers();
+        all.retain(|other| other.is_copy_of(of));
+        all
+    }
+
     /// Finds a container; none if the name is ambiguous.
     pub(crate) fn container(&self, wanted: &str) -> Option<Found> {
         self.container_called(wanted).ok()
     }
 
-    /// Finds a container by ID, else by name, else by ID prefix.
+    /// Finds a container by ID, else by name, else by ID prefix. One that is being removed is found only by its full ID.
     ///
     /// # Errors
     /// [`Unclear`], if no container matches, or several do.
@@ -101,22 +120,26 @@ impl Cluster {
             }
         }
         let all = self.containers();
+        let is_there = |found: &&Found| !self.is_removed(found);
         let has_id = |found: &&Found| {
             [found.record.container.id.as_str(), swarm_id(found)]
                 .iter()
                 .any(|id| !id.is_empty() && (*id == wanted || id.get(..12) == Some(wanted)))
         };
-        if let Some(found) = all.iter().filter(has_id).max_by_key(|found| found.record.worth()) {
+        if let Some(found) =
+            all.iter().filter(has_id).filter(is_there).max_by_key(|found| rank(found))
+        {
             return Ok(found.clone());
         }
-        let named: Vec<&Found> = all.iter().filter(|found| is_named(found, wanted)).collect();
+        let named: Vec<&Found> =
+            all.iter().filter(|found| is_named(found, wanted)).filter(is_there).collect();
         if !named.is_empty() {
             return only(&named);
         }
         let is_begun = |found: &&Found| {
             found.record.container.id.starts_with(wanted) || swarm_id(found).starts_with(wanted)
         };
-        only(&all.iter().filter(is_begun).collect::<Vec<_>>())
+        only(&all.iter().filter(is_begun).filter(is_there).collect::<Vec<_>>())
     }
 
     /// Finds an engine by name or ID.
@@ -134,7 +157,7 @@ fn only(found: &[&Found]) -> Result<Found, Unclear> {
     if !is_one {
         return Err(Unclear::Several(found.iter().map(|found| found.full_name()).collect()));
     }
-    let best = found.iter().max_by_key(|found| found.record.worth()).unwrap_or(first);
+    let best = found.iter().max_by_key(|found| rank(found)).unwrap_or(first);
     Ok((*best).clone())
 }
 

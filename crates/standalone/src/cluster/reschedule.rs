@@ -13,6 +13,8 @@ mod intended;
 mod link;
 mod outlook;
 mod recipe;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,25 +65,31 @@ impl Watchdog {
         self.cluster.let_go(Instant::now());
         self.outlook.look(&self.cluster).await;
         self.warn_of_namesakes();
-        self.cluster.look_whole(Instant::now(), self.leadership.is_primary());
-        let mut all = self.obey_users(self.cluster.containers()).await;
+        self.cluster.look_whole(Instant::now(), self.cluster.is_in_charge());
+        self.obey_users().await;
         match self.leadership.is_primary() {
-            true => {
-                let strays = self.cluster.strays(&all, Instant::now());
-                let ids: BTreeSet<String> =
-                    strays.iter().map(|stray| stray.record.container.id.clone()).collect();
-                for stray in strays {
-                    remove(stray).await;
-                }
-                all.retain(|found| !ids.contains(&found.record.container.id));
-            }
+            true => self.remove_strays().await,
             false => self.cluster.forget_strays(),
         }
-        // If an engine has left the pool but answers, its containers are no longer the cluster's concern.
-        all.extend(self.cluster.departed().into_iter().filter(|found| found.engine.is_lost()));
+        let all = self.containers();
         self.attempts.keep(&all);
         for found in copies_of_each(all) {
             self.look_after(found).await;
+        }
+    }
+
+    fn containers(&self) -> Vec<Found> {
+        let mut all = self.cluster.containers();
+        // If an engine has left the pool but answers, its containers are no longer the cluster's concern.
+        all.extend(self.cluster.departed().into_iter().filter(|found| found.engine.is_lost()));
+        all
+    }
+
+    async fn remove_strays(&self) {
+        for stray in self.cluster.strays(&self.cluster.containers(), Instant::now()) {
+            if let Some(_lock) = self.cluster.lock_for_watchdog(swarm_id(stray)) {
+                remove(stray).await;
+            }
         }
     }
 
@@ -96,10 +104,19 @@ impl Watchdog {
     }
 
     /// Carries out the steps for the copies of one container.
-    async fn look_after(&mut self, mut found: Vec<Found>) {
+    async fn look_after(&mut self, seen: Vec<Found>) {
+        let Some(one) = seen.first().filter(|_| !self.decide(&seen).is_empty()) else { return };
+        let Some(_lock) = self.cluster.lock_for_watchdog(swarm_id(one)) else { return };
+        // Users may have changed the container since this pass began.
+        let mut all = self.containers();
+        all.retain(|other| other.is_copy_of(one));
+        let strays: BTreeSet<String> = (self.cluster.strays(&all, Instant::now()).iter())
+            .map(|stray| stray.record.container.id.clone())
+            .collect();
+        all.retain(|found| !strays.contains(&found.record.container.id));
+        let Some(mut found) = copies_of_each(all).pop() else { return };
         let mut steps = self.decide(&found);
-        if steps.iter().any(|step| matches!(step, Step::Remove(_))) && self.leadership.is_primary()
-        {
+        if steps.iter().any(|step| matches!(step, Step::Remove(_))) && self.cluster.is_in_charge() {
             // Ask again before removing anything: events may be late, and a removal is final.
             let Some(asked) = asked_again(&found).await else { return };
             found = asked;
@@ -112,7 +129,7 @@ impl Watchdog {
         for step in steps {
             match step {
                 Step::Forget(number) => forget(&found[number]),
-                _ if !self.leadership.is_primary() => return,
+                _ if !self.cluster.is_in_charge() => return,
                 Step::Remove(number) => remove(&found[number]).await,
                 Step::Start(number) => self.run(&found, step, number, None).await,
                 Step::Finish { copy, lost } => self.run(&found, step, lost, Some(copy)).await,
@@ -122,6 +139,10 @@ impl Watchdog {
     }
 
     fn decide(&self, found: &[Found]) -> Vec<Step> {
+        // The users' commands come first.
+        if found.iter().any(|one| self.cluster.order(one).is_some()) {
+            return Vec::new();
+        }
         let copy = |one: &Found| copy(one, self.outlook.reach(&one.engine), found.len() > 1);
         let copies: Vec<Copy> = found.iter().map(copy).collect();
         decide(&copies, found.iter().any(is_moved))
@@ -142,21 +163,26 @@ impl Watchdog {
             Step::Start(_) => start_again(&self.cluster, one).await,
             _ => run_elsewhere(&self.cluster, one, made.map(|made| found[made].clone())).await,
         };
-        if outcome.is_ok() {
+        // A container that was started where it is has no replacement, even if its engine is lost by now.
+        if outcome.is_ok() && !matches!(step, Step::Start(_)) {
             forget(one);
-            self.stop_if_told(one).await;
         }
         self.attempts.note(one, &outcome, Instant::now());
     }
 }
 
 /// Whether a container must be rescheduled if its engine is lost.
-pub(super) fn is_moved(found: &Found) -> bool {
+pub(crate) fn is_moved(found: &Found) -> bool {
     found.record.wishes.is_rescheduled() && !swarm_id(found).is_empty()
 }
 
 pub(crate) fn swarm_id(found: &Found) -> &str {
     found.record.container.labels.get(ID_LABEL).map_or("", String::as_str)
+}
+
+/// The number of engines that were asked to create a container, up to and including this copy's.
+pub(super) fn attempt(found: &Found) -> u32 {
+    found.record.container.labels.get(ATTEMPT_LABEL).and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 /// Containers that may need action, each with all its copies.
@@ -186,7 +212,6 @@ fn copy(found: &Found, reach: Reach, has_others: bool) -> Copy {
     let time = |text: &str| parse_rfc3339(text).map(|time| picture.specs.in_own_time(time));
     let is_current = record.run.is_up() || !picture.was_replaced(&record.container.id);
     let networks = if has_others { networks(found) } else { Vec::new() };
-    let attempt = record.container.labels.get(ATTEMPT_LABEL).and_then(|text| text.parse().ok());
     Copy {
         reach,
         is_up: record.run.is_up(),
@@ -195,7 +220,7 @@ fn copy(found: &Found, reach: Reach, has_others: bool) -> Copy {
         started: time(&record.state.started_at)
             .filter(|time| *time > SystemTime::UNIX_EPOCH && is_current),
         created: time(&record.created).unwrap_or(SystemTime::UNIX_EPOCH),
-        attempt: attempt.unwrap_or(1),
+        attempt: attempt(found),
         networks: networks.iter().map(|endpoint| endpoint.network.clone()).collect(),
         network_ids: networks.into_iter().map(|endpoint| endpoint.network_id).collect(),
     }
@@ -226,9 +251,13 @@ fn forget(lost: &Found) {
 
 /// Removes a surplus copy. If it was started in the meantime, it stays, and the next pass decides again.
 async fn remove(surplus: &Found) {
+    delete(surplus, true).await;
+}
+
+async fn delete(surplus: &Found, with_volumes: bool) {
     let (id, node) = (&surplus.record.container.id, surplus.engine.name());
     let force = if surplus.record.run.is_up() { "force=1&" } else { "" };
-    let path = format!("/containers/{id}?{force}v=1");
+    let path = format!("/containers/{id}?{force}v={}", u8::from(with_volumes));
     let target = surplus.engine.target();
     let removed: Result<Value, EngineError> =
         target.ask(Method::DELETE, &path, HeaderMap::new(), None, ANSWER_TIMEOUT).await;

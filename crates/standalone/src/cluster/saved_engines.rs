@@ -228,13 +228,34 @@ impl Cluster {
         if !is_moved(changed) {
             return Ok(());
         }
-        while !(self.save_engines().await && self.save_intents().await) {
-            if !self.options.leadership.is_primary() {
+        self.persist().await
+    }
+
+    /// Waits until the store has all changes.
+    pub(super) async fn persist(&self) -> Result<(), NotRemembered> {
+        let leadership = &self.options.leadership;
+        let term = leadership.term().ok_or(NotRemembered)?;
+        loop {
+            let is_saved = self.save_engines().await && self.save_intents().await;
+            if leadership.term() != Some(term) {
                 return Err(NotRemembered);
+            }
+            if is_saved {
+                return Ok(());
             }
             tokio::time::sleep(RETRY_SOON).await;
         }
-        Ok(())
+    }
+
+    /// Whether this manager is the primary, and has read what its predecessors left in the store.
+    pub(super) fn is_in_charge(&self) -> bool {
+        let term = self.options.leadership.term();
+        term.is_some() && (self.records.get().is_none() || self.lock().loaded_term == term)
+    }
+
+    /// Waits until this manager [is in charge](Self::is_in_charge).
+    pub(crate) async fn take_charge(&self) -> Result<(), NotRemembered> {
+        if self.is_in_charge() { Ok(()) } else { self.persist().await }
     }
 
     /// Writes all changes to the store, if there is one and this manager is the primary. Returns whether everything is
@@ -256,19 +277,25 @@ impl Cluster {
         remembered: &mut Remembered,
     ) -> Result<bool, StoreError> {
         let leadership = &self.options.leadership;
-        if !leadership.is_primary() {
+        let term = leadership.term();
+        if term.is_none() {
             remembered.kept = None;
             return Ok(false);
         }
-        if remembered.kept.is_none() {
+        if remembered.kept.is_none() || self.lock().loaded_term != term {
             // The previous primary may have known more about engines that this one can't reach.
             let values = records.store.values(&records.engines).await?;
+            // The watch on the intents may lag behind, or be broken.
+            let intents = records.store.values(&records.intents).await?;
             self.take_in_notes(read(&values));
             let kept = read(&values).into_iter().filter_map(|note| {
                 let (key, engine) = (key(&note)?, note.engine.clone());
                 Some((key, Kept { engine, fingerprint: note.fingerprint(), made_of: None }))
             });
             remembered.kept = Some(kept.collect());
+            let mut state = self.lock();
+            state.intents.load(&intents);
+            state.loaded_term = term;
         }
         if self.lock().first_look.is_undiscovered() {
             return Ok(false);

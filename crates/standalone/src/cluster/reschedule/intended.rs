@@ -6,52 +6,49 @@ use futures::future::join_all;
 use http::{HeaderMap, Method};
 use serde_json::Value;
 
-use super::{ANSWER_TIMEOUT, Watchdog, forget, remove, swarm_id};
-use crate::cluster::Found;
+use super::{ANSWER_TIMEOUT, Watchdog, delete, forget, swarm_id};
 use crate::cluster::intents::{Order, Verbatim};
+use crate::cluster::{Cluster, Found};
 use crate::engine::{EngineError, Run, read_container};
 use crate::text::parse_rfc3339;
 
 impl Watchdog {
-    /// Applies the users' commands, and returns the remaining containers in the state that their users want.
-    pub(super) async fn obey_users(&self, all: Vec<Found>) -> Vec<Found> {
-        let (mut left, mut ended) = (Vec::new(), Vec::new());
-        for found in all {
-            match self.order(&found) {
-                None => left.push(found),
-                Some(Order::Rest) => left.push(at_rest(found)),
-                Some(Order::Remove) if !found.engine.is_healthy() => forget(&found),
-                Some(order) => ended.push((order, found)),
-            }
-        }
-        if self.leadership.is_primary() {
-            join_all(ended.iter().map(|(order, found)| async move {
-                match order {
-                    Order::Remove => remove(found).await,
-                    _ => stop(found).await,
-                }
-            }))
-            .await;
-        }
-        left
+    /// Applies the users' commands.
+    pub(super) async fn obey_users(&self) {
+        let mut all = self.containers();
+        all.retain(|found| self.cluster.order(found).is_some());
+        join_all(all.into_iter().map(|found| self.obey(found))).await;
     }
 
-    /// Stops the container if its user stopped it while it was being started.
-    pub(super) async fn stop_if_told(&self, started: &Found) {
-        if !self.cluster.intent(started).is_some_and(|intent| intent.is_stop()) {
-            return;
-        }
-        let (id, name) = (swarm_id(started), started.record.name());
-        for found in self.cluster.containers() {
-            let is_copy = swarm_id(&found) == id && found.record.name() == name;
-            if is_copy && found.record.run.is_up() && found.engine.is_healthy() {
-                stop(&found).await;
+    async fn obey(&self, found: Found) {
+        let cluster = &self.cluster;
+        let Some(_lock) = cluster.lock_for_watchdog(swarm_id(&found)) else { return };
+        match cluster.order(&found) {
+            None => {}
+            Some(Order::Rest) => put_at_rest(&found),
+            Some(_) if !cluster.is_in_charge() => {}
+            Some(Order::Remove) if !found.engine.is_healthy() => forget(&found),
+            Some(Order::Remove) => {
+                // The user may have wanted to keep the volumes of the copy that they removed.
+                let id = &found.record.container.id;
+                let is_surplus =
+                    cluster.intent(&found).is_some_and(|intent| !intent.was_sent_to(id));
+                delete(&found, is_surplus).await;
             }
+            Some(Order::Stop) => drop(stop(&found).await),
         }
     }
+}
 
-    fn order(&self, found: &Found) -> Option<Order> {
-        let intent = self.cluster.intent(found)?;
+impl Cluster {
+    /// Stops a copy that has missed a stop, before a user starts it. Its engine may still be about to carry that out.
+    pub(crate) async fn finish_stop(&self, found: &Found) -> Result<(), EngineError> {
+        if self.order(found) == Some(Order::Stop) { stop(found).await } else { Ok(()) }
+    }
+
+    /// What this copy still has to do.
+    pub(in crate::cluster) fn order(&self, found: &Found) -> Option<Order> {
+        let intent = self.intent(found)?;
         let (record, picture) = (&found.record, found.engine.picture());
         let started = parse_rfc3339(&record.state.started_at);
         intent.order(Verbatim {
@@ -61,30 +58,30 @@ impl Watchdog {
             is_interrupted: record.is_interrupted,
             is_new: record.run == Run::Created,
             started: started.map(|time| picture.specs.in_own_time(time)),
+            // A replica may not know yet that a user has started the container again.
+            back_at: picture.back_at.filter(|_| self.is_in_charge()),
         })
     }
 }
 
-/// Marks the container as stopped by its user, also in the engine's recorded state.
-fn at_rest(mut found: Found) -> Found {
+/// Marks the container as stopped by its user in the engine's recorded state.
+fn put_at_rest(found: &Found) {
     let mut record = (*found.record).clone();
     record.is_interrupted = false;
     if record.run.is_up() {
         record.run = Run::Exited;
     }
-    let judged = std::mem::replace(&mut found.record, record.into());
     found.engine.change(|picture| {
         // The engine may be back, and may have reported a newer state.
-        let known = picture.containers.get(&judged.container.id);
-        if known.is_some_and(|known| Arc::ptr_eq(known, &judged)) {
+        let known = picture.containers.get(&record.container.id);
+        if known.is_some_and(|known| Arc::ptr_eq(known, &found.record)) {
             // The record has not grown, so the size limit still holds.
-            picture.put(found.record.clone());
+            picture.put(record);
         }
     });
-    found
 }
 
-async fn stop(found: &Found) {
+async fn stop(found: &Found) -> Result<(), EngineError> {
     let (id, node) = (&found.record.container.id, found.engine.name());
     let path = format!("/containers/{id}/stop");
     let target = found.engine.target();
@@ -94,7 +91,7 @@ async fn stop(found: &Found) {
         Ok(_) => read_container(&found.engine, id).await,
         Err(error) => Err(error),
     };
-    match read {
+    match &read {
         Ok(()) => {
             tracing::info!(
                 "Stopped container {id} on node {node}: its user had stopped another copy"
@@ -102,4 +99,5 @@ async fn stop(found: &Found) {
         }
         Err(error) => tracing::error!("Failed to stop container {id} on node {node}: {error}"),
     }
+    read
 }

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::*;
 use crate::api::Manager;
-use crate::cluster::Records;
 use crate::cluster::reschedule::watch;
+use crate::cluster::{Deed, Records};
 use crate::hostile::{Answer, engine, honest, new_manager, wait_for, wait_for_rows};
 use crate::leadership::Leadership;
 use swarm_kv::{Claim, Continuity, Holding, Session, Store, TellHolder, TellValues};
@@ -228,7 +228,10 @@ async fn no_copy_goes_before_the_store_knows_the_other() {
     }
     let manager = begin(&store, &[&addrs[0], &addrs[1]]).await;
     wait_for_rows(&manager, "Status", |rows| rows == ["Healthy"; 2]).await;
+    manager.cluster.take_charge().await.expect("a store");
     store.is_away.store(true, Ordering::Relaxed);
+    // The store has none of the records.
+    manager.cluster.remembered.lock().await.kept = Some(BTreeMap::new());
     let watching = tokio::spawn(watch(manager.cluster.clone(), Leadership::default(), Vec::new()));
     let has_refused = async || store.has_refused.load(Ordering::Relaxed).then_some(());
     wait_for("the store to be asked", has_refused).await;
@@ -236,6 +239,20 @@ async fn no_copy_goes_before_the_store_knows_the_other() {
     let first = async || removed.lock().expect("nobody panicked").first().copied();
     assert_eq!(wait_for("the copy to be removed", first).await, ("new", false));
     watching.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_primary_reads_the_intents_before_it_acts() {
+    let store = Arc::new(Shelf::default());
+    let addr = engine_in(Arc::new(AtomicU8::new(UP))).await;
+    let first = begin(&store, &[&addr]).await;
+    let found = wait_for("a container", async || first.cluster.container("on-n")).await;
+    first.cluster.take_charge().await.expect("a store");
+    first.cluster.note_intent(&found, Deed::Removing).await.expect("a store");
+    let second = begin(&store, &[&addr]).await;
+    assert!(!second.cluster.is_in_charge());
+    second.cluster.take_charge().await.expect("a store");
+    assert!(second.cluster.is_removed(&found));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! Seeded random simulations: engines stop, hang and lose their network. Two of them share a machine with a manager.
 //! The managers take turns as primary: one that was cut off can take over only after it has reached all engines again.
-//! Users stop and start containers all the time. The tests check that no running container is ended in favour of a
+//! Users stop and start containers all the time, and an engine that hangs carries out their starts when it wakes up.
+//!
+//! The tests check that no running container is ended in favour of a
 //! newer copy, that a failure of the manager's own link reschedules nothing, and that after recovery each container
 //! exists once, and runs if its user wants that.
 
@@ -12,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::super::link::{Link, Sight};
 use super::{Copy, Reach, Step, decide};
-use crate::cluster::intents::{Intent, Order, Verbatim};
+use crate::cluster::intents::{Deed, Intent, Order, Verbatim};
 
 const ENGINES: usize = 4;
 const CONTAINERS: usize = 6;
@@ -44,6 +46,8 @@ struct Machine {
     hung_until: u64,
     cut_since: u64,
     cut_until: u64,
+    /// Containers to start when the engine wakes up, by name and creation time.
+    late_starts: Vec<(usize, u64)>,
 }
 
 /// What a manager knows of an engine.
@@ -57,6 +61,7 @@ struct Picture {
     boot: u32,
     misses: u32,
     lost_since: Option<u64>,
+    back_at: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +129,20 @@ impl World {
             if rng.random_ratio(1, 300) {
                 machine.off_until = now + rng.random_range(1..120);
                 machine.boot += 1;
+                machine.late_starts.clear();
                 machine.containers.iter_mut().for_each(|real| real.is_up = false);
+            }
+        }
+    }
+
+    /// Engines that no longer hang carry out what they were sent.
+    fn wake(&mut self) {
+        for machine in self.machines.iter_mut().filter(|machine| self.now >= machine.hung_until) {
+            let late = std::mem::take(&mut machine.late_starts);
+            for real in &mut machine.containers {
+                if !real.is_up && late.contains(&(real.name, real.created)) {
+                    (real.is_up, real.started) = (true, Some(self.now));
+                }
             }
         }
     }
@@ -156,8 +174,19 @@ impl World {
         }
         real.is_up = wanted;
         self.wanted[name] = wanted;
-        self.intents[name] = (!wanted)
-            .then(|| Intent::stopped(&name.to_string(), &id(engine, &known), time(self.now)));
+        let deed = if wanted { Deed::Wanted } else { Deed::Stopped };
+        let intent = Intent::new("", "", &id(engine, &known), deed, time(self.now));
+        self.intents[name] = Some(intent.after(self.intents[name].as_ref()));
+        if wanted {
+            // The user may have tried a copy on an engine that hangs first.
+            let hangs = |machine: &&mut Machine| {
+                (machine.off_until..machine.hung_until).contains(&self.now)
+            };
+            for machine in self.machines.iter_mut().filter(hangs) {
+                let own = machine.containers.iter().filter(|real| real.name == name);
+                machine.late_starts.extend(own.map(|real| (name, real.created)));
+            }
+        }
         self.ask(primary, engine);
     }
 
@@ -175,6 +204,7 @@ impl World {
                     is_interrupted: *is_interrupted,
                     is_new: real.started.is_none(),
                     started: real.started.map(time),
+                    back_at: picture.back_at.filter(|_| is_primary).map(time),
                 });
                 match order {
                     Some(Order::Rest) => (real.is_up, *is_interrupted) = (false, false),
@@ -222,6 +252,9 @@ impl World {
         let up = machine.containers.iter().filter(|real| real.is_up);
         for real in up {
             picture.replaced.remove(&(real.name, real.created));
+        }
+        if picture.lost_since.is_some() {
+            picture.back_at = Some(self.now);
         }
         (picture.boot, picture.misses, picture.lost_since) = (machine.boot, 0, None);
     }
@@ -391,6 +424,7 @@ fn run(seed: u64) -> u64 {
     let mut world = World::new(seed);
     let mut primary = 0;
     while world.now < STORM + CALM {
+        world.wake();
         if world.now < STORM {
             world.faults();
             if world.rng.random_ratio(1, 10) {
