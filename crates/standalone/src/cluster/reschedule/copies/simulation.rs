@@ -190,8 +190,9 @@ impl World {
         self.ask(primary, engine);
     }
 
-    /// Applies user commands to copies that missed them.
-    fn obey_users(&mut self, manager: usize, is_primary: bool) {
+    /// Applies user commands to copies that missed them. Returns the containers with a copy that is still to be stopped.
+    fn obey_users(&mut self, manager: usize, is_primary: bool) -> BTreeSet<usize> {
+        let mut pending = BTreeSet::new();
         for engine in 0..ENGINES {
             for number in 0..self.managers[manager].pictures[engine].containers.len() {
                 let picture = &mut self.managers[manager].pictures[engine];
@@ -216,12 +217,15 @@ impl World {
                                 .filter(|real| (real.name, real.created) == id)
                                 .for_each(|real| real.is_up = false);
                             self.ask(manager, engine);
+                        } else {
+                            pending.insert(id.0);
                         }
                     }
                     Some(Order::Remove) | None => {}
                 }
             }
         }
+        pending
     }
 
     /// Updates a manager's picture of an engine, or counts a missed answer.
@@ -307,8 +311,8 @@ impl World {
             self.managers[manager].pictures.iter().enumerate().map(sight).collect();
         let now = self.at(self.now);
         self.managers[manager].link.look(now, &sights, false);
-        self.obey_users(manager, is_primary);
-        for name in 0..CONTAINERS {
+        let pending = self.obey_users(manager, is_primary);
+        for name in (0..CONTAINERS).filter(|name| !pending.contains(name)) {
             let (engines, copies) = self.copies(manager, name);
             let steps = decide(&copies, true);
             // Engines are asked again before anything is removed.
