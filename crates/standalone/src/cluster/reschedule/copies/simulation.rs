@@ -263,6 +263,33 @@ impl World {
         (picture.boot, picture.misses, picture.lost_since) = (machine.boot, 0, None);
     }
 
+    /// A new primary reads from the store what its predecessor has started on engines that it has lost itself.
+    fn recall(&mut self, primary: usize) {
+        for engine in 0..ENGINES {
+            let saved = self.managers[1 - primary].pictures[engine].containers.clone();
+            let picture = &mut self.managers[primary].pictures[engine];
+            if picture.lost_since.is_none() {
+                continue;
+            }
+            for (real, is_interrupted) in saved {
+                let id = (real.name, real.created);
+                let is_same = |known: &Real| (known.name, known.created) == id;
+                if picture
+                    .containers
+                    .iter()
+                    .any(|(known, _)| is_same(known) && known.started >= real.started)
+                {
+                    continue;
+                }
+                picture.containers.retain(|(known, _)| !is_same(known));
+                picture.containers.push((real, is_interrupted));
+                if real.is_up {
+                    picture.replaced.remove(&id);
+                }
+            }
+        }
+    }
+
     fn at(&self, second: u64) -> Instant {
         self.begin + Duration::from_secs(second)
     }
@@ -436,6 +463,7 @@ fn run(seed: u64) -> u64 {
             }
             if world.rng.random_ratio(1, 50) && !world.managers[1 - primary].is_behind {
                 primary = 1 - primary;
+                world.recall(primary);
             }
         }
         for manager in 0..world.managers.len() {
