@@ -1,6 +1,8 @@
 //! Seeded random simulations: engines stop, hang and lose their network. Two of them share a machine with a manager.
 //! The managers take turns as primary: one that was cut off can take over only after it has reached all engines again.
-//! Users stop and start containers all the time. The tests check that no running container is ended in favour of a
+//! Users stop and start containers all the time, and an engine that hangs carries out their starts when it wakes up.
+//!
+//! The tests check that no running container is ended in favour of a
 //! newer copy, that a failure of the manager's own link reschedules nothing, and that after recovery each container
 //! exists once, and runs if its user wants that.
 
@@ -12,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::super::link::{Link, Sight};
 use super::{Copy, Reach, Step, decide};
-use crate::cluster::intents::{Intent, Order, Verbatim};
+use crate::cluster::intents::{Deed, Intent, Order, Verbatim};
 
 const ENGINES: usize = 4;
 const CONTAINERS: usize = 6;
@@ -44,6 +46,8 @@ struct Machine {
     hung_until: u64,
     cut_since: u64,
     cut_until: u64,
+    /// Containers to start when the engine wakes up, by name and creation time.
+    late_starts: Vec<(usize, u64)>,
 }
 
 /// What a manager knows of an engine.
@@ -57,6 +61,7 @@ struct Picture {
     boot: u32,
     misses: u32,
     lost_since: Option<u64>,
+    back_at: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +129,20 @@ impl World {
             if rng.random_ratio(1, 300) {
                 machine.off_until = now + rng.random_range(1..120);
                 machine.boot += 1;
+                machine.late_starts.clear();
                 machine.containers.iter_mut().for_each(|real| real.is_up = false);
+            }
+        }
+    }
+
+    /// Engines that no longer hang carry out what they were sent.
+    fn wake(&mut self) {
+        for machine in self.machines.iter_mut().filter(|machine| self.now >= machine.hung_until) {
+            let late = std::mem::take(&mut machine.late_starts);
+            for real in &mut machine.containers {
+                if !real.is_up && late.contains(&(real.name, real.created)) {
+                    (real.is_up, real.started) = (true, Some(self.now));
+                }
             }
         }
     }
@@ -156,13 +174,25 @@ impl World {
         }
         real.is_up = wanted;
         self.wanted[name] = wanted;
-        self.intents[name] = (!wanted)
-            .then(|| Intent::stopped(&name.to_string(), &id(engine, &known), time(self.now)));
+        let deed = if wanted { Deed::Wanted } else { Deed::Stopped };
+        let intent = Intent::new("", "", &id(engine, &known), deed, time(self.now));
+        self.intents[name] = Some(intent.after(self.intents[name].as_ref()));
+        if wanted {
+            // The user may have tried a copy on an engine that hangs first.
+            let hangs = |machine: &&mut Machine| {
+                (machine.off_until..machine.hung_until).contains(&self.now)
+            };
+            for machine in self.machines.iter_mut().filter(hangs) {
+                let own = machine.containers.iter().filter(|real| real.name == name);
+                machine.late_starts.extend(own.map(|real| (name, real.created)));
+            }
+        }
         self.ask(primary, engine);
     }
 
-    /// Applies user commands to copies that missed them.
-    fn obey_users(&mut self, manager: usize, is_primary: bool) {
+    /// Applies user commands to copies that missed them. Returns the containers with a copy that is still to be stopped.
+    fn obey_users(&mut self, manager: usize, is_primary: bool) -> BTreeSet<usize> {
+        let mut pending = BTreeSet::new();
         for engine in 0..ENGINES {
             for number in 0..self.managers[manager].pictures[engine].containers.len() {
                 let picture = &mut self.managers[manager].pictures[engine];
@@ -175,6 +205,7 @@ impl World {
                     is_interrupted: *is_interrupted,
                     is_new: real.started.is_none(),
                     started: real.started.map(time),
+                    back_at: picture.back_at.filter(|_| is_primary).map(time),
                 });
                 match order {
                     Some(Order::Rest) => (real.is_up, *is_interrupted) = (false, false),
@@ -186,12 +217,15 @@ impl World {
                                 .filter(|real| (real.name, real.created) == id)
                                 .for_each(|real| real.is_up = false);
                             self.ask(manager, engine);
+                        } else {
+                            pending.insert(id.0);
                         }
                     }
                     Some(Order::Remove) | None => {}
                 }
             }
         }
+        pending
     }
 
     /// Updates a manager's picture of an engine, or counts a missed answer.
@@ -223,7 +257,37 @@ impl World {
         for real in up {
             picture.replaced.remove(&(real.name, real.created));
         }
+        if picture.lost_since.is_some() {
+            picture.back_at = Some(self.now);
+        }
         (picture.boot, picture.misses, picture.lost_since) = (machine.boot, 0, None);
+    }
+
+    /// A new primary reads from the store what its predecessor has started on engines that it has lost itself.
+    fn recall(&mut self, primary: usize) {
+        for engine in 0..ENGINES {
+            let saved = self.managers[1 - primary].pictures[engine].containers.clone();
+            let picture = &mut self.managers[primary].pictures[engine];
+            if picture.lost_since.is_none() {
+                continue;
+            }
+            for (real, is_interrupted) in saved {
+                let id = (real.name, real.created);
+                let is_same = |known: &Real| (known.name, known.created) == id;
+                if picture
+                    .containers
+                    .iter()
+                    .any(|(known, _)| is_same(known) && known.started >= real.started)
+                {
+                    continue;
+                }
+                picture.containers.retain(|(known, _)| !is_same(known));
+                picture.containers.push((real, is_interrupted));
+                if real.is_up {
+                    picture.replaced.remove(&id);
+                }
+            }
+        }
     }
 
     fn at(&self, second: u64) -> Instant {
@@ -274,8 +338,8 @@ impl World {
             self.managers[manager].pictures.iter().enumerate().map(sight).collect();
         let now = self.at(self.now);
         self.managers[manager].link.look(now, &sights, false);
-        self.obey_users(manager, is_primary);
-        for name in 0..CONTAINERS {
+        let pending = self.obey_users(manager, is_primary);
+        for name in (0..CONTAINERS).filter(|name| !pending.contains(name)) {
             let (engines, copies) = self.copies(manager, name);
             let steps = decide(&copies, true);
             // Engines are asked again before anything is removed.
@@ -391,6 +455,7 @@ fn run(seed: u64) -> u64 {
     let mut world = World::new(seed);
     let mut primary = 0;
     while world.now < STORM + CALM {
+        world.wake();
         if world.now < STORM {
             world.faults();
             if world.rng.random_ratio(1, 10) {
@@ -398,6 +463,7 @@ fn run(seed: u64) -> u64 {
             }
             if world.rng.random_ratio(1, 50) && !world.managers[1 - primary].is_behind {
                 primary = 1 - primary;
+                world.recall(primary);
             }
         }
         for manager in 0..world.managers.len() {
