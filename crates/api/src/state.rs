@@ -16,6 +16,8 @@ pub struct DaemonInfo {
     pub git_commit: String,
     /// When it was built, RFC 3339; empty if unknown.
     pub build_time: String,
+    /// Whether the daemon runs with `--debug`.
+    pub debug: bool,
     /// Additional warnings for `docker info`, such as that about an unprotected TCP socket.
     pub warnings: Vec<String>,
     /// The node's generic resources, which tasks can reserve besides CPU and memory.
@@ -28,6 +30,7 @@ impl Default for DaemonInfo {
             server_version: env!("CARGO_PKG_VERSION").to_owned(),
             git_commit: String::new(),
             build_time: String::new(),
+            debug: false,
             warnings: Vec::new(),
             generic_resources: Vec::new(),
         }

@@ -126,7 +126,8 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     if let Some(listener) = metrics_listener {
         tasks.spawn(metrics::Exporter::new(node.clone(), engine.clone())?.serve(listener));
     }
-    let daemon = DaemonInfo { generic_resources, warnings, ..DaemonInfo::default() };
+    let daemon =
+        DaemonInfo { debug: flags.debug, generic_resources, warnings, ..DaemonInfo::default() };
     let cluster = Arc::new(cluster::NodeCluster(node.clone()));
     let state = ApiState::new(cluster, engine, daemon);
     swarm_base::memory::keep_trimmed();

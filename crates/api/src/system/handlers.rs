@@ -25,7 +25,6 @@ pub(super) async fn ping(State(state): State<ApiState>, method: Method) -> Respo
         ("Cache-Control", "no-cache, no-store, must-revalidate".to_owned()),
         ("Pragma", "no-cache".to_owned()),
         ("Swarm", swarm_header(&state.cluster.status())),
-        ("Content-Type", "text/plain; charset=utf-8".to_owned()),
     ]);
     let body = if method == Method::HEAD { "" } else { "OK" };
     (headers, body).into_response()
@@ -95,6 +94,7 @@ pub(super) async fn info(
         return Err(ApiError::system("the engine's description is not an object"));
     };
     map.insert("Swarm".to_owned(), swarm);
+    map.insert("Debug".to_owned(), json!(state.daemon.debug));
     map.entry("ServerVersion").or_insert_with(|| json!(state.daemon.server_version));
     add_warnings(map.entry("Warnings").or_insert(Value::Null), &state.daemon.warnings);
     add_warnings(map.entry("Warnings").or_insert(Value::Null), &swarm_warnings);

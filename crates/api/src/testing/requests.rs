@@ -155,6 +155,8 @@ async fn ping() {
             let response = api.send(request.expect("request")).await;
             let headers = response.headers().clone();
             assert_eq!(headers["swarm"], swarm);
+            let types: Vec<_> = headers.get_all("content-type").iter().collect();
+            assert_eq!(types, ["text/plain; charset=utf-8"]);
             assert_eq!(headers["api-version"], "1.51");
             assert_eq!(headers["ostype"], "linux");
             assert_eq!(headers["docker-experimental"], "false");
