@@ -16,6 +16,7 @@ mod destination;
 mod effective;
 pub(crate) mod exec;
 pub(crate) mod exec_instance;
+mod exec_request;
 mod exit;
 mod files;
 pub(crate) mod health;

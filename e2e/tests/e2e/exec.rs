@@ -92,3 +92,53 @@ fn detach_keys_leave_the_terminal_and_not_the_process() {
     attached.read_to_string(&mut output).expect("the connection ends");
     assert_eq!(daemon.docker(&["inspect", "-f", "{{.State.Running}}", "shell"]).ok(), "true");
 }
+
+#[test]
+fn bad_requests_and_stalled_clients_do_no_harm() {
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let daemon = &cluster[0];
+    daemon.docker(&["run", "-d", "--name", "web", IMAGE, "sleep", "1000"]).ok();
+    let huge = format!(r#""User":"{}""#, "x".repeat(7 << 20));
+    for (field, expect) in [
+        (r#""Env":["=x"]"#, "invalid environment variable: =x"),
+        (r#""Env":["A=\u0000"]"#, "Env must not contain a NUL byte"),
+        (r#""ConsoleSize":[1,70000]"#, "ConsoleSize must have a height and a width below 65536"),
+        (&huge, "argument list too long"),
+    ] {
+        let body = format!(r#"{{"Cmd":["true"],{field}}}"#);
+        let (status, error) = request(daemon, "POST", "/containers/web/exec", body.as_bytes());
+        assert_eq!((status, error["message"].as_str()), (400, Some(expect)));
+    }
+    assert_eq!(daemon.docker(&["inspect", "-f", "{{len .ExecIDs}}", "web"]).ok(), "0");
+
+    // Only a privileged exec has more capabilities than its container.
+    daemon.docker(&["exec", "web", "ip", "link", "set", "lo", "down"]).refused();
+    daemon.docker(&["exec", "--privileged", "web", "ip", "link", "set", "lo", "down"]).ok();
+
+    // An exec outlives its detach keys.
+    let body = br#"{"Cmd":["cat"],"Tty":true,"AttachStdin":true,"AttachStdout":true,"DetachKeys":"ctrl-x"}"#;
+    let (_, exec) = request(daemon, "POST", "/containers/web/exec", body);
+    let id = exec["Id"].as_str().expect("an ID");
+    let mut attached = UnixStream::connect(daemon.socket()).expect("connected");
+    attached.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    write!(
+        attached,
+        "POST /exec/{id}/start HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
+         Content-Type: application/json\r\nContent-Length: 12\r\n\r\n{{\"Tty\":true}}\x18"
+    )
+    .expect("sent");
+    attached.read_to_end(&mut Vec::new()).expect("the connection ends");
+    assert!(daemon.docker(&["top", "web"]).ok().contains("cat"));
+
+    // A client that stops reading does not hold up the container's removal.
+    let mut command = daemon.docker_command(&["exec", "web", "cat", "/dev/zero"]);
+    let mut client =
+        command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
+    client.stdout.as_mut().expect("piped").read_exact(&mut [0]).expect("output");
+    daemon.docker(&["exec", "web", "true"]).ok();
+    daemon.docker(&["rm", "-f", "web"]).ok();
+    client.wait_with_output().expect("the output ends");
+}

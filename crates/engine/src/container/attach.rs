@@ -4,6 +4,7 @@
 //! were. The shim's side of the connection is in `shim::attached`.
 
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::path::Path;
 use std::sync::PoisonError;
 
@@ -86,7 +87,8 @@ impl Output {
         futures::stream::unfold(self, |mut output| async {
             match output.piece().await {
                 Ok(piece) => Some((Ok(piece), output)),
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+                // The connection is reset if the process has left input unread.
+                Err(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => None,
                 Err(error) => Some((Err(error), output)),
             }
         })

@@ -21,7 +21,7 @@ use super::exec_instance::{Exec, State};
 use super::id::ContainerId;
 use super::record::Status;
 use super::shim_client::{ShimClient, ShimEnd, launch};
-use super::{Container, start};
+use super::{Container, exec_request, start};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result, io as io_error};
 use crate::rootfs::Root;
@@ -36,6 +36,8 @@ use crate::spec::user;
 const REQUEST_FILE: &str = "request.json";
 /// How long an ended exec can still be inspected, as in moby.
 const ENDED_KEPT: Duration = Duration::from_secs(5 * 60);
+/// How long a resize waits for the process, as in moby. Clients get the response to their start before it runs.
+const START_WAIT: Duration = Duration::from_secs(10);
 /// The exit code of a process that was lost with its shim.
 const LOST: i32 = 255;
 
@@ -68,9 +70,7 @@ impl Exec {
 impl Engine {
     /// Prepares a process in a running container, and returns its ID.
     pub fn create_exec(&self, reference: &str, config: ExecConfig) -> Result<String> {
-        if config.cmd.as_ref().is_none_or(Vec::is_empty) {
-            return Err(Error::invalid("No exec command specified"));
-        }
+        exec_request::check(&config)?;
         let container = self.container(reference)?;
         require_running(&container)?;
         let exec = Exec::new(ContainerId::random().to_string(), container.id.clone(), config);
@@ -142,8 +142,10 @@ impl Engine {
                 return Err((launch_error(&error.unwrap_or_default(), exit_code), exit_code));
             }
         };
+        let (client, end) = ShimClient::connect(folder).await.ok().unzip();
+        // There is none if the process has ended already.
+        exec.set_shim(client);
         exec.state.send_replace(State::Running { pid });
-        let connected = ShimClient::connect(folder).await;
         let streams = match detach {
             true => None,
             false => {
@@ -159,16 +161,7 @@ impl Engine {
         };
         let mut ended = exec.state.subscribe();
         let (engine, exec, container) = (self.clone(), exec.clone(), container.clone());
-        match connected {
-            Ok((client, end)) => {
-                exec.set_shim(Some(client));
-                tokio::spawn(async move { engine.watch_exec(&exec, &container, Some(end)).await });
-            }
-            // The process may have ended already.
-            Err(_) => {
-                tokio::spawn(async move { engine.watch_exec(&exec, &container, None).await });
-            }
-        }
+        tokio::spawn(async move { engine.watch_exec(&exec, &container, end).await });
         Ok(streams.map(|connection| {
             let (output, input) = Output::split(connection);
             let end = Box::pin(async move {
@@ -228,6 +221,10 @@ impl Engine {
     /// Sets the size of an exec's terminal.
     pub async fn resize_exec(&self, id: &str, rows: u16, columns: u16) -> Result<()> {
         let exec = self.exec(id)?;
+        let mut state = exec.state.subscribe();
+        let started =
+            state.wait_for(|state| !matches!(state, State::Created | State::Running { pid: 0 }));
+        let _ = tokio::time::timeout(START_WAIT, started).await;
         let running = || Error::conflict(format!("exec {id} is not running"));
         let resized = exec.shim().ok_or_else(running)?.resize(rows, columns).await;
         resized.map_err(io_error("resizing the terminal"))

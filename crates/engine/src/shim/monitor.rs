@@ -10,6 +10,7 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -25,8 +26,8 @@ use crate::{record_file, timestamp};
 
 /// How many clients are served at a time. The daemon needs one; a second may be its successor.
 const CLIENTS_MAX: usize = 8;
-/// How long output may continue after the container's init has ended, for descendants that outlive it.
-const DRAIN_MILLISECONDS_MAX: u16 = 1000;
+/// How long output may continue after the process has ended, for descendants that outlive it. Docker waits as long.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// How often to retry a log that lacks lines while the container writes nothing.
 const LOST_LINES_MILLISECONDS: u16 = 1000;
 /// How long output waits for clients that attached before the start, since the daemon may have died in the meantime.
@@ -316,9 +317,11 @@ impl Monitor {
     }
 
     fn drain(&mut self) {
-        let deadline = timestamp::now_nanos() + u64::from(DRAIN_MILLISECONDS_MAX) * 1_000_000;
-        while self.outputs.iter().any(|o| o.pipe.is_some()) && timestamp::now_nanos() < deadline {
-            self.wait_and_handle(PollTimeout::from(DRAIN_MILLISECONDS_MAX));
+        let deadline = Instant::now() + DRAIN_MAX;
+        while self.outputs.iter().any(|o| o.pipe.is_some())
+            && let Some(left) = deadline.checked_duration_since(Instant::now())
+        {
+            self.wait_and_handle(PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO));
         }
         let Self { outputs, log, .. } = self;
         for output in outputs {
