@@ -43,15 +43,18 @@ struct Found {
 impl Found {
     /// Compares the files in a folder, whose path in the container is `path`.
     fn walk(&mut self, folder: &Path, path: &Path) -> std::io::Result<()> {
-        let mut entries: Vec<_> = fs::read_dir(folder)?.collect::<std::io::Result<_>>()?;
+        let Some(entries) = unless_gone(fs::read_dir(folder))? else { return Ok(()) };
+        let mut entries: Vec<_> = entries.collect::<std::io::Result<_>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
-            let (path, status) = (path.join(entry.file_name()), entry.metadata()?);
+            let Some(status) = unless_gone(entry.metadata())? else { continue };
+            let path = path.join(entry.file_name());
             let kind = self.kind(&path, &status);
             if let Some(kind) = kind {
-                let parent = path.parent().unwrap_or(Path::new("/"));
-                if kind != MODIFIED && parent != Path::new("/") && !self.folders.contains(parent) {
-                    self.folders.insert(parent.to_owned());
+                for parent in path.ancestors().skip(1) {
+                    if parent == Path::new("/") || !self.folders.insert(parent.to_owned()) {
+                        break;
+                    }
                     self.add(parent, MODIFIED);
                 }
                 if status.is_dir() {
@@ -87,5 +90,15 @@ impl Found {
             return (!is_same).then_some(MODIFIED);
         }
         Some(ADDED)
+    }
+}
+
+/// A running container may remove or replace a file between two looks at it.
+fn unless_gone<T>(result: std::io::Result<T>) -> std::io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR)) => {
+            Ok(None)
+        }
+        result => result.map(Some),
     }
 }
