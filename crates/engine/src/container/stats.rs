@@ -270,6 +270,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn reads_the_memory_of_cgroup_v2() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name, text| fs::write(folder.path().join(name), text).expect("written");
+        write("memory.current", "4096\n");
+        write("memory.stat", "inactive_file 7\n");
+        write("memory.events", "max 9\noom 2\n");
+        for (max, limit) in [("8192\n", 8192), ("max\n", machine_memory())] {
+            write("memory.max", max);
+            let memory = memory_v2(Some(folder.path()));
+            assert_eq!(
+                (memory.usage, memory.failcnt, memory.limit),
+                (Some(4096), Some(2), Some(limit))
+            );
+            assert_eq!(memory.stats.expect("counters")["inactive_file"], 7);
+        }
+    }
+
+    #[test]
     fn reads_what_the_kernel_writes() {
         let stat = "cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1 2\ncpu1 3 4\nctxt 5\n";
         assert_eq!((machine_cpu(stat), online_cpus(stat)), (28 * NANOS_PER_TICK, 2));
