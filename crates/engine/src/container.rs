@@ -10,6 +10,8 @@ pub(crate) mod attach;
 pub(crate) mod attacher;
 mod bind_mode;
 mod changes;
+mod copies;
+pub(crate) mod copy;
 mod cpuset;
 mod create;
 mod destination;

@@ -31,7 +31,7 @@ pub mod reference;
 mod remove;
 mod scan;
 pub mod store;
-mod tarball;
+pub(crate) mod tarball;
 mod usage;
 
 pub use config::Image;

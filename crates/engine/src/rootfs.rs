@@ -5,7 +5,8 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
@@ -20,6 +21,8 @@ use crate::error::{Error, Result, io as io_error};
 const OPTIONS_BYTES_MAX: usize = 4095;
 /// At most this much is read of a passwd or group file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
+/// The kernel gives up on a path with `..` if anything on the host is renamed or mounted during the lookup.
+const LOOKUP_RETRIES_MAX: usize = 128;
 
 /// The folders of one container's overlay.
 #[derive(Debug, Clone)]
@@ -136,6 +139,25 @@ pub(crate) fn is_mount_point(path: &Path) -> io::Result<bool> {
     Ok(fs::metadata(path)?.dev() != fs::metadata(parent)?.dev())
 }
 
+/// Opens a path as if `root` were the root.
+pub(crate) fn open_in_root(root: &OwnedFd, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
+    let how = OpenHow::new()
+        .flags(flags | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    for _ in 0..LOOKUP_RETRIES_MAX {
+        match openat2(root, path, how) {
+            Err(Errno::EAGAIN) => {}
+            opened => return Ok(opened?),
+        }
+    }
+    Err(Errno::EAGAIN.into())
+}
+
+/// A path to an open file that does not depend on its name.
+pub(crate) fn through_proc(file: &impl AsRawFd) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
 /// A container's root, in which paths resolve as they do for the container.
 pub(crate) struct Root {
     folder: OwnedFd,
@@ -151,10 +173,7 @@ impl Root {
     pub(crate) fn open_in(&self, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
         let inside = path.strip_prefix("/").unwrap_or(path);
         let inside = if inside.as_os_str().is_empty() { Path::new(".") } else { inside };
-        let how = OpenHow::new()
-            .flags(flags | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-        Ok(openat2(self.folder.as_fd(), inside, how)?)
+        open_in_root(&self.folder, inside, flags)
     }
 
     /// The target of a symbolic link; `None` if the path does not exist or is not a link.
@@ -177,14 +196,17 @@ impl Root {
 
     /// Reads a small text file; empty if it does not exist.
     pub(crate) fn read_text(&self, path: &Path) -> io::Result<String> {
-        let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
-        let file = match self.open_in(path, flags) {
+        // Merely opening a device may have effects.
+        let file = match self.open_in(path, OFlag::O_PATH) {
             Ok(file) => File::from(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(String::new()),
             Err(error) => return Err(error),
         };
         let mut bytes = Vec::new();
         if file.metadata()?.is_file() {
+            let mut options = File::options();
+            let file =
+                options.read(true).custom_flags(libc::O_NONBLOCK).open(through_proc(&file))?;
             file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
         }
         Ok(String::from_utf8_lossy(&bytes).into_owned())

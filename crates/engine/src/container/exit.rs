@@ -106,14 +106,23 @@ impl Engine {
         if let Err(error) = self.detach_network(container).await {
             tracing::warn!(container.id = %container.id, %error, "detaching the network failed");
         }
-        if let Err(error) = container.overlay.unmount() {
-            tracing::warn!(container.id = %container.id, %error, "unmounting failed");
+        self.unmount_files(container);
+        self.inner.cgroups.remove(&cgroup);
+        let _ = fs::remove_dir_all(&container.bundle);
+    }
+
+    /// Unmounts the volumes and the root of a container that does not run, unless a copy still needs them. The root is
+    /// last, since it tells the next daemon that something is left.
+    pub(super) fn unmount_files(&self, container: &Container) {
+        if !container.copies.is_empty() {
+            return;
         }
         if let Err(error) = self.unmount_volumes(&container.record()) {
             tracing::warn!(container.id = %container.id, %error, "unmounting volumes failed");
         }
-        self.inner.cgroups.remove(&cgroup);
-        let _ = fs::remove_dir_all(&container.bundle);
+        if let Err(error) = container.overlay.unmount() {
+            tracing::warn!(container.id = %container.id, %error, "unmounting failed");
+        }
     }
 
     pub(super) fn restart_after(&self, container: Arc<Container>, delay: Duration) {

@@ -12,6 +12,7 @@ use bollard_stubs::models::EventMessageTypeEnum;
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
+use super::copies::Copies;
 use super::id::ContainerId;
 use super::progress::Progress;
 use super::record::{Record, Status};
@@ -40,6 +41,7 @@ pub(crate) struct Container {
     shim: Mutex<Option<ShimClient>>,
     /// The clients that attached before the next start.
     pub(super) attachers: Mutex<Vec<Attacher>>,
+    pub(super) copies: Copies,
     /// The delay before the current run, if a restart policy caused one.
     last_delay: Mutex<Duration>,
     /// Set during a removal, so that the container is not started meanwhile.
@@ -70,6 +72,7 @@ impl Container {
             operation: tokio::sync::Mutex::new(()),
             shim: Mutex::new(None),
             attachers: Mutex::default(),
+            copies: Copies::default(),
             last_delay: Mutex::new(Duration::ZERO),
             removal: AtomicBool::new(false),
             is_retrying_save: AtomicBool::new(false),

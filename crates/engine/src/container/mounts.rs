@@ -319,7 +319,7 @@ impl Engine {
 }
 
 /// The files that every container gets, except where the user mounts something else.
-fn default_files(container: &Container, record: &Record) -> Vec<ResolvedMount> {
+pub(super) fn default_files(container: &Container, record: &Record) -> Vec<ResolvedMount> {
     let of_user = |path: &Path| {
         record.mounts.iter().any(|m| m.destination.as_deref().map(Path::new) == Some(path))
     };
@@ -400,7 +400,7 @@ fn tmpfs_options(record: &Record, target: &Path) -> Vec<String> {
     mount_options::tmpfs(record, target)
 }
 
-fn skips_copy_up(record: &Record, point: &MountPoint) -> bool {
+pub(super) fn skips_copy_up(record: &Record, point: &MountPoint) -> bool {
     let no_copy = record.host.mounts.iter().flatten().any(|mount| {
         mount.target == point.destination
             && mount.volume_options.as_ref().and_then(|o| o.no_copy) == Some(true)

@@ -57,6 +57,7 @@ impl Engine {
         let record =
             container.update_or_retry(false, |record| record.state.status = Status::Removing);
         let network = self.detach_network(container).await;
+        container.copies.end().await;
         let overlay = container.overlay.remove();
         self.inner.cgroups.remove(&self.inner.config.cgroup(container.id.as_str()));
         let _ = fs::remove_dir_all(&container.bundle);

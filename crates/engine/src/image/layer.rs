@@ -8,6 +8,7 @@ mod sys;
 mod unpack;
 mod whiteout;
 
-pub(crate) use unpack::unpack;
-
-pub(crate) use sys::copy_xattrs;
+pub(crate) use attributes::apply as apply_attributes;
+pub(crate) use beneath::{Place, is_folder};
+pub(crate) use sys::{copy_xattrs, file_capabilities};
+pub(crate) use unpack::{Unpacker, shown, unpack};

@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::io;
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
-use nix::sys::stat::{FchmodatFlags, Mode, UtimensatFlags, fchmodat, utimensat};
+use nix::sys::stat::{Mode, UtimensatFlags, utimensat};
 use nix::unistd::{Gid, Uid, fchownat};
 use tar::EntryType;
 
@@ -17,14 +17,12 @@ const FOREIGN_XATTRS: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
 
 /// Applies the attributes to the file created at `place`. The owner comes first, as chown clears set-user-ID and
 /// capabilities; then mode, extended attributes and times.
-pub(super) fn apply(member: &Member, place: &Place) -> io::Result<()> {
+pub(crate) fn apply(member: &Member, place: &Place) -> io::Result<()> {
     let name = place.name();
     let (uid, gid) = (Uid::from_raw(member.uid), Gid::from_raw(member.gid));
     fchownat(place.folder(), name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
     if member.kind != EntryType::Symlink {
-        // We have just created this entry, and it is no symlink, so following symlinks makes no difference.
-        let mode = Mode::from_bits_truncate(member.mode);
-        fchmodat(place.folder(), name, mode, FchmodatFlags::FollowSymlink)?;
+        place.set_mode(Mode::from_bits_truncate(member.mode))?;
     }
     for (name, value) in &member.xattrs {
         if FOREIGN_XATTRS.iter().any(|prefix| name.starts_with(prefix)) {

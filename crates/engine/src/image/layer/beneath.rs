@@ -6,15 +6,17 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2};
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, open, openat};
 use nix::sys::stat::{
     FchmodatFlags, FileStat, Mode, SFlag, fchmodat, fstat, fstatat, futimens, mkdirat,
 };
 use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, unlinkat};
+
+use crate::rootfs::{open_in_root, through_proc};
 
 /// A folder that paths resolved below it cannot escape.
 pub(super) struct Root {
@@ -22,7 +24,7 @@ pub(super) struct Root {
 }
 
 /// An open folder and the name of an entry in it.
-pub(super) struct Place {
+pub(crate) struct Place {
     folder: OwnedFd,
     name: OsString,
 }
@@ -37,10 +39,7 @@ impl Root {
     /// Opens a folder below the root.
     pub(super) fn folder(&self, path: &Path) -> io::Result<OwnedFd> {
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        let how = OpenHow::new()
-            .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-        Ok(openat2(&self.fd, path, how)?)
+        open_in_root(&self.fd, path, OFlag::O_RDONLY | OFlag::O_DIRECTORY)
     }
 
     /// Opens the folder that holds `path`, a path from [`inside`](crate::image::tarball::inside).
@@ -61,8 +60,12 @@ impl Root {
         for part in path {
             below.push(part);
             let place = self.place(&below)?;
+            // The parent of an existing folder may be read-only.
+            if place.status()?.is_some() {
+                continue;
+            }
             place.keeping_time(|| match mkdirat(&place.folder, part, mode) {
-                Ok(()) => Ok(fchmodat(&place.folder, part, mode, FchmodatFlags::FollowSymlink)?),
+                Ok(()) => place.set_mode(mode),
                 Err(nix::Error::EEXIST) => Ok(()),
                 Err(error) => Err(error.into()),
             })?;
@@ -72,16 +75,16 @@ impl Root {
 }
 
 impl Place {
-    pub(super) fn folder(&self) -> BorrowedFd<'_> {
+    pub(crate) fn folder(&self) -> BorrowedFd<'_> {
         self.folder.as_fd()
     }
 
-    pub(super) fn name(&self) -> &OsStr {
+    pub(crate) fn name(&self) -> &OsStr {
         &self.name
     }
 
     /// Changes entries of the folder but preserves its modification time, which the archive sets before or after.
-    pub(super) fn keeping_time<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    pub(crate) fn keeping_time<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let status = fstat(&self.folder)?;
         let changed = change()?;
         let modified = TimeSpec::new(status.st_mtime, status.st_mtime_nsec);
@@ -89,18 +92,25 @@ impl Place {
         Ok(changed)
     }
 
+    /// Sets the entry's mode. Never follows a symlink, which a running container may have put there.
+    pub(super) fn set_mode(&self, mode: Mode) -> io::Result<()> {
+        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let entry = openat(&self.folder, self.name(), flags, Mode::empty())?;
+        Ok(fchmodat(AT_FDCWD, &through_proc(&entry), mode, FchmodatFlags::FollowSymlink)?)
+    }
+
     /// Another entry of the same folder.
-    pub(super) fn sibling(&self, name: &OsStr) -> io::Result<Self> {
+    pub(crate) fn sibling(&self, name: &OsStr) -> io::Result<Self> {
         Ok(Self { folder: self.folder.try_clone()?, name: name.to_owned() })
     }
 
     /// A path to the entry for calls without an `at` form. Such calls must not follow a symlink in its last part.
     pub(super) fn through_proc(&self) -> PathBuf {
-        PathBuf::from(format!("/proc/self/fd/{}", self.folder.as_raw_fd())).join(&self.name)
+        through_proc(&self.folder).join(&self.name)
     }
 
     /// The entry's own status, if it exists.
-    pub(super) fn status(&self) -> io::Result<Option<FileStat>> {
+    pub(crate) fn status(&self) -> io::Result<Option<FileStat>> {
         match fstatat(&self.folder, self.name.as_os_str(), AtFlags::AT_SYMLINK_NOFOLLOW) {
             Ok(status) => Ok(Some(status)),
             Err(nix::Error::ENOENT) => Ok(None),
@@ -109,7 +119,7 @@ impl Place {
     }
 
     /// Removes the entry, whatever its type is.
-    pub(super) fn remove(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         match self.status()? {
             None => Ok(()),
             Some(status) if is_folder(&status) => std::fs::remove_dir_all(self.through_proc()),
@@ -121,7 +131,7 @@ impl Place {
 }
 
 /// Whether the status is that of a folder.
-pub(super) fn is_folder(status: &FileStat) -> bool {
+pub(crate) fn is_folder(status: &FileStat) -> bool {
     file_type(status) == SFlag::S_IFDIR
 }
 

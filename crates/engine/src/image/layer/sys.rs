@@ -1,11 +1,13 @@
 //! Extended attributes, which nix does not support.
 #![expect(
     unsafe_code,
-    reason = "lsetxattr, lgetxattr and llistxattr have no safe wrapper among our dependencies"
+    reason = "the calls for extended attributes have no safe wrapper among our dependencies"
 )]
 
 use std::ffi::{CStr, CString};
+use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -50,4 +52,15 @@ pub(crate) fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The capabilities of an executable, the only attribute that Docker puts into archives.
+pub(crate) fn file_capabilities(file: &File) -> Option<Vec<u8>> {
+    // The largest version of the attribute has 24 bytes.
+    let (name, mut value) = (c"security.capability", [0u8; 64]);
+    // SAFETY: the name ends with NUL; the buffer is writable for the length given.
+    let length = unsafe {
+        libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len())
+    };
+    usize::try_from(length).ok().map(|length| value[..length].to_vec())
 }

@@ -31,34 +31,48 @@ pub(crate) struct Unpacked {
 
 /// Unpacks `source`, an uncompressed tar stream, into `folder`.
 pub(crate) fn unpack(source: impl Read, folder: &Path) -> io::Result<Unpacked> {
-    let mut unpacker = Unpacker {
-        root: Root::open(folder)?,
-        tarball: Tarball::new(source),
-        done: Unpacked::default(),
-    };
+    let mut unpacker = Unpacker::new(source, folder)?;
     while let Some(member) = unpacker.tarball.next()? {
         unpacker.member(&member).map_err(|error| {
-            let path = member.path.to_string_lossy();
-            let path: String = path.chars().take(SHOWN_CHARACTERS_MAX).collect();
-            io::Error::new(error.kind(), format!("/{path}: {error}"))
+            io::Error::new(error.kind(), format!("{}: {error}", shown(&member)))
         })?;
     }
     Ok(unpacker.done)
 }
 
-struct Unpacker<R> {
+/// A member's path, for an error message.
+pub(crate) fn shown(member: &Member) -> String {
+    let path = member.path.to_string_lossy();
+    std::iter::once('/').chain(path.chars().take(SHOWN_CHARACTERS_MAX)).collect()
+}
+
+/// An archive, and the root below which its members are created.
+pub(crate) struct Unpacker<R> {
     root: Root,
-    tarball: Tarball<R>,
+    pub(crate) tarball: Tarball<R>,
     done: Unpacked,
 }
 
 impl<R: Read> Unpacker<R> {
+    pub(crate) fn new(source: R, root: &Path) -> io::Result<Self> {
+        Ok(Self {
+            root: Root::open(root)?,
+            tarball: Tarball::new(source),
+            done: Unpacked::default(),
+        })
+    }
+
+    /// Finds the place of a member, and creates the folders above it.
+    pub(crate) fn locate(&self, path: &Path) -> io::Result<Place> {
+        self.parents(path)?;
+        self.root.place(path)
+    }
+
     fn member(&mut self, member: &Member) -> io::Result<()> {
         if member.path.as_os_str().is_empty() {
             return self.root_folder(member);
         }
-        self.parents(&member.path)?;
-        let place = self.root.place(&member.path)?;
+        let place = self.locate(&member.path)?;
         place.keeping_time(|| self.place(member, &place))
     }
 
@@ -81,7 +95,8 @@ impl<R: Read> Unpacker<R> {
         Ok(())
     }
 
-    fn create(&mut self, member: &Member, place: &Place) -> io::Result<()> {
+    /// Creates the archive's current member, without its attributes.
+    pub(crate) fn create(&mut self, member: &Member, place: &Place) -> io::Result<()> {
         let name = place.name();
         let private = Mode::from_bits_truncate(0o600);
         let node = |kind, device| mknodat(place.folder(), name, kind, private, device);

@@ -1,0 +1,69 @@
+//! Mounts on the host what a copy needs: the container's root and its volumes.
+//!
+//! These are the mounts of a running container, so `Engine::unmount_files` removes them, and so does the next daemon
+//! after a crash.
+
+use std::path::PathBuf;
+
+use super::view::{Layout, Mount};
+use crate::container::mounts::{default_files, skips_copy_up};
+use crate::container::{Container, Record, mount_options};
+use crate::engine::Engine;
+use crate::error::Result;
+use crate::spec::mounts::MountSource;
+
+impl Engine {
+    /// Mounts the container's root, unless it is mounted already.
+    pub(super) fn mount_root(&self, container: &Container, record: &Record) -> Result<Layout> {
+        let mut layers = self.inner.images.lower_dirs(&record.image_id)?;
+        layers.push(self.inner.config.base_layer());
+        Ok(Layout {
+            root: container.overlay.mount(&layers)?,
+            read_only: record.host.readonly_rootfs == Some(true),
+            stage: container.overlay.work(),
+            mounts: Vec::new(),
+        })
+    }
+
+    /// The container's volumes and binds, parents first.
+    pub(super) fn mount_sources(
+        &self,
+        container: &Container,
+        record: &Record,
+    ) -> Result<Vec<Mount>> {
+        let mut mounts = Vec::new();
+        for file in default_files(container, record) {
+            let MountSource::Path(source) = file.source else { continue };
+            mounts.push(Mount {
+                source,
+                destination: file.destination,
+                recursive: false,
+                read_only: file.read_only,
+                read_only_below: false,
+            });
+        }
+        for point in &record.mounts {
+            let destination = PathBuf::from(point.destination.clone().unwrap_or_default());
+            let mut source = PathBuf::from(point.source.clone().unwrap_or_default());
+            if let Some(name) = &point.name {
+                source = self.inner.volumes.mount(name, record.id.as_str())?;
+                // The first start would not fill a volume into which something was copied.
+                if record.state.started_at == 0 && !skips_copy_up(record, point) {
+                    self.inner.volumes.copy_up(name, &container.overlay.merged(), &destination)?;
+                }
+            }
+            let submounts = mount_options::submounts(record, &destination)?;
+            mounts.push(Mount {
+                source,
+                destination,
+                recursive: submounts.included,
+                read_only: point.rw == Some(false),
+                read_only_below: submounts.read_only,
+            });
+        }
+        // A tmpfs has no source, and `/etc/hosts` has none before the first start.
+        mounts.retain(|mount| mount.source.exists());
+        mounts.sort_by_key(|mount| mount.destination.components().count());
+        Ok(mounts)
+    }
+}

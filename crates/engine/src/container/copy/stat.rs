@@ -1,0 +1,83 @@
+//! Finds the path that a client names, and describes it as Go's `os.FileInfo` does.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::OFlag;
+use serde::Serialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::container::destination::Destinations;
+use crate::image::tarball::inside;
+use crate::rootfs::Root;
+use crate::timestamp;
+
+/// A path in a container, with the keys of the header `X-Docker-Container-Path-Stat`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PathStat {
+    /// The last part of the path.
+    pub name: String,
+    /// The size in bytes.
+    pub size: u64,
+    /// Type and permissions, as Go's `os.FileMode`.
+    pub mode: u32,
+    /// The time of the last modification, RFC 3339.
+    pub mtime: String,
+    /// For a symbolic link, the absolute path to which it finally leads.
+    pub link_target: String,
+}
+
+/// Opens a path with `O_PATH`. A link at its end is followed only if `/` or `/.` comes after it.
+pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {
+    let clean = inside(Path::new(path));
+    let means_content = path.trim_end_matches('/').rsplit('/').next() == Some(".");
+    let last = match means_content || path.ends_with('/') {
+        true => OFlag::O_DIRECTORY,
+        false => OFlag::O_NOFOLLOW,
+    };
+    let file = File::from(root.open_in(&clean, OFlag::O_PATH | last)?);
+    let status = file.metadata()?;
+    let name = match clean.file_name() {
+        _ if means_content => ".".into(),
+        Some(name) => name.to_string_lossy(),
+        None => "/".into(),
+    };
+    let target = status.is_symlink().then(|| Destinations::new(root).resolve(&clean));
+    let nanos = i128::from(status.mtime()) * 1_000_000_000 + i128::from(status.mtime_nsec());
+    let mtime = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok();
+    let mtime = mtime.and_then(|time| time.format(&Rfc3339).ok());
+    let stat = PathStat {
+        name: name.into_owned(),
+        size: status.len(),
+        mode: go_mode(status.mode()),
+        mtime: mtime.unwrap_or_else(|| timestamp::ZERO.to_owned()),
+        link_target: target.transpose()?.unwrap_or_default().to_string_lossy().into_owned(),
+    };
+    Ok((file, stat))
+}
+
+/// Follows all links in a path, which must exist.
+pub(super) fn resolve(root: &Root, path: &Path) -> io::Result<PathBuf> {
+    let clean = inside(path);
+    root.open_in(&clean, OFlag::O_PATH)?;
+    Destinations::new(root).resolve(&clean)
+}
+
+fn go_mode(mode: u32) -> u32 {
+    let kind = match mode & libc::S_IFMT {
+        libc::S_IFDIR => 1 << 31,
+        libc::S_IFLNK => 1 << 27,
+        libc::S_IFBLK => 1 << 26,
+        libc::S_IFCHR => (1 << 26) | (1 << 21),
+        libc::S_IFIFO => 1 << 25,
+        libc::S_IFSOCK => 1 << 24,
+        _ => 0,
+    };
+    let special = [(libc::S_ISUID, 1 << 23), (libc::S_ISGID, 1 << 22), (libc::S_ISVTX, 1 << 20)];
+    let special = special.iter().filter(|(unix, _)| mode & unix != 0);
+    special.fold(kind | (mode & 0o777), |all, (_, go)| all | go)
+}
