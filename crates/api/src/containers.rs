@@ -1,5 +1,6 @@
 //! This node's containers: `/containers`.
 
+mod archive;
 mod attach;
 mod create_body;
 mod handlers;

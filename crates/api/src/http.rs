@@ -15,3 +15,4 @@ pub(crate) mod shape;
 pub(crate) mod stream;
 pub(crate) mod upload;
 pub(crate) mod version;
+pub(crate) mod websocket;

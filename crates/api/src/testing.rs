@@ -6,6 +6,7 @@ mod cli;
 mod control;
 mod engine;
 mod engine_requests;
+mod files;
 mod origins;
 mod requests;
 mod tls;

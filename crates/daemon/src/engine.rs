@@ -5,6 +5,7 @@
 
 mod describe;
 mod error;
+mod files;
 mod networks;
 mod progress;
 

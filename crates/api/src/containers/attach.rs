@@ -14,6 +14,7 @@ use crate::http::hijack::{Streams, connect, encoded};
 use crate::http::logs::{Layout, encode_item};
 use crate::http::params::Params;
 use crate::http::version::ApiVersion;
+use crate::http::websocket::Handshake;
 use crate::state::ApiState;
 
 pub(super) async fn attach(
@@ -23,15 +24,46 @@ pub(super) async fn attach(
     version: ApiVersion,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let container = state.engine.inspect_container(&id, false).await?;
-    let tty = container.config.and_then(|config| config.tty).unwrap_or_default();
-    let layout = Layout { tty, ..Layout::default() };
-    let detach_keys = DetachKeys::parse(params.get("detachKeys"), "detach")?;
-    let wanted = AttachContainer {
+    let (streams, layout) = streams(&state, id, &params, wanted(&params), true).await?;
+    Ok(connect(request, streams, layout, version))
+}
+
+pub(super) async fn attach_websocket(
+    State(state): State<ApiState>,
+    Path(id): Path<String>,
+    params: Params,
+    version: ApiVersion,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let handshake = Handshake::of(request)?;
+    let wanted = match version < ApiVersion(1, 42) {
+        true => AttachContainer { stdin: true, stdout: true, stderr: true },
+        false => wanted(&params),
+    };
+    let (streams, _) = streams(&state, id, &params, wanted, false).await?;
+    Ok(handshake.connect(streams, version < ApiVersion(1, 28)))
+}
+
+fn wanted(params: &Params) -> AttachContainer {
+    AttachContainer {
         stdin: params.flag("stdin"),
         stdout: params.flag("stdout"),
         stderr: params.flag("stderr"),
-    };
+    }
+}
+
+/// Attaches to the container. Without `multiplex`, the output is as plain as that of a terminal.
+async fn streams(
+    state: &ApiState,
+    id: String,
+    params: &Params,
+    wanted: AttachContainer,
+    multiplex: bool,
+) -> Result<(Streams, Layout), ApiError> {
+    let container = state.engine.inspect_container(&id, false).await?;
+    let tty = container.config.and_then(|config| config.tty).unwrap_or_default();
+    let layout = Layout { tty: tty || !multiplex, ..Layout::default() };
+    let detach_keys = DetachKeys::parse(params.get("detachKeys"), "detach")?;
     let id = container.id.unwrap_or(id);
     let attached = match params.flag("stream") {
         true => Some(state.engine.attach_container(&id, wanted).await?),
@@ -51,5 +83,5 @@ pub(super) async fn attach(
         Some((encoded(output, layout), input))
     };
     let detach_keys = Some(detach_keys).filter(|_| tty);
-    Ok(connect(request, Streams { before, live: live.boxed(), detach_keys }, layout, version))
+    Ok((Streams { before, live: live.boxed(), detach_keys }, layout))
 }

@@ -3,7 +3,8 @@
 use axum::Router;
 use axum::routing::{any, get, post};
 
-use super::attach::attach;
+use super::archive;
+use super::attach::{attach, attach_websocket};
 use super::handlers::{
     changes, create, inspect, kill, list, logs, prune, remove, rename, resize, restart, start,
     stop, top, unsupported, wait,
@@ -12,8 +13,7 @@ use super::stats::stats;
 use crate::state::ApiState;
 
 /// Endpoints of the Engine API that this daemon lacks; the error names them.
-const UNSUPPORTED: [&str; 6] =
-    ["archive", "attach/ws", "checkpoints", "export", "pause", "unpause"];
+const UNSUPPORTED: [&str; 3] = ["checkpoints", "pause", "unpause"];
 
 pub(crate) fn routes() -> Router<ApiState> {
     let router = Router::new()
@@ -34,6 +34,12 @@ pub(crate) fn routes() -> Router<ApiState> {
         .route("/containers/{id}/changes", get(changes))
         .route("/containers/{id}/stats", get(stats))
         .route("/containers/{id}/attach", post(attach))
+        .route("/containers/{id}/attach/ws", get(attach_websocket))
+        .route(
+            "/containers/{id}/archive",
+            get(archive::download).head(archive::stat).put(archive::extract),
+        )
+        .route("/containers/{id}/export", get(archive::export))
         .route("/containers/{id}/update", any(unsupported));
     UNSUPPORTED.iter().fold(router, |router, verb| {
         router.route(&format!("/containers/{{id}}/{verb}"), any(unsupported))

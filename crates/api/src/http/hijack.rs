@@ -25,7 +25,7 @@ use crate::engine_backend::{ContainerInput, OutputStream};
 const INPUT_BYTES: usize = 16 * 1024;
 
 /// How long to wait for the client to close the connection after the end of the output.
-const LINGER: Duration = Duration::from_secs(10);
+pub(super) const LINGER: Duration = Duration::from_secs(10);
 
 /// What the client gets and sends.
 pub(crate) struct Streams {
@@ -123,13 +123,13 @@ async fn write_all(
 }
 
 /// How the client's input ended.
-enum End {
+pub(super) enum End {
     Closed,
     Detached,
 }
 
 /// Copies the client's input. At its end, shuts down the process's, which closes it.
-async fn copy_input(
+pub(super) async fn copy_input(
     mut from: impl AsyncRead + Unpin,
     mut to: ContainerInput,
     mut keys: Option<DetachKeys>,

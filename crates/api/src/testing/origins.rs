@@ -65,3 +65,22 @@ async fn refuses_backups_sent_as_text_or_form() {
         assert_eq!(status, expect, "{content_type}");
     }
 }
+
+#[tokio::test]
+async fn accepts_only_valid_websockets_of_the_same_origin() {
+    for (origin, version, container, expect) in [
+        ("http://127.0.0.1:2375", "13", "c1", 101),
+        ("http://evil.example", "13", "c1", 403),
+        ("http://127.0.0.1:2375", "8", "c1", 400),
+        ("http://127.0.0.1:2375", "13", "nosuch", 404),
+    ] {
+        let request = Request::get(format!("/containers/{container}/attach/ws"))
+            .header("host", "127.0.0.1:2375")
+            .header("origin", origin)
+            .header("upgrade", "websocket")
+            .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")
+            .header("sec-websocket-version", version);
+        let response = Api::alone().send(request.body(Body::empty()).expect("a request")).await;
+        assert_eq!(response.status(), expect, "{origin} {version} {container}");
+    }
+}
