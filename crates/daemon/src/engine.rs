@@ -4,6 +4,7 @@
 
 mod describe;
 mod error;
+mod files;
 mod progress;
 
 use std::cell::LazyCell;

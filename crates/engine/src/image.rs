@@ -26,7 +26,7 @@ pub mod progress;
 mod remove;
 mod scan;
 pub mod store;
-mod tarball;
+pub(crate) mod tarball;
 mod usage;
 
 pub use config::Image;
