@@ -2,7 +2,6 @@
 //! `text/template/parse`.
 
 use crate::error::Error;
-use crate::functions;
 use crate::lexer::{Lexeme, Token, parse_error};
 use crate::parser::{DEPTH_MAX, Ending, Parser, VARIABLES_MAX};
 use crate::tree::{Base, Node, Operand, Pipeline};
@@ -220,7 +219,7 @@ impl ActionParser<'_, '_> {
             Token::Name(name) => match name.as_str() {
                 "true" | "false" => Base::Bool(name == "true"),
                 "nil" => Base::Nil,
-                name if functions::exists(name) => Base::Function(name.to_owned()),
+                name if self.parser.has_function(name) => Base::Function(name.to_owned()),
                 name => {
                     self.next -= 1;
                     return Err(self.fail(format!("function {name:?} not defined")));

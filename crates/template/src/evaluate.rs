@@ -4,6 +4,7 @@ use crate::budget::{Budget, Exhausted};
 use crate::error::Error;
 use crate::functions;
 use crate::lexer::{line, over_budget};
+use crate::payload::{self, Sources};
 use crate::tree::{Base, Node, Operand, Pipeline};
 use crate::value::Value;
 
@@ -23,12 +24,25 @@ pub(crate) struct Evaluator<'a> {
     text: &'a str,
     output: String,
     variables: Vec<(String, Value)>,
+    /// Only for the data of secrets and configs.
+    sources: Option<&'a Sources<'a>>,
     budget: &'a mut Budget,
 }
 
 impl<'a> Evaluator<'a> {
-    pub(crate) fn new(text: &'a str, root: Value, budget: &'a mut Budget) -> Self {
-        Self { text, output: String::new(), variables: vec![("$".to_owned(), root)], budget }
+    pub(crate) fn new(
+        text: &'a str,
+        root: Value,
+        sources: Option<&'a Sources<'a>>,
+        budget: &'a mut Budget,
+    ) -> Self {
+        Self {
+            text,
+            output: String::new(),
+            variables: vec![("$".to_owned(), root)],
+            sources,
+            budget,
+        }
     }
 
     /// The expanded text.
@@ -68,7 +82,11 @@ impl<'a> Evaluator<'a> {
 
     fn call(&mut self, operand: &Operand, name: &str, arguments: &[Value]) -> Result<Value, Error> {
         self.charge(functions::cost(name, arguments))?;
-        let value = functions::call(name, arguments).map_err(|what| self.fail(operand, what))?;
+        let result = match self.sources {
+            Some(sources) if payload::FUNCTIONS.contains(&name) => sources.call(name, arguments),
+            _ => functions::call(name, arguments),
+        };
+        let value = result.map_err(|what| self.fail(operand, what))?;
         // Escapes and padding can make the result several times longer than the arguments.
         if let Value::Text(text) = &value {
             self.charge(text.len())?;
@@ -135,7 +153,10 @@ impl<'a> Evaluator<'a> {
             Value::Map(map) => map,
             Value::Nil => return self.list(otherwise, dot),
             other => {
-                let what = format!("range can't iterate over {}", other.print());
+                // In a payload the value may be a secret.
+                let shown =
+                    if self.sources.is_some() { other.kind().to_owned() } else { other.print() };
+                let what = format!("range can't iterate over {shown}");
                 return Err(self.fail(&over.commands[0][0], what));
             }
         };

@@ -1,7 +1,7 @@
 //! Fuzz targets for templates.
 
-use crate::Context;
 use crate::evaluate::OUTPUT_BYTES_MAX;
+use crate::{Context, Sources};
 
 /// Runs on arbitrary bytes and panics if an invariant does not hold.
 pub type Target = fn(&[u8]);
@@ -19,7 +19,9 @@ fn template(data: &[u8]) {
         task_slot: "3".to_owned(),
         ..Context::default()
     };
-    if let Ok(expanded) = context.expand(text) {
+    let sources = Sources { secrets: [("key", data)].into(), ..Sources::default() };
+    for expanded in [context.expand(text), context.expand_payload(text, &sources)].iter().flatten()
+    {
         assert!(expanded.len() <= OUTPUT_BYTES_MAX.max(text.len()));
     }
 }

@@ -15,6 +15,7 @@ mod functions;
 pub mod fuzzing;
 mod lexer;
 mod parser;
+mod payload;
 mod printf;
 mod tree;
 mod value;
@@ -25,6 +26,7 @@ use budget::Budget;
 pub use container::expand_container;
 pub use error::Error;
 use evaluate::Evaluator;
+pub use payload::Sources;
 use value::Value;
 
 /// The values that templates can refer to.
@@ -60,11 +62,15 @@ struct Expander {
 
 impl Expander {
     fn expand(&mut self, text: &str) -> Result<String, Error> {
+        self.expand_with(text, None)
+    }
+
+    fn expand_with(&mut self, text: &str, sources: Option<&Sources<'_>>) -> Result<String, Error> {
         if !text.contains("{{") {
             return Ok(text.to_owned());
         }
-        let nodes = parser::parse(text, &mut self.budget)?;
-        Evaluator::new(text, self.root.clone(), &mut self.budget).run(&nodes)
+        let nodes = parser::parse(text, sources.is_some(), &mut self.budget)?;
+        Evaluator::new(text, self.root.clone(), sources, &mut self.budget).run(&nodes)
     }
 }
 

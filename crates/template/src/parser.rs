@@ -5,6 +5,7 @@ use crate::budget::{Budget, Exhausted};
 use crate::error::Error;
 use crate::lexer::{Lexeme, Token, action_end, lexemes, over_budget, parse_error};
 use crate::tree::Node;
+use crate::{functions, payload};
 
 /// Maximum nesting of blocks and parentheses; Go's parser has such a limit too.
 pub(crate) const DEPTH_MAX: usize = 64;
@@ -21,10 +22,10 @@ pub(crate) enum Ending {
 }
 
 /// Parses a whole template.
-pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Node>, Error> {
+pub(crate) fn parse(text: &str, is_payload: bool, budget: &mut Budget) -> Result<Vec<Node>, Error> {
     budget.bytes(text.len()).map_err(|Exhausted| over_budget(text))?;
     let variables = vec!["$".to_owned()];
-    let mut parser = Parser { text, budget, at: 0, variables, depth: 0, loops: 0 };
+    let mut parser = Parser { text, is_payload, budget, at: 0, variables, depth: 0, loops: 0 };
     match parser.list()? {
         (nodes, Ending::Text) => Ok(nodes),
         (_, Ending::End) => Err(parser.fail("unexpected {{end}}")),
@@ -34,6 +35,8 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Vec<Node>, Error>
 
 pub(crate) struct Parser<'a> {
     pub(crate) text: &'a str,
+    /// Whether the text is the data of a secret or config, which has more functions.
+    is_payload: bool,
     budget: &'a mut Budget,
     pub(crate) at: usize,
     /// Variables in scope, outermost first.
@@ -43,6 +46,10 @@ pub(crate) struct Parser<'a> {
 }
 
 impl Parser<'_> {
+    pub(crate) fn has_function(&self, name: &str) -> bool {
+        functions::exists(name) || self.is_payload && payload::FUNCTIONS.contains(&name)
+    }
+
     pub(crate) fn fail(&self, what: impl Into<String>) -> Error {
         parse_error(self.text, self.at.min(self.text.len()), what.into())
     }
