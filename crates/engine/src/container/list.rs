@@ -21,30 +21,32 @@ impl Engine {
     /// Lists containers, newest first.
     pub fn list(&self, options: &ListOptions) -> Result<Vec<ContainerSummary>> {
         let selection = Selection::new(options, self)?;
-        let mut containers: Vec<_> =
-            self.containers().into_iter().map(|c| (c.record(), c)).collect();
-        containers.sort_by_key(|(record, _)| std::cmp::Reverse(created(record)));
-        let chosen = containers.into_iter().filter(|(record, _)| selection.matches(record));
+        let mut containers = self.containers();
+        containers.sort_by_cached_key(|container| std::cmp::Reverse(container.read(created)));
         let limit = options.limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let sizes = |container: &Container| options.size.then(|| self.sizes_of(container));
-        Ok(chosen
-            .take(limit)
-            .map(|(record, c)| ContainerSummary {
-                image: Some(self.image_name(&record)),
-                ..summary(&record, sizes(&c))
-            })
-            .collect())
+        // Many containers share an image, so each name is resolved once.
+        let mut image_ids = HashMap::new();
+        let describe = |container: &Container| {
+            let (mut summary, image) = container.read(|record| {
+                selection.matches(record).then(|| (summary(record), record.image.clone()))
+            })?;
+            let id = image_ids.entry(image.clone()).or_insert_with(|| self.image_id(&image));
+            // The image as the user named it, or its ID if the name no longer refers to that image.
+            summary.image =
+                if *id == summary.image_id { Some(image) } else { summary.image_id.clone() };
+            (summary.size_rw, summary.size_root_fs) =
+                options.size.then(|| self.sizes_of(container)).unzip();
+            Some(summary)
+        };
+        Ok(containers.iter().map(AsRef::as_ref).filter_map(describe).take(limit).collect())
     }
 
-    /// The image as the user named it, or its ID if the name no longer refers to that image.
-    fn image_name(&self, record: &Record) -> String {
-        let named = self.inner.images.resolve(&record.image);
-        let is_same = named.is_ok_and(|image| image.id.as_str() == record.image_id);
-        if is_same { record.image.clone() } else { record.image_id.clone() }
+    fn image_id(&self, name: &str) -> Option<String> {
+        self.inner.images.resolve(name).ok().map(|image| image.id.as_str().to_owned())
     }
 }
 
-fn summary(record: &Record, sizes: Option<(i64, i64)>) -> ContainerSummary {
+fn summary(record: &Record) -> ContainerSummary {
     let mode = record.host.network_mode.clone().unwrap_or_default();
     let endpoint = endpoint(record.attachment.as_ref());
     ContainerSummary {
@@ -55,8 +57,6 @@ fn summary(record: &Record, sizes: Option<(i64, i64)>) -> ContainerSummary {
         created: timestamp::parse(&record.created)
             .and_then(|nanos| i64::try_from(nanos / 1_000_000_000).ok()),
         ports: Some(ports(record)),
-        size_rw: sizes.map(|(own, _)| own),
-        size_root_fs: sizes.map(|(_, all)| all),
         labels: Some(record.config.labels.clone().unwrap_or_default()),
         state: Some(match record.state.status {
             Status::Created => ContainerSummaryStateEnum::CREATED,
