@@ -31,6 +31,7 @@ pub(crate) mod log_config;
 pub(crate) mod log_entry;
 mod log_files;
 pub(crate) mod logs;
+pub(crate) mod memory_files;
 mod mount_options;
 mod mounts;
 mod names;

@@ -38,6 +38,7 @@ pub use container::exec::ExecStreams;
 pub use container::health::monitor::Verdict;
 pub use container::list::human_duration;
 pub use container::log_entry::{LogEntry, LogOptions, LogSource};
+pub use container::memory_files::MemoryFile;
 pub use container::prune::PruneReport;
 pub use container::selection::ListOptions;
 pub use container::stop::StopOptions;

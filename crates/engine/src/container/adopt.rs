@@ -103,6 +103,7 @@ impl Engine {
             tracing::error!(container.id = %id, %error, "the container is left alone");
             return false;
         }
+        self.remove_memory_files(id);
         let folder = config.container_dir(id.as_str());
         match set_aside(&config.data_root.join("containers"), &folder) {
             Ok(place) => {

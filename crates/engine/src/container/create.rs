@@ -68,6 +68,7 @@ impl Engine {
             host,
             networks,
             mounts: Vec::new(),
+            memory_files: Vec::new(),
             state: State::created(),
             restart_count: 0,
             manually_stopped: false,

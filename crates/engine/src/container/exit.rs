@@ -113,6 +113,7 @@ impl Engine {
             tracing::warn!(container.id = %container.id, %error, "unmounting volumes failed");
         }
         self.inner.cgroups.remove(&cgroup);
+        self.remove_memory_files(&container.id);
         let _ = fs::remove_dir_all(&container.bundle);
     }
 

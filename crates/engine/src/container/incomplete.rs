@@ -23,6 +23,7 @@ impl Engine {
     /// Whether a container that does not run has leftovers of a start.
     pub(super) fn has_leftovers(&self, container: &Container) -> bool {
         container.bundle.exists()
+            || self.memory_folder(&container.id).exists()
             || self.inner.config.netns_path(container.id.as_str()).exists()
             || is_mount_point(&container.overlay.merged()).unwrap_or(false)
     }

@@ -245,6 +245,7 @@ impl Engine {
                 recursive: submounts.included,
             });
         }
+        resolved.extend(self.memory_mounts(record));
         // A mount inside another one must be made after it.
         resolved.sort_by_key(|mount| mount.destination.components().count());
         let mut destinations = Destinations::new(root);

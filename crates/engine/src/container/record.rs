@@ -4,7 +4,7 @@
 //! shim confirms the PID at adoption.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::{ContainerConfig, EndpointSettings, HostConfig, MountPoint};
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,9 @@ pub(crate) struct Record {
     /// Endpoint settings by network, as requested.
     pub(crate) networks: HashMap<String, EndpointSettings>,
     pub(crate) mounts: Vec<MountPoint>,
+    /// The targets of the container's secrets and configs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) memory_files: Vec<PathBuf>,
     pub(crate) state: State,
     pub(crate) restart_count: i64,
     /// The user stopped the container, so `unless-stopped` does not start it.

@@ -59,6 +59,7 @@ impl Engine {
         let network = self.detach_network(container).await;
         let overlay = container.overlay.remove();
         self.inner.cgroups.remove(&self.inner.config.cgroup(container.id.as_str()));
+        self.remove_memory_files(&container.id);
         let _ = fs::remove_dir_all(&container.bundle);
         let volume = self.release_volumes(&record, volumes);
         let folder = remove_folder(&container.folder);

@@ -12,6 +12,7 @@ use swarm_network::Attachment;
 
 use super::health::{Health, HealthCheck};
 use super::log_config::LogRotation;
+use super::memory_files::MemoryFile;
 use super::security::Security;
 use super::shim_client::{ShimClient, launch};
 use super::{Container, Record, Status, files};
@@ -30,6 +31,11 @@ const EXIT_RECORD_BYTES: usize = 256;
 impl Engine {
     /// Starts a container. Returns [`ErrorClass::NotModified`] if it runs already.
     pub async fn start(&self, reference: &str) -> Result<()> {
+        self.start_with(reference, &[]).await
+    }
+
+    /// Like [`start`](Self::start), with a file for each [declared](Self::declare_memory_files) target.
+    pub async fn start_with(&self, reference: &str, files: &[MemoryFile]) -> Result<()> {
         let container = self.container(reference)?;
         if container.read(|record| record.state.status) == Status::Restarting {
             self.cancel_restart(&container);
@@ -39,6 +45,7 @@ impl Engine {
             record.manually_stopped = false;
             record.restart_count = 0;
         })?;
+        self.write_memory_files(&container, files)?;
         self.start_locked(&container).await
     }
 
@@ -162,6 +169,7 @@ impl Engine {
     ) -> Result<()> {
         let in_root = |e| io_error("reading the container's root")(e);
         let root = Root::open(rootfs).map_err(in_root)?;
+        self.check_memory_files(record, &root)?;
         let host = &record.host;
         let identity = user::resolve(
             record.config.user.as_deref().unwrap_or_default(),

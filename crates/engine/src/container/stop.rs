@@ -82,13 +82,14 @@ impl Engine {
     pub async fn restart(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let container = self.container(reference)?;
         options.check()?;
+        let files = self.read_memory_files(&container).await?;
         let _restart = Restart::of(&container);
         if container.read(Record::is_running) {
             container.update_or_retry(false, |record| record.manually_stopped = true);
             self.stop_running(&container, options).await?;
             container.publish(&self.inner.events, "stop", &[]);
         }
-        match self.start(container.id.as_str()).await {
+        match self.start_with(container.id.as_str(), &files).await {
             // A restart policy has already started it.
             Err(error) if error.class() == ErrorClass::NotModified => {}
             other => other?,
