@@ -19,7 +19,7 @@ use swarm_store::Tables;
 
 /// A secret or config that tasks refer to. Ordered, so that messages are deterministic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Dependency {
+pub(crate) enum Dependency {
     Secret(String),
     Config(String),
 }
@@ -212,7 +212,8 @@ pub(crate) fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
-fn collect_dependencies(task: &Task, wanted: &mut BTreeSet<Dependency>) {
+/// Adds the secrets and configs that a task refers to.
+pub(crate) fn collect_dependencies(task: &Task, wanted: &mut BTreeSet<Dependency>) {
     let Some(spec) = &task.spec else { return };
     for reference in &spec.resource_references {
         match ResourceType::try_from(reference.resource_type) {

@@ -1,16 +1,18 @@
 //! Splits changes into a sequence of assignment messages of limited size.
 //!
 //! The first message of a stream is COMPLETE: an agent stops and removes every task that is not in it. So it contains
-//! all tasks that the agent may have started (beyond ASSIGNED), whatever their size, and as many other changes as fit.
-//! The rest follows in INCREMENTAL messages. Mirrors the sequence of SwarmKit's `Dispatcher.Assignments`, which does
-//! not split.
+//! all tasks that the agent may have started (beyond ASSIGNED) and the secrets and configs of those that do not run yet,
+//! whatever their size, and as many other changes as fit. The rest follows in INCREMENTAL messages. Mirrors the sequence
+//! of SwarmKit's `Dispatcher.Assignments`, which does not split.
+
+use std::collections::BTreeSet;
 
 use prost::Message as _;
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignments_message::Type;
 use swarm_proto::v1::{AssignmentChange, AssignmentsMessage, TaskState};
 
-use crate::assignments::state;
+use crate::assignments::{Dependency, collect_dependencies, state};
 use crate::config::{CHANGES_PER_MESSAGE_MAX, MESSAGE_BYTES_MAX};
 
 /// Numbers the messages of one stream and splits changes into them.
@@ -59,11 +61,17 @@ impl Sequence {
         &self,
         changes: Vec<AssignmentChange>,
     ) -> (Vec<AssignmentChange>, Vec<AssignmentChange>) {
-        let mut bytes: usize =
-            changes.iter().filter(|change| may_have_started(change)).map(size).sum();
+        let needed = needed_to_start(&changes);
+        let is_required = |change: &AssignmentChange| match item(change) {
+            Some(Item::Task(task)) => state(task) > TaskState::Assigned as i32,
+            Some(Item::Secret(secret)) => needed.contains(&Dependency::Secret(secret.id.clone())),
+            Some(Item::Config(config)) => needed.contains(&Dependency::Config(config.id.clone())),
+            Some(Item::Volume(_)) | None => false,
+        };
+        let mut bytes: usize = changes.iter().filter(|change| is_required(change)).map(size).sum();
         let mut is_full = false;
         changes.into_iter().partition(|change| {
-            if may_have_started(change) {
+            if is_required(change) {
                 return true;
             }
             // Once a change is left out, so are all later ones: a task must not precede its secrets.
@@ -92,17 +100,29 @@ fn size(change: &AssignmentChange) -> usize {
     change.encoded_len() + 6
 }
 
-/// Whether the change is a task that the agent may already have started.
-fn may_have_started(change: &AssignmentChange) -> bool {
-    match change.assignment.as_ref().and_then(|assignment| assignment.item.as_ref()) {
-        Some(Item::Task(task)) => state(task) > TaskState::Assigned as i32,
-        _ => false,
+/// The dependencies of tasks that the agent has accepted, and may start at any moment.
+fn needed_to_start(changes: &[AssignmentChange]) -> BTreeSet<Dependency> {
+    let starting = TaskState::Accepted as i32..TaskState::Running as i32;
+    let mut needed = BTreeSet::new();
+    for change in changes {
+        if let Some(Item::Task(task)) = item(change)
+            && starting.contains(&state(task))
+        {
+            collect_dependencies(task, &mut needed);
+        }
     }
+    needed
+}
+
+fn item(change: &AssignmentChange) -> Option<&Item> {
+    change.assignment.as_ref()?.item.as_ref()
 }
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::v1::{Assignment, Secret, SecretSpec, Task, TaskStatus};
+    use swarm_proto::v1::{
+        Assignment, ResourceReference, ResourceType, Secret, SecretSpec, Task, TaskSpec, TaskStatus,
+    };
 
     use super::*;
 
@@ -150,6 +170,20 @@ mod tests {
         assert_eq!(trace(&sequence.split(vec![])), Vec::<String>::new());
         let messages = sequence.split(vec![secret("s3", 900), secret("s4", 900)]);
         assert_eq!(trace(&messages), ["I \"2\"->3 s3", "I \"3\"->4 s4"]);
+    }
+
+    #[test]
+    fn a_task_that_is_about_to_start_comes_with_its_secrets() {
+        let reference = ResourceReference {
+            resource_id: "s2".into(),
+            resource_type: ResourceType::Secret as i32,
+        };
+        let spec = TaskSpec { resource_references: vec![reference], ..TaskSpec::default() };
+        let status = Some(TaskStatus { state: TaskState::Ready as i32, ..TaskStatus::default() });
+        let ready = Task { id: "ready".into(), status, spec: Some(spec.into()), ..Task::default() };
+        let changes = vec![secret("s1", 700), secret("s2", 700), change(Item::Task(ready))];
+        let messages = Sequence { bytes_max: 1000, ..Sequence::default() }.split(changes);
+        assert_eq!(trace(&messages), ["C \"\"->1 s2 ready", "I \"1\"->2 s1"]);
     }
 
     #[test]
