@@ -126,6 +126,9 @@ pub struct Flags {
     /// Group for the unix socket
     #[arg(short = 'G', long, value_name = "string")]
     pub(crate) group: Option<String>,
+    /// Also serve /var/run/docker.sock and link /var/lib/docker/volumes, unless dockerd is installed
+    #[arg(long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
+    pub(crate) docker_paths: bool,
 }
 
 /// Parses a boolean in all forms that dockerd accepts.

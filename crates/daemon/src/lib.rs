@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod config_file;
 mod directories;
+mod docker_paths;
 mod engine;
 mod flags;
 mod listen;
@@ -35,6 +36,7 @@ use tracing::{info, warn};
 use tracing_subscriber::EnvFilter;
 
 pub use client::Client;
+use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
 pub use flags::Flags;
 use listen::{Bound, Sockets};
@@ -95,7 +97,13 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     let _exec_root = (flags.exec_root != flags.data_root)
         .then(|| RootLock::take(&flags.exec_root, "--exec-root"))
         .transpose()?;
-    let Bound { listeners, warnings, files: _socket_files } = sockets.bind().await?;
+    let mut bound = sockets.bind().await?;
+    let mut tasks = JoinSet::new();
+    // Before the engine opens, since it starts containers that may mount these paths.
+    if let Some(paths) = DockerPaths::take(&flags, &mut bound).await {
+        tasks.spawn(paths.hold());
+    }
+    let Bound { listeners, warnings, files: _socket_files } = bound;
     let metrics_listener = match &flags.metrics_addr {
         Some(address) => Some(metrics::bind(address).await?),
         None => None,
@@ -109,7 +117,6 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     };
     let generic_resources = executor_config.generic_resources.clone();
     let executor = ContainerExecutor::new(engine.clone(), registries.clone(), executor_config);
-    let mut tasks = JoinSet::new();
     tasks.spawn(ignore_hangups(hangup));
     let (listener_of_changes, changes) = mpsc::channel(CHANGES_WAITING_MAX);
     tasks.spawn(publish_changes(changes, engine.events().clone()));

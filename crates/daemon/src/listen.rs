@@ -180,7 +180,7 @@ fn log_access(flags: &Flags, access: Access) {
 }
 
 /// Finds a group by its name or number.
-fn group(name: &str) -> anyhow::Result<Gid> {
+pub(crate) fn group(name: &str) -> anyhow::Result<Gid> {
     let found = Group::from_name(name)?.map(|group| group.gid);
     let number = || name.parse().ok().map(Gid::from_raw);
     found.or_else(number).with_context(|| format!("group {name} not found"))
@@ -196,7 +196,11 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpListener> {
     TcpListener::from_std(swarm_base::listen_tcp(*address)?)
 }
 
-async fn unix(path: &Path, group: Option<Gid>) -> anyhow::Result<(UnixListener, SocketFile)> {
+/// Binds a unix socket, unless another daemon serves it.
+pub(crate) async fn unix(
+    path: &Path,
+    group: Option<Gid>,
+) -> anyhow::Result<(UnixListener, SocketFile)> {
     remove_stale_socket(path).await?;
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -247,8 +251,9 @@ impl SocketFile {
         Ok(Self { path: path.to_owned(), file })
     }
 
-    fn is_unchanged(&self) -> io::Result<bool> {
-        let (own, found) = (self.file.metadata()?, fs::symlink_metadata(&self.path)?);
+    /// Whether `path` names this socket.
+    pub(crate) fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let (own, found) = (self.file.metadata()?, fs::symlink_metadata(path)?);
         Ok((own.dev(), own.ino()) == (found.dev(), found.ino()))
     }
 }
@@ -256,7 +261,7 @@ impl SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // An error means that the file is already gone.
-        if self.is_unchanged().unwrap_or_default() {
+        if self.is_at(&self.path).unwrap_or_default() {
             let _ = fs::remove_file(&self.path);
         }
     }
