@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The newest API version that docker.io 20.10 supports.
@@ -58,6 +59,18 @@ impl Connection {
     }
 }
 
+/// Sends `GET` requests all at once, each on its own connection. Returns the answers in any order.
+pub(crate) fn read_all(socket: &Path, paths: &[String]) -> Result<Vec<Bytes>> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let mut requests = JoinSet::new();
+        for path in paths {
+            let (mut connection, path) = (Connection::open(socket).await?, path.clone());
+            requests.spawn(async move { connection.send(Method::GET, &path, Bytes::new()).await });
+        }
+        requests.join_all().await.into_iter().collect()
+    })
+}
+
 /// A connection for sequential code.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -86,6 +99,11 @@ impl Client {
     /// Sends a `POST` request with a JSON body. The answer may be empty.
     pub(crate) fn post(&mut self, path: &str, body: &Value) -> Result<Value> {
         self.call(Method::POST, path, Some(body))
+    }
+
+    /// Sends a `POST` request without a body.
+    pub(crate) fn post_empty(&mut self, path: &str) -> Result<Value> {
+        self.call(Method::POST, path, None)
     }
 
     /// Sends a `DELETE` request.

@@ -26,8 +26,8 @@ impl Machine {
         Self::Ours(Daemon::start(host, &["--metrics-addr", METRICS]))
     }
 
-    /// Starts a machine with Docker's daemon. No measurement needs a network, so dockerd does not change the host's
-    /// firewall.
+    /// Starts a machine with Docker's daemon. No measurement needs a way out of the host, so dockerd does not change
+    /// its firewall.
     pub(crate) fn stock(host: Host) -> Self {
         let firewall = ["--iptables=false", "--ip-masq=false"];
         // Older versions have metrics only with `--experimental`.

@@ -1,6 +1,8 @@
 //! The measurements, in the order in which they run: those that kill workers or fill the store come last.
 
+mod containers;
 mod create;
+mod dns;
 mod failover;
 mod health;
 mod leader;
@@ -23,6 +25,8 @@ pub(crate) enum Goal {
     Seconds(f64),
     /// At most this many megabytes.
     Megabytes(f64),
+    /// In milliseconds: at most this share of Docker's time.
+    ShareOfDocker(f64),
     /// Per second: at least this many times Docker's rate.
     TimesDocker(f64),
     /// At least this many per second.
@@ -61,7 +65,17 @@ pub(crate) struct Suite {
 }
 
 /// All suites.
-pub(crate) const SUITES: [Suite; 8] = [
+pub(crate) const SUITES: [Suite; 9] = [
+    Suite {
+        layout: Layout { managers: 1, workers: 0, spares: 0 },
+        measures: &[
+            ("container-run", containers::run),
+            ("container-exec", containers::exec),
+            ("container-dns", dns::measure),
+            ("container-list", containers::list),
+            ("container-stats", containers::stats),
+        ],
+    },
     Suite {
         layout: Layout { managers: 1, workers: 2, spares: 0 },
         measures: &[

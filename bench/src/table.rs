@@ -93,6 +93,7 @@ impl Row {
     fn number(&self, value: f64) -> String {
         match self.goal {
             Some(Goal::Seconds(_)) => format!("{value:.3} s"),
+            Some(Goal::ShareOfDocker(_)) => format!("{value:.1} ms"),
             Some(Goal::Megabytes(_)) => format!("{value:.1} MB"),
             Some(Goal::PerSecondMax(_)) => format!("{value:.1}"),
             _ => format!("{value:.0}"),
@@ -105,6 +106,9 @@ impl Row {
         let (goal, met) = match self.goal {
             Some(Goal::Seconds(most)) => (format!("<= {most} s"), ours.map(|ours| ours <= most)),
             Some(Goal::Megabytes(most)) => (format!("<= {most} MB"), ours.map(|ours| ours <= most)),
+            Some(Goal::ShareOfDocker(share)) => {
+                (format!("<= {share}x"), ratio.map(|ratio| ratio <= share))
+            }
             Some(Goal::TimesDocker(times)) => {
                 (format!(">= {times}x"), ratio.map(|ratio| ratio >= times))
             }
