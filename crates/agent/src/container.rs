@@ -7,6 +7,7 @@
 mod controller;
 mod executor;
 mod expand;
+mod files;
 mod generic;
 mod mounts;
 mod optional;

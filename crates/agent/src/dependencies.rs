@@ -11,21 +11,23 @@ pub struct Dependencies {
     held: Mutex<Held>,
 }
 
-#[derive(Default)]
-struct Held {
-    secrets: HashMap<String, Arc<Secret>>,
-    configs: HashMap<String, Arc<Config>>,
+/// What the node has at one moment.
+#[derive(Clone, Default)]
+pub(crate) struct Held {
+    pub(crate) secrets: HashMap<String, Arc<Secret>>,
+    pub(crate) configs: HashMap<String, Arc<Config>>,
+    is_complete: bool,
 }
 
 impl Dependencies {
-    /// The secret, if one of the node's tasks uses it.
-    pub fn secret(&self, id: &str) -> Option<Arc<Secret>> {
-        self.with(|held| held.secrets.get(id).cloned())
+    /// All secrets and configs. `None` until a complete assignment has been applied, as after a restart of the daemon.
+    pub(crate) fn snapshot(&self) -> Option<Held> {
+        self.with(|held| held.is_complete.then(|| held.clone()))
     }
 
-    /// The config, if one of the node's tasks uses it.
-    pub fn config(&self, id: &str) -> Option<Arc<Config>> {
-        self.with(|held| held.configs.get(id).cloned())
+    /// Notes that everything that the manager has sent is here.
+    pub(crate) fn set_complete(&self) {
+        self.with(|held| held.is_complete = true);
     }
 
     pub(crate) fn put_secret(&self, secret: Secret) {

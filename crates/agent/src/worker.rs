@@ -73,6 +73,7 @@ impl Worker {
                 Item::Task(_) | Item::Volume(_) => {}
             }
         }
+        self.dependencies.set_complete();
         let mut assigned = BTreeSet::new();
         for item in tasks {
             if let Item::Task(task) = item {

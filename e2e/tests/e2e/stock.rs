@@ -37,12 +37,16 @@ fn we_can_be_a_stock_managers_worker() {
     share_work(&stock, &ours, "ours", &["stock"]);
 }
 
-/// A worker joins, runs its share of the tasks, shows their logs, is drained, is used again, leaves and is removed.
+/// A worker joins, gets secrets, runs its share of the tasks, shows their logs, is drained, is used again,
+/// leaves and is removed.
 fn share_work(manager: &impl Engine, worker: &impl Engine, name: &str, others: &[&str]) {
     let token = manager.docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
     let address = format!("{}:2377", manager.host().address());
     let output = worker.docker(&["swarm", "join", "--token", &token, &address]).ok();
     assert_eq!(output, "This node joined a swarm as a worker.");
+    crate::secrets::serve_files(manager, worker);
+    manager.docker(&["service", "rm", "files"]).ok();
+    await_output(worker, &["ps", "--all", "--quiet"], str::is_empty);
     let create = ["service", "create", "--detach", "--name", "mixed", "--no-resolve-image"];
     let replicas = (2 * (others.len() + 1)).to_string();
     let flags = ["--replicas", &replicas, "--stop-grace-period", "2s"];

@@ -11,7 +11,7 @@ use bollard_stubs::models::{
 };
 use futures::StreamExt as _;
 use swarm_engine::{
-    Engine, ErrorClass, LogOptions, LogSource, StopOptions, Verdict, WaitCondition,
+    Engine, ErrorClass, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
 };
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::{
@@ -21,10 +21,12 @@ use swarm_proto::v1::{
 use tokio::sync::Mutex;
 use tracing::{debug, info};
 
-use super::expand::{Machine, expand};
+use super::expand::{Machine, context, expand};
+use super::files;
 use super::pull::Pulls;
 use super::spec::{container_name, container_spec, create_body, published_ports};
 use crate::controller::{Controller, ControllerError, LogSink};
+use crate::dependencies::Dependencies;
 
 /// Controls the container of one task.
 pub(crate) struct ContainerController {
@@ -32,6 +34,8 @@ pub(crate) struct ContainerController {
     pulls: Pulls,
     task: Arc<Task>,
     name: String,
+    machine: Machine,
+    dependencies: Arc<Dependencies>,
     /// Why the task's templates can't be expanded, if they can't.
     template_error: Option<String>,
     /// Held during changes to the container. A change continues even if its caller is cancelled, and the next one waits
@@ -40,10 +44,25 @@ pub(crate) struct ContainerController {
 }
 
 impl ContainerController {
-    pub(crate) fn new(engine: Engine, pulls: Pulls, mut task: Task, machine: &Machine) -> Self {
+    pub(crate) fn new(
+        engine: Engine,
+        pulls: Pulls,
+        mut task: Task,
+        machine: &Machine,
+        dependencies: Arc<Dependencies>,
+    ) -> Self {
         let template_error = expand(&mut task, machine).err();
         let name = container_name(&task);
-        Self { engine, pulls, name, task: Arc::new(task), template_error, changing: Arc::default() }
+        Self {
+            engine,
+            pulls,
+            name,
+            machine: machine.clone(),
+            dependencies,
+            task: Arc::new(task),
+            template_error,
+            changing: Arc::default(),
+        }
     }
 
     async fn inspect(&self) -> Option<ContainerInspectResponse> {
@@ -78,8 +97,12 @@ async fn create(
     }
 }
 
-async fn start(engine: Engine, name: String) -> Result<(), ControllerError> {
-    match engine.start(&name).await {
+async fn start(
+    engine: Engine,
+    name: String,
+    files: Vec<MemoryFile>,
+) -> Result<(), ControllerError> {
+    match engine.start_with(&name, &files).await {
         Ok(()) => Ok(()),
         Err(error) if error.class() == ErrorClass::NotModified => Ok(()),
         Err(error) => Err(ControllerError::Fatal(format!("starting container failed: {error}"))),
@@ -93,13 +116,16 @@ impl Controller for ContainerController {
             return Err(ControllerError::Fatal(reason.clone()));
         }
         let body = create_body(&self.task).map_err(ControllerError::Fatal)?;
+        let targets = files::targets(&self.task).map_err(ControllerError::Fatal)?;
         self.fetch(body.image.as_deref().unwrap_or_default()).await?;
         let (engine, task_id) = (self.engine.clone(), self.task.id.clone());
-        self.run_to_completion(create(engine, task_id, self.name.clone(), body)).await
+        self.run_to_completion(create(engine, task_id, self.name.clone(), body)).await?;
+        self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
     }
 
     async fn start(&self) -> Result<(), ControllerError> {
-        self.run_to_completion(start(self.engine.clone(), self.name.clone())).await?;
+        let files = self.files().await?;
+        self.run_to_completion(start(self.engine.clone(), self.name.clone(), files)).await?;
         match self.engine.wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
             Verdict::Fit => Ok(()),
             Verdict::Unhealthy => self.stop_unhealthy().await,
@@ -215,6 +241,16 @@ impl ContainerController {
         let options = container_spec(&self.task).and_then(|spec| spec.pull_options.as_ref());
         let auth = options.map_or("", |options| &options.registry_auth);
         self.pulls.pull(reference, auth).await
+    }
+
+    /// The secrets and configs for a start. A container that an earlier daemon started has them already.
+    async fn files(&self) -> Result<Vec<MemoryFile>, ControllerError> {
+        match files::contents(&self.task, &context(&self.task, &self.machine), &self.dependencies) {
+            Err(_) if self.state().await.is_some_and(|state| state.running == Some(true)) => {
+                Ok(Vec::new())
+            }
+            files => files,
+        }
     }
 
     /// How the container ended. Waits for its end.

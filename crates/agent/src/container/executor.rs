@@ -118,9 +118,15 @@ impl Executor for ContainerExecutor {
         }
     }
 
-    fn controller(&self, task: &Task, _dependencies: Arc<Dependencies>) -> Arc<dyn Controller> {
+    fn controller(&self, task: &Task, dependencies: Arc<Dependencies>) -> Arc<dyn Controller> {
         let (engine, pulls) = (self.engine.clone(), self.pulls.clone());
-        Arc::new(ContainerController::new(engine, pulls, task.clone(), &self.machine()))
+        Arc::new(ContainerController::new(
+            engine,
+            pulls,
+            task.clone(),
+            &self.machine(),
+            dependencies,
+        ))
     }
 }
 

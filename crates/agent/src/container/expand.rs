@@ -31,7 +31,8 @@ pub(crate) fn expand(task: &mut Task, machine: &Machine) -> Result<(), String> {
     }
 }
 
-fn context(task: &Task, machine: &Machine) -> Context {
+/// The values that the task's templates can refer to.
+pub(crate) fn context(task: &Task, machine: &Machine) -> Context {
     let service = task.service_annotations.clone().unwrap_or_default();
     Context {
         service_id: task.service_id.clone(),

@@ -43,7 +43,7 @@ async fn controller(folder: &std::path::Path) -> ContainerController {
         os: "linux".to_owned(),
         architecture: "x86_64".to_owned(),
     };
-    ContainerController::new(engine, Pulls::new(registries), task(), &machine)
+    ContainerController::new(engine, Pulls::new(registries), task(), &machine, Arc::default())
 }
 
 fn cancel(work: impl Future<Output = Result<(), ControllerError>>) {

@@ -1,0 +1,212 @@
+//! Turns a task's secrets and configs into the files of its container, without I/O.
+//!
+//! Mirrors SwarmKit's `template/getter.go` and moby's `Container.SecretMounts`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Component, Path, PathBuf};
+
+use swarm_engine::MemoryFile;
+use swarm_proto::v1::{Driver, FileTarget, Task, config_reference, secret_reference};
+use swarm_template::{Context, Error, Sources};
+
+use super::spec::container_spec;
+use crate::controller::ControllerError;
+use crate::dependencies::{Dependencies, Held};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Secret,
+    Config,
+}
+
+/// A task's reference to a secret or config that becomes a file.
+struct Reference<'a> {
+    kind: Kind,
+    id: &'a str,
+    name: &'a str,
+    file: &'a FileTarget,
+}
+
+/// A secret or config as the manager sent it.
+struct Payload<'a> {
+    data: &'a [u8],
+    templating: Option<&'a Driver>,
+}
+
+/// The paths of the task's files in its container.
+///
+/// # Errors
+/// The error for the task's status, if a target or an owner is invalid.
+pub(super) fn targets(task: &Task) -> Result<Vec<PathBuf>, String> {
+    let references = references(task);
+    let mut paths = Vec::new();
+    let mut taken = BTreeMap::new();
+    let conflict = |one: &Reference<'_>, other: &Reference<'_>, path: &Path| {
+        format!("{one} and {other} have a conflicting target: '{}'", path.display())
+    };
+    for reference in &references {
+        reference.owner()?;
+        let path = reference.path()?;
+        if let Some(first) = taken.insert(path.clone(), reference) {
+            return Err(conflict(first, reference, &path));
+        }
+        paths.push(path);
+    }
+    for (path, reference) in &taken {
+        let mut parents = path.ancestors().skip(1);
+        if let Some((parent, other)) = parents.find_map(|parent| taken.get_key_value(parent)) {
+            return Err(conflict(other, reference, parent));
+        }
+    }
+    Ok(paths)
+}
+
+/// The task's files, in the order of [`targets`], with their templates expanded.
+pub(super) fn contents(
+    task: &Task,
+    context: &Context,
+    dependencies: &Dependencies,
+) -> Result<Vec<MemoryFile>, ControllerError> {
+    let references = references(task);
+    if references.is_empty() {
+        return Ok(Vec::new());
+    }
+    let held = dependencies.snapshot().ok_or_else(|| {
+        ControllerError::Temporary("waiting for a manager to send the secrets and configs".into())
+    })?;
+    render(task, &references, context, &held).map_err(ControllerError::Fatal)
+}
+
+fn render(
+    task: &Task,
+    references: &[Reference<'_>],
+    context: &Context,
+    held: &Held,
+) -> Result<Vec<MemoryFile>, String> {
+    let env = container_spec(task).into_iter().flat_map(|spec| &spec.env);
+    // Of two variables with the same name the first one counts, as in SwarmKit.
+    let env = env.rev().filter_map(|variable| variable.split_once('=')).collect();
+    let mut sources = Sources { env, ..Sources::default() };
+    for reference in references {
+        let files = match reference.kind {
+            Kind::Secret => &mut sources.secrets,
+            Kind::Config => &mut sources.configs,
+        };
+        files.insert(&reference.file.name, reference.payload(task, held)?.data);
+    }
+    let file = |reference: &Reference<'_>| {
+        let data = expand(reference.kind, &reference.payload(task, held)?, context, &sources)
+            .map_err(|why| format!("failed to expand templated {reference}: {why}"))?;
+        let (uid, gid) = reference.owner()?;
+        Ok(MemoryFile { data, uid, gid, mode: reference.file.mode })
+    };
+    references.iter().map(file).collect()
+}
+
+fn expand(
+    kind: Kind,
+    payload: &Payload<'_>,
+    context: &Context,
+    sources: &Sources<'_>,
+) -> Result<Vec<u8>, String> {
+    let Some(driver) = payload.templating else { return Ok(payload.data.to_vec()) };
+    if driver.name != "golang" {
+        return Err(format!("unrecognized template type {:?}", driver.name));
+    }
+    let text = str::from_utf8(payload.data).map_err(|_| "the template is not UTF-8 text")?;
+    match context.expand_payload(text, sources) {
+        Ok(expanded) => Ok(expanded.into_bytes()),
+        // The parser's message quotes the text, and a task's status is logged and stored.
+        Err(Error::Parse { line, .. }) if kind == Kind::Secret => {
+            Err(format!("line {line}: the template is malformed or expands to too much"))
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Secrets first, then configs. Configs for the runtime have no file.
+fn references(task: &Task) -> Vec<Reference<'_>> {
+    let Some(spec) = container_spec(task) else { return Vec::new() };
+    let secrets = spec.secrets.iter().filter_map(|secret| {
+        let secret_reference::Target::File(file) = secret.target.as_ref()?;
+        Some(Reference {
+            kind: Kind::Secret,
+            id: &secret.secret_id,
+            name: &secret.secret_name,
+            file,
+        })
+    });
+    let configs = spec.configs.iter().filter_map(|config| {
+        let config_reference::Target::File(file) = config.target.as_ref()? else { return None };
+        Some(Reference {
+            kind: Kind::Config,
+            id: &config.config_id,
+            name: &config.config_name,
+            file,
+        })
+    });
+    secrets.chain(configs).collect()
+}
+
+impl Reference<'_> {
+    /// The absolute target, without `.` and `..`.
+    fn path(&self) -> Result<PathBuf, String> {
+        let target = &self.file.name;
+        let mut path = PathBuf::from(match self.kind {
+            Kind::Secret => "/run/secrets",
+            Kind::Config => "/",
+        });
+        if Path::new(target).file_name().is_none() || target.contains('\0') {
+            return Err(format!("invalid target {target:?} of {self}: it must name a file"));
+        }
+        for component in Path::new(target).components() {
+            match component {
+                Component::CurDir => {}
+                Component::ParentDir => _ = path.pop(),
+                other => path.push(other),
+            }
+        }
+        Ok(path)
+    }
+
+    /// The user and the group; root if they are not set.
+    fn owner(&self) -> Result<(u32, u32), String> {
+        let parse = |what: &str, text: &str| match text.parse() {
+            // To chown(2), the highest number means "unchanged".
+            Ok(id) if id < u32::MAX => Ok(id),
+            _ if text.is_empty() => Ok(0),
+            _ => Err(format!("invalid {what} {text:?} of {self}: it must be a numeric ID")),
+        };
+        Ok((parse("uid", &self.file.uid)?, parse("gid", &self.file.gid)?))
+    }
+
+    fn payload<'h>(&self, task: &Task, held: &'h Held) -> Result<Payload<'h>, String> {
+        let payload = match self.kind {
+            Kind::Secret => {
+                // The secret driver of a stock manager may issue a value for each task.
+                let own = held.secrets.get(&format!("{}.{}", self.id, task.id));
+                let secret = own.or_else(|| held.secrets.get(self.id));
+                let spec = secret.and_then(|secret| secret.spec.as_ref());
+                spec.map(|spec| Payload { data: &spec.data, templating: spec.templating.as_ref() })
+            }
+            Kind::Config => {
+                let spec = held.configs.get(self.id).and_then(|config| config.spec.as_ref());
+                spec.map(|spec| Payload { data: &spec.data, templating: spec.templating.as_ref() })
+            }
+        };
+        payload.ok_or_else(|| format!("{self} not found"))
+    }
+}
+
+impl fmt::Display for Reference<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Kind::Secret => write!(f, "secret '{}'", self.name),
+            Kind::Config => write!(f, "config '{}'", self.name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
