@@ -55,6 +55,12 @@ pub(crate) fn replace(path: &Path, content: &[u8], durable: bool) -> io::Result<
     }
 }
 
+/// Makes a record durable that was replaced without waiting for the disk.
+pub(crate) fn flush(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()?;
+    sync_folder(path)
+}
+
 /// Reserves space, so that a record of this many bytes can be written even if the disk fills up.
 pub(crate) fn reserve(path: &Path, bytes: usize) -> io::Result<()> {
     let spare = spare(path);

@@ -103,10 +103,13 @@ impl Engine {
     pub(crate) async fn tear_down(&self, container: &Container) {
         let cgroup = self.inner.config.cgroup(container.id.as_str());
         self.inner.cgroups.kill(&cgroup);
-        if let Err(error) = self.detach_network(container).await {
+        // Both wait for the kernel: deleting a link for a grace period, unmounting for the disk.
+        let (detached, unmounted) =
+            tokio::join!(self.detach_network(container), async { container.overlay.unmount() });
+        if let Err(error) = detached {
             tracing::warn!(container.id = %container.id, %error, "detaching the network failed");
         }
-        if let Err(error) = container.overlay.unmount() {
+        if let Err(error) = unmounted {
             tracing::warn!(container.id = %container.id, %error, "unmounting failed");
         }
         if let Err(error) = self.unmount_volumes(&container.record()) {

@@ -41,10 +41,15 @@ impl Engine {
             self.cancel_restart(&container);
         }
         let _operation = container.operation.lock().await;
-        container.update(false, |record| {
-            record.manually_stopped = false;
-            record.restart_count = 0;
-        })?;
+        // A new container has nothing to reset, which saves a write.
+        if container
+            .read(|record| record.manually_stopped || record.state.status != Status::Created)
+        {
+            container.update(false, |record| {
+                record.manually_stopped = false;
+                record.restart_count = 0;
+            })?;
+        }
         self.write_memory_files(&container, files)?;
         self.start_locked(&container).await
     }

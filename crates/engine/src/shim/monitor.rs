@@ -344,13 +344,15 @@ impl Monitor {
             lost_log_lines: self.log.as_ref().map_or(0, JsonLog::lost_lines),
         };
         let Ok(text) = serde_json::to_string(&record) else { return };
-        let _ = record_file::replace(&self.config.exit_path, text.as_bytes(), true);
+        let _ = record_file::replace(&self.config.exit_path, text.as_bytes(), false);
         let _ = fs::remove_file(SOCKET_FILE);
         self.accept(); // clients that have just connected get the line too
         let line = format!("exit {text}\n");
         for client in &mut self.clients {
             let _ = client.write_all(line.as_bytes());
         }
+        // A daemon flushes the exit code in its own record, so it does not wait for this.
+        let _ = record_file::flush(&self.config.exit_path);
     }
 }
 
