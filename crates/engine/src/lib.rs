@@ -36,6 +36,7 @@ pub use container::copy::{Archive, ExtractOptions, PathStat};
 pub use container::exec::ExecStreams;
 pub use container::health::monitor::Verdict;
 pub use container::log_entry::{LogEntry, LogOptions, LogSource};
+pub use container::memory_files::MemoryFile;
 pub use container::prune::PruneReport;
 pub use container::selection::ListOptions;
 pub use container::stop::StopOptions;

@@ -108,6 +108,7 @@ impl Engine {
         }
         self.unmount_files(container);
         self.inner.cgroups.remove(&cgroup);
+        self.remove_memory_files(&container.id);
         let _ = fs::remove_dir_all(&container.bundle);
     }
 

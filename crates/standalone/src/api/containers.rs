@@ -8,8 +8,8 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use swarm_http::json::{self, Object};
-use swarm_syntax::human_duration;
 use swarm_http::percent::encoded;
+use swarm_syntax::human_duration;
 
 use super::forward::forward;
 use super::query::{Filters, Query, with_value};
