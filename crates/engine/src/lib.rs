@@ -32,7 +32,7 @@ pub use config::{EngineConfig, LogDefaults};
 pub use container::ContainerId;
 pub use container::attach::{Attachment, Output};
 pub use container::attacher::AttachOptions;
-pub use container::copy::{Archive, ExtractOptions, PathStat};
+pub use container::copy::Archive;
 pub use container::exec::ExecStreams;
 pub use container::health::monitor::Verdict;
 pub use container::log_entry::{LogEntry, LogOptions, LogSource};

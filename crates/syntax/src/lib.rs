@@ -2,6 +2,7 @@
 //!
 //! The engine, the API and standalone Swarm share it, so that neither API depends on the engine.
 
+pub mod copy;
 pub mod digest;
 mod error;
 pub mod expressions;

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-pub use swarm_engine::{ExtractOptions, PathStat};
+pub use swarm_syntax::copy::{ExtractOptions, PathStat};
 
 use super::{BodyReader, EngineResult};
 

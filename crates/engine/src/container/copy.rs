@@ -15,12 +15,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
+use swarm_syntax::copy::{ExtractOptions, PathStat};
 use tokio::io::AsyncRead;
 use tokio::sync::oneshot;
 
-pub use self::extract::ExtractOptions;
 use self::pack::Packer;
-pub use self::stat::PathStat;
 use self::transfer::Transfer;
 use self::view::View;
 use super::{Container, Record, Status};

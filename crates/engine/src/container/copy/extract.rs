@@ -11,6 +11,7 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::Mode;
 use nix::unistd::linkat;
+use swarm_syntax::copy::ExtractOptions;
 use tar::EntryType;
 
 use super::view::{ROOT, View};
@@ -19,15 +20,6 @@ use crate::image::layer::{Place, Unpacker, apply_attributes, is_folder, shown};
 use crate::image::tarball::{Member, inside};
 use crate::rootfs::through_proc;
 use crate::spec::user;
-
-/// How an archive is unpacked into a container.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ExtractOptions {
-    /// Refuse to replace a folder with something else, and the reverse.
-    pub keep_kinds: bool,
-    /// Give the files to the container's user, if it has one, instead of the owners in the archive.
-    pub chown_to_user: bool,
-}
 
 /// Unpacks `archive` into `folder`. `user` is the container's `user[:group]`.
 pub(super) fn extract(

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
-use serde::Serialize;
+use swarm_syntax::copy::PathStat;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -14,22 +14,6 @@ use crate::container::destination::Destinations;
 use crate::image::tarball::inside;
 use crate::rootfs::Root;
 use crate::timestamp;
-
-/// A path in a container, with the keys of the header `X-Docker-Container-Path-Stat`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct PathStat {
-    /// The last part of the path.
-    pub name: String,
-    /// The size in bytes.
-    pub size: u64,
-    /// Type and permissions, as Go's `os.FileMode`.
-    pub mode: u32,
-    /// The time of the last modification, RFC 3339.
-    pub mtime: String,
-    /// For a symbolic link, the absolute path to which it finally leads.
-    pub link_target: String,
-}
 
 /// Opens a path with `O_PATH`. A link at its end is followed only if `/` or `/.` comes after it.
 pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {
