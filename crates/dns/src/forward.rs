@@ -46,7 +46,7 @@ async fn over_udp(client: &Sandbox, upstream: Upstream, query: &[u8]) -> io::Res
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = open(client, upstream, || std::net::UdpSocket::bind((any, 0)))?;
+    let socket = open(client, upstream, move || std::net::UdpSocket::bind((any, 0))).await?;
     socket.set_nonblocking(true)?;
     socket.connect((upstream.address, PORT))?;
     let socket = UdpSocket::from_std(socket)?;
@@ -66,23 +66,23 @@ async fn over_udp(client: &Sandbox, upstream: Upstream, query: &[u8]) -> io::Res
 
 async fn over_tcp(client: &Sandbox, upstream: Upstream, query: &[u8]) -> io::Result<Vec<u8>> {
     let new = if upstream.address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-    let socket = open(client, upstream, new)?;
+    let socket = open(client, upstream, new).await?;
     let mut stream = socket.connect(SocketAddr::new(upstream.address, PORT)).await?;
     framing::write(&mut stream, query).await?;
     framing::read(&mut stream, u16::MAX).await
 }
 
 /// Creates a socket in the namespace from which the server is asked.
-fn open<S: Send>(
+async fn open<S: Send + 'static>(
     client: &Sandbox,
     upstream: Upstream,
-    new: impl FnOnce() -> io::Result<S> + Send,
+    new: impl FnOnce() -> io::Result<S> + Send + 'static,
 ) -> io::Result<S> {
     if upstream.from_host {
-        new()
-    } else {
-        netns::run_in(&client.netns, new).map_err(io::Error::other)?
+        return new();
     }
+    let path = client.netns.clone();
+    tokio::task::spawn_blocking(|| netns::run_in(path, new)).await?.map_err(io::Error::other)?
 }
 
 fn responds_to(query: &[u8], message: &[u8]) -> bool {

@@ -12,10 +12,14 @@ use crate::directory::Directory;
 use crate::listener::{View, listen};
 use crate::protocol::{Reply, Request, send};
 
+/// These threads open sockets in namespaces, which takes microseconds. A flood of queries must not start hundreds.
+const BLOCKING_THREADS_MAX: usize = 4;
+
 /// Serves until there is neither a daemon nor a container.
 pub fn serve(control: std::os::unix::net::UnixListener) -> io::Result<()> {
     control.set_nonblocking(true)?;
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build()?.block_on(async {
         let control = UnixListener::from_std(control)?;
         // Makes this process the peer that later daemons see, instead of the daemon that created the socket.
         nix::sys::socket::listen(&control, nix::sys::socket::Backlog::MAXCONN)?;

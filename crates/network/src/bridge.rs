@@ -19,7 +19,7 @@ use ipnet::Ipv4Net;
 use crate::netlink::{Netlink, link_kind};
 use crate::nft::{self, Rules};
 use crate::proxy::ProxiedPort;
-use crate::{Error, PortRequest, Result, firewall};
+use crate::{Error, PortRequest, Result, conntrack, firewall};
 
 use allocations::Allocations;
 pub use attachment::{AttachRequest, Attachment, Ipv6Attachment};
@@ -124,21 +124,20 @@ impl Bridge {
 
     /// Disconnects a container and frees its address and ports. Does nothing if it is not connected.
     pub async fn detach(&self, container_id: &str) -> Result<()> {
-        let Some(attachment) = self.allocations().remove(container_id) else {
-            return Ok(());
+        let Some(attachment) = self.allocations().attachment(container_id) else { return Ok(()) };
+        let withdrawn = match attachment.ports.is_empty() {
+            true => Ok(()),
+            false => self.publish(container_id, "", &[]).await.map(drop),
         };
-        let publishes = !attachment.ports.is_empty();
-        let inner = self.inner.clone();
-        let deleted = blocking(move || {
-            endpoint::delete(&inner.netlink, &attachment.host_interface)?;
+        let (inner, container_id) = (self.inner.clone(), container_id.to_owned());
+        blocking(move || {
+            let deleted = endpoint::delete(&inner.netlink, &attachment.host_interface);
+            // The address is free only when neither a rule nor a link leads to it.
+            lock(&inner.allocations).remove(&container_id);
             inner.save();
-            Ok(())
+            withdrawn.and(deleted)
         })
-        .await;
-        if publishes {
-            self.load_rules().await?;
-        }
-        deleted
+        .await
     }
 
     /// After a restart of the daemon, makes exactly these containers connected. Disconnects the others in the state
@@ -249,11 +248,19 @@ impl Bridge {
         if *loaded >= wanted {
             return Ok(());
         }
-        let (generation, script) = {
-            let allocations = self.allocations();
-            (allocations.generation(), self.inner.rules(&allocations).script())
+        let (generation, script, udp_ports) = {
+            let mut allocations = self.allocations();
+            let udp_ports = std::mem::take(&mut allocations.changed_udp_ports);
+            (allocations.generation(), self.inner.rules(&allocations).script(), udp_ports)
         };
-        blocking(move || nft::apply(&script)).await?;
+        blocking(move || {
+            nft::apply(&script)?;
+            if let Err(error) = conntrack::forget_udp(&udp_ports) {
+                tracing::warn!(%error, "UDP clients may not follow a published port");
+            }
+            Ok(())
+        })
+        .await?;
         *loaded = generation;
         Ok(())
     }

@@ -12,6 +12,7 @@
 pub mod addresses;
 pub mod advertise;
 mod bridge;
+mod conntrack;
 mod error;
 pub mod firewall;
 pub mod hosts;

@@ -163,6 +163,7 @@ fn bridge_in_a_namespace() {
             endpoints_survive_a_restart().await;
             unsaved_state_is_saved_later().await;
             refused_attaches_leave_nothing().await;
+            a_udp_client_follows_its_port().await;
             closed_bridge().await;
             containers_pass_a_dropping_firewall().await;
         }),
@@ -356,6 +357,27 @@ async fn refused_attaches_leave_nothing() {
         assert_eq!(bridge.attachments().len(), 1, "{expect}");
     }
     attach(&bridge, &other, "other", publish(HostPort::Fixed(8090))).await;
+    bridge.destroy().await.expect("destroy");
+}
+
+async fn a_udp_client_follows_its_port() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
+    let client = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("bind");
+    client.set_read_timeout(Some(CONNECT_TIMEOUT)).expect("a timeout");
+    let send = || client.send_to(b"ping", (bridge.gateway(), 8053)).expect("send");
+    for name in ["first", "second"] {
+        // The kernel tracks this flow, which leads nowhere.
+        send();
+        let namespace = Namespace::new(folder.path(), name);
+        namespace.echo_udp(80);
+        let mut ports = publish(HostPort::Fixed(8053));
+        ports[0].protocol = Protocol::Udp;
+        attach(&bridge, &namespace, name, ports).await;
+        send();
+        client.recv(&mut [0; 64]).expect(name);
+        bridge.detach(name).await.expect("detach");
+    }
     bridge.destroy().await.expect("destroy");
 }
 

@@ -264,6 +264,33 @@ fn killed_daemons_and_bad_requests_leave_nothing_behind() {
 }
 
 #[test]
+fn a_full_disk_refuses_new_networks_and_nothing_else() {
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let engine = &cluster[0];
+    let in_folders = |script: &str| {
+        let root = engine.data_root();
+        shell(
+            engine.host(),
+            &format!("cd {} && for f in network containers; do {script}; done", root.display()),
+        )
+    };
+    in_folders("mount -t tmpfs -o size=1m tmpfs $f").ok();
+    docker(engine, "network create net").ok();
+    serve(engine, "web", "");
+    in_folders("cat /dev/zero > $f/filler");
+    let refused = docker(engine, "network create other").refused();
+    assert!(refused.contains("no space left on device"), "{refused}");
+    docker(engine, "network connect net web").ok();
+    await_page(engine, "web", "web", "web");
+    docker(engine, "network disconnect net web").ok();
+    docker(engine, "network rm net").ok();
+    assert!(!shell(engine.host(), "ip link; nft list tables").ok().contains("br-"));
+}
+
+#[test]
 fn services_use_bridges_of_the_swarm() {
     if !(can_run() && require_command("dig")) {
         return;

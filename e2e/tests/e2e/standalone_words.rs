@@ -138,16 +138,11 @@ fn builds_and_networks_are_steered_past_our_own_daemons() {
 
     let create = |name: &str| manager.docker(&["network", "create", "--driver", "bridge", name]);
     create("stock1/net").ok();
-    let refused = create("own1/net").refused();
-    assert!(refused.contains("is not supported by this daemon"), "{refused}");
+    create("own1/net").ok();
 
     // Other features that this project's own daemon lacks.
     manager.run(&["--name", "two", "--env", "constraint:engine==swarm"]).ok();
-    for line in [
-        "export two",
-        "run --detach --env constraint:engine==swarm --link two alpine true",
-        "cp two:/etc/passwd -",
-    ] {
+    for line in ["commit two", "pause two", "network create --driver macvlan own1/other"] {
         let words: Vec<&str> = line.split_whitespace().collect();
         let said = manager.docker(&words).refused();
         assert!(said.contains("is not supported"), "{line}: {said}");

@@ -57,6 +57,18 @@ impl Engine {
         }
     }
 
+    /// Completes a container's first connection to a user-defined network, if a killed daemon left the files behind.
+    pub(super) fn repair_files(&self, container: &Container, record: &Record) {
+        let outdated =
+            resolv::text(&host_resolv_conf(), &overrides(record, &self.inner.config), false);
+        let file = File::open(container.folder.join("resolv.conf"));
+        let present =
+            file.and_then(|file| io::read_to_string(file.take(outdated.len() as u64 + 1)));
+        if present.is_ok_and(|present| present == outdated) {
+            self.update_files(container, &Sandbox::default());
+        }
+    }
+
     fn with_hosts<T>(&self, record: &Record, work: impl FnOnce(Hosts<'_>) -> T) -> T {
         let own_gateway =
             || record.sandbox.attachments.values().next().map(|attachment| attachment.gateway);

@@ -31,7 +31,8 @@ impl Subnet {
         if prefix.prefix_len() + 2 > prefix.max_prefix_len() {
             return Err(refused("it is too small for a gateway and a container"));
         }
-        if first.is_unspecified() || first.is_loopback() || first.is_multicast() {
+        let is_special = matches!(first, IpAddr::V6(first) if first.is_unicast_link_local() || first.to_ipv4_mapped().is_some());
+        if is_special || first.is_unspecified() || first.is_loopback() || first.is_multicast() {
             return Err(refused("its addresses are reserved"));
         }
         let range: Option<IpNet> = parse_optional("ip-range", config.ip_range.as_deref())?;
@@ -133,6 +134,7 @@ mod tests {
             (r#"{"Subnet":"10.1.0.1/16"}"#, "it should be 10.1.0.0/16"),
             (r#"{"Subnet":"10.1.0.0/31"}"#, "too small"),
             (r#"{"Subnet":"0.0.0.0/0"}"#, "reserved"),
+            (r#"{"Subnet":"fe80::/64"}"#, "reserved"),
             (r#"{"Subnet":"x"}"#, "invalid subnet: x"),
             (r#"{"Gateway":"10.1.0.1"}"#, "corresponding subnet"),
             (r#"{"Subnet":"10.1.0.0/16"},{"Subnet":"10.2.0.0/16"}"#, "multiple subnets"),

@@ -136,6 +136,11 @@ fn check_name(name: &str) -> Result<()> {
             "operation is not permitted on predefined {name} network "
         )));
     }
+    if name.contains(char::is_control) {
+        return Err(Error::invalid(
+            "invalid name: a network's name must not have control characters",
+        ));
+    }
     if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
         return Err(Error::invalid(format!(
             "invalid name: a network's name must have 1 to {NAME_BYTES_MAX} bytes"

@@ -63,7 +63,14 @@ impl Engine {
                 "{name} is a pre-defined network and cannot be removed"
             )));
         }
-        if network.bridge.as_ref().is_some_and(|bridge| !bridge.attachments().is_empty()) {
+        let is_used = match &network.bridge {
+            Some(bridge) => !bridge.attachments().is_empty(),
+            None => self
+                .containers()
+                .iter()
+                .any(|c| c.read(|record| record.sandbox.attachments.contains_key(name))),
+        };
+        if is_used {
             return Err(Error::forbidden(format!(
                 "error while removing network: network {name} id {id} has active endpoints"
             )));

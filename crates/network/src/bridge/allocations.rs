@@ -32,6 +32,8 @@ pub(super) struct Allocations {
     endpoints: BTreeMap<String, Endpoint>,
     /// Counts changes to the published ports. Starts at 1; 0 means that rules were never loaded.
     generation: u64,
+    /// The host's UDP ports that were published or withdrawn since the rules were last generated.
+    pub(super) changed_udp_ports: BTreeSet<u16>,
 }
 
 #[derive(Debug)]
@@ -86,6 +88,7 @@ impl Allocations {
             ports: config.ports.clone(),
             endpoints: BTreeMap::new(),
             generation: 1,
+            changed_udp_ports: BTreeSet::new(),
         };
         if let Some(record) = recorded {
             allocations.addresses.set_cursor(record.cursor);
@@ -93,6 +96,8 @@ impl Allocations {
                 allocations.adopt(&container_id, attachment);
             }
         }
+        // The flows to these ports are still right.
+        allocations.changed_udp_ports.clear();
         allocations
     }
 
@@ -206,6 +211,10 @@ impl Allocations {
         self.generation
     }
 
+    pub(super) fn attachment(&self, container_id: &str) -> Option<Attachment> {
+        self.endpoints.get(container_id).map(|endpoint| endpoint.attachment.clone())
+    }
+
     pub(super) fn attachments(&self) -> Vec<(String, Attachment)> {
         self.endpoints
             .iter()
@@ -299,6 +308,8 @@ impl Allocations {
     }
 
     fn note_change(&mut self, attachment: &Attachment) {
+        let udp = attachment.ports.iter().filter(|port| port.protocol == Protocol::Udp);
+        self.changed_udp_ports.extend(udp.map(|port| port.host_port));
         if !attachment.ports.is_empty() {
             self.generation += 1;
         }

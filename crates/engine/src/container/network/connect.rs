@@ -106,10 +106,11 @@ impl Engine {
                 tracing::error!(container.id = id, %error, "undoing a change of networks failed");
             }
         }
+        self.update_files(container, &before.sandbox);
+        self.update_linking(container);
         if !wanted.networks.contains_key(name) {
             self.detach_endpoint(id, name).await?;
         }
-        self.update_files(container, &before.sandbox);
         changed
     }
 

@@ -87,11 +87,11 @@ impl Engine {
         self.linked(record).into_iter().filter_map(line).collect()
     }
 
-    /// Writes the new address of a container that has started into `/etc/hosts` of those that link to it.
-    pub(crate) fn update_linking(&self, started: &Container) {
+    /// Writes the new address of a container into `/etc/hosts` of those that link to it.
+    pub(crate) fn update_linking(&self, linked: &Container) {
         for parent in self.containers() {
             let links = |record: &Record| {
-                record.is_running() && record.links.values().any(|id| *id == started.id)
+                record.is_running() && record.links.values().any(|id| *id == linked.id)
             };
             if let Some(sandbox) =
                 parent.read(|record| links(record).then(|| record.sandbox.clone()))

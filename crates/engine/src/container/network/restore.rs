@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::container::{Container, ContainerId, Record};
+use crate::container::{Container, ContainerId, Record, proxy};
 use crate::engine::Engine;
 use crate::network::is_predefined;
 
@@ -26,6 +26,9 @@ impl Engine {
             let gateway = self
                 .choose_gateway(record)
                 .filter(|name| record.sandbox.attachments.contains_key(name));
+            if gateway.is_none() {
+                proxy::kill_and_wait(container).await;
+            }
             let moved = self.move_gateway(container, record, gateway.clone()).await;
             if let Err(error) = moved.and(self.start_proxy(container, gateway.as_deref()).await) {
                 tracing::error!(container.id = %container.id, %error, "publishing its ports failed");
@@ -33,6 +36,9 @@ impl Engine {
             container.update_and_save_if(false, |stored| {
                 std::mem::replace(&mut stored.sandbox, record.sandbox.clone()) != record.sandbox
             });
+            if record.sandbox.has_resolver {
+                self.repair_files(container, record);
+            }
         }
         self.start_resolver(&records);
         let names = self.inner.networks.all().iter().map(|n| n.definition.name.clone()).collect();

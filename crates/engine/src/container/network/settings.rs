@@ -12,6 +12,8 @@ use crate::network::{Network, check_interface_name, is_predefined, parse_optiona
 /// The limit for the aliases, links and link-local addresses of an endpoint. The DNS server serves no other container
 /// while it indexes them.
 const ENTRIES_MAX: usize = 1000;
+/// The limit for each of them. A link has two names, and a name in DNS has at most 253 bytes.
+const ENTRY_BYTES_MAX: usize = 512;
 const INTERFACE_OPTION: &str = "com.docker.network.endpoint.ifname";
 const SYSCTLS_OPTION: &str = "com.docker.network.endpoint.sysctls";
 
@@ -26,6 +28,11 @@ pub(super) fn parse(
     if lists.into_iter().flatten().any(|list| list.len() > ENTRIES_MAX) {
         return Err(Error::invalid(format!(
             "an endpoint may have at most {ENTRIES_MAX} aliases, links and link-local addresses"
+        )));
+    }
+    if lists.into_iter().flatten().flatten().any(|entry| entry.len() > ENTRY_BYTES_MAX) {
+        return Err(Error::invalid(format!(
+            "an alias or a link may have at most {ENTRY_BYTES_MAX} bytes"
         )));
     }
     let option = |key| settings.driver_opts.as_ref().and_then(|options| options.get(key));
@@ -113,6 +120,7 @@ mod tests {
                 json!({ "IPAMConfig": { "LinkLocalIPs": ["10.0.0.1"] } }),
                 "invalid link-local",
             ),
+            ("own", json!({ "Aliases": ["a".repeat(513)] }), "an alias or a link may have"),
             ("own", json!({ "Aliases": vec!["a"; 1001] }), "an endpoint may have at most 1000"),
             (
                 "own",
