@@ -147,18 +147,26 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
     if ![ALLOW, LOG].contains(&default) && default & 0xffff_0000 != TRACE && newest > 0 {
         block.extend(program::if_number_above(newest, vec![program::answer(NOT_IMPLEMENTED)]));
     }
-    for (number, decision) in decisions {
-        let mut answers = Vec::new();
-        match decision.always {
-            Some(answer) => answers.push(program::answer(answer)),
-            None => {
-                for (conditions, answer) in decision.conditional {
-                    let conditions: Vec<_> = conditions.into_iter().copied().collect();
-                    answers.extend(program::if_arguments(&conditions, answer));
-                }
-                answers.push(program::answer(default));
+    let mut decisions = decisions.into_iter().peekable();
+    while let Some((number, decision)) = decisions.next() {
+        if let Some(answer) = decision.always {
+            // Neighbours with the same answer share a test, since the kernel compiles the program for every process.
+            let mut last = number;
+            while decisions
+                .next_if(|(next, its)| *next == last + 1 && its.always == Some(answer))
+                .is_some()
+            {
+                last += 1;
             }
+            block.extend(program::answer_range(number, last, answer));
+            continue;
         }
+        let mut answers = Vec::new();
+        for (conditions, answer) in decision.conditional {
+            let conditions: Vec<_> = conditions.into_iter().copied().collect();
+            answers.extend(program::if_arguments(&conditions, answer));
+        }
+        answers.push(program::answer(default));
         block.extend(program::if_number(number, answers));
     }
     block.push(program::answer(default));
@@ -292,6 +300,31 @@ mod tests {
             r#"{ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_AARCH64"] }"#,
         );
         assert_eq!(answer(&foreign, X86_64, 0, 0), ALLOW);
+    }
+
+    #[test]
+    fn ranges_allow_exactly_the_calls_of_the_profile() {
+        let profile = default_profile(CapabilitySet(0)).expect("the default profile");
+        let (compiled, table) =
+            (program(&profile).expect("a program"), Table::of(NATIVE).expect("a table"));
+        let mut allowed = BTreeMap::new();
+        for rule in profile.syscalls().iter().flatten() {
+            let is_plain = rule.args().iter().flatten().next().is_none();
+            let expect = is_plain.then(|| action(rule.action(), None).expect("an action") == ALLOW);
+            allowed.extend(
+                rule.names().iter().filter_map(|name| Some(((table.number)(name)?, expect))),
+            );
+        }
+        for number in 0..1000 {
+            let Some(expect) = allowed.get(&number).copied().unwrap_or(Some(false)) else {
+                continue;
+            };
+            assert_eq!(
+                program::run(&compiled, table.kernel_name, number, [0; 6]) == ALLOW,
+                expect,
+                "{number}"
+            );
+        }
     }
 
     #[test]

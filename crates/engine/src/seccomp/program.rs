@@ -57,6 +57,15 @@ pub(super) fn if_number(number: u32, block: Vec<Instruction>) -> Vec<Instruction
     guarded(Instruction::new(JUMP_EQUAL, 0, 1, number), block)
 }
 
+/// Returns a value for the system calls from `first` to `last`.
+pub(super) fn answer_range(first: u32, last: u32, value: u32) -> Vec<Instruction> {
+    let up_to_last = vec![Instruction::new(JUMP_GREATER, 1, 0, last), answer(value)];
+    match first.checked_sub(1) {
+        Some(before) => if_number_above(before, up_to_last),
+        None => up_to_last,
+    }
+}
+
 /// Runs a block for all system calls above a number.
 pub(super) fn if_number_above(number: u32, block: Vec<Instruction>) -> Vec<Instruction> {
     guarded(Instruction::new(JUMP_GREATER, 0, 1, number), block)
