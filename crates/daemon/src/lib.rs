@@ -139,6 +139,7 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     let cluster = Arc::new(cluster::NodeCluster(node.clone()));
     let state = ApiState::new(cluster, engine, daemon);
     swarm_base::memory::keep_trimmed();
+    swarm_engine::shim::forget_code();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
     Server::serve(listeners, state, async {
         tokio::select! {

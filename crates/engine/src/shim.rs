@@ -43,6 +43,7 @@ pub use bundle::{
     SOCKET_FILE, ShimConfig,
 };
 pub(crate) use proxy::hand_over;
+pub use sys::forget_code;
 
 pub use crate::executable::HostFile;
 
@@ -57,7 +58,7 @@ pub fn main(args: &[String]) -> i32 {
     nix::sys::stat::umask(UMASK);
     match args.first().map(String::as_str) {
         // The launcher passes files to the monitor; the other applets inherit none.
-        Some("monitor") => monitor::run(&args[1..]),
+        Some("monitor") => monitor::run(&args[1..], true),
         Some(applet) => {
             descriptors::close_inherited();
             match applet {

@@ -6,12 +6,19 @@ use std::io::{self, Write};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use super::bundle::{CONFIG_FILE, LaunchReply, SOCKET_FILE, ShimConfig};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+
+use super::bundle::{CONFIG_FILE, EXEC_FILE, LaunchReply, SOCKET_FILE, ShimConfig};
 use super::failure::{Failure, internal};
 use super::streams::Launched;
-use super::{keyring, runtime, sys};
+use super::{keyring, monitor, runtime, sys};
 use crate::executable::HostFile;
+
+/// How long to wait for a command to end before executing the monitor, which takes about as long.
+const SHORT_RUN: Duration = Duration::from_millis(3);
+const SHORT_RUN_POLL_INTERVAL: Duration = Duration::from_micros(100);
 
 /// Launches the bundle's container. On success, the process continues as the monitor and never returns from here.
 pub(super) fn run(bundle: &str) -> i32 {
@@ -108,10 +115,29 @@ fn become_monitor(
         number(launched.stderr.as_ref()).to_string(),
         number(launched.stdin.as_ref()).to_string(),
     ];
+    if config.attachers > 0 && Path::new(bundle).join(EXEC_FILE).exists() && ends_soon(launched.pid)
+    {
+        // A client waits for an exec that is over, so its memory is not worth freeing. The monitor owns the files.
+        std::process::exit(monitor::run(&arguments[3..], false));
+    }
     let arguments: Result<Vec<CString>, _> = arguments.into_iter().map(CString::new).collect();
     match arguments {
         Ok(arguments) => execute_monitor(config, &arguments),
         Err(error) => error.into(),
+    }
+}
+
+/// Whether a child ends within [`SHORT_RUN`]. Does not reap it.
+fn ends_soon(pid: i32) -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    let deadline = Instant::now() + SHORT_RUN;
+    loop {
+        match waitid(Id::Pid(nix::unistd::Pid::from_raw(pid)), flags) {
+            Ok(WaitStatus::StillAlive) if Instant::now() < deadline => {
+                std::thread::sleep(SHORT_RUN_POLL_INTERVAL)
+            }
+            status => return matches!(status, Ok(WaitStatus::Exited(..))),
+        }
     }
 }
 

@@ -39,12 +39,14 @@ const OOM_SCORE: &str = "-998";
 /// How many bytes are read from a pipe at a time. A pipe holds up to 64 KiB; a quarter of that keeps the shim small.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Runs the monitor with the arguments from the launcher.
-pub(super) fn run(args: &[String]) -> i32 {
+/// Runs the monitor with the arguments from the launcher. One that may live long first releases what memory it can.
+pub(super) fn run(args: &[String], lives_long: bool) -> i32 {
     match Monitor::open(args) {
         Some(mut monitor) => {
-            sys::trim_heap();
-            sys::forget_code();
+            if lives_long {
+                sys::trim_heap();
+                sys::forget_code();
+            }
             monitor.serve();
             0
         }

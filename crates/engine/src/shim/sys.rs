@@ -294,8 +294,8 @@ pub(super) fn loopback_up() -> io::Result<()> {
 }
 
 /// Releases the pages of code and read-only data that only start-up needed. They stay in the page cache, shared by all
-/// shims, and are mapped again when they are accessed.
-pub(super) fn forget_code() {
+/// processes, and are mapped again when they are accessed.
+pub fn forget_code() {
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let ranges: Vec<(usize, usize)> = maps.lines().filter_map(code_range).collect();
     // Do nothing else in this loop, since code that runs is mapped again.
