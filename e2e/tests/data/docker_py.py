@@ -113,3 +113,6 @@ for check in [execs, half_closed_exec, exec_with_terminal, archives, usage, webs
     check(shell)
 shell.remove(force=True)
 websocket_before_the_start()
+# docker-py opens the log, removes the container, and only then reads the log.
+for _ in range(5):
+    equal(client.containers.run(image, "echo hi", remove=True, network_mode="none"), b"hi\n")

@@ -123,7 +123,8 @@ fn only_published_ports_lead_in_and_nothing_leaves_an_internal_network() {
         docker(engine, &format!("network create --ipv6 --subnet 10.{number}.0.0/24 --subnet fd00:{number}::/64 {flags}")).ok();
         shell(&outside, &format!("ip route add 10.{number}.0.0/24 via {address}")).ok();
     }
-    serve(engine, "web", "--network a -p 8080:80");
+    serve(engine, "web", "--network a -p 8080:80 -p 81");
+    let chosen = docker(engine, "port web 81").ok();
     serve(engine, "other", "--network b");
     serve(engine, "db", "--network closed --cap-add NET_ADMIN");
     let is_published = || {
@@ -148,6 +149,7 @@ fn only_published_ports_lead_in_and_nothing_leaves_an_internal_network() {
     for line in ["connect closed web", "connect b web", "disconnect a web"] {
         docker(engine, &format!("network {line}")).ok();
         is_published();
+        assert_eq!(docker(engine, "port web 81").ok(), chosen);
     }
     await_page(engine, "web", "db", "db");
     wait_until(PATIENCE, "a way out", || reaches_outside("web").then_some(()));
@@ -195,6 +197,10 @@ fn names_survive_the_daemon_the_server_and_a_reboot() {
     shell(engine.host(), &format!("kill -9 {server}")).ok();
     await_records("web", "10.1.0.2");
     docker(&engine, "restart -t 0 old").ok();
+    await_page(&engine, "linking", "alias", "old");
+
+    docker(&engine, "network disconnect bridge old").ok();
+    docker(&engine, "network connect bridge old").ok();
     await_page(&engine, "linking", "alias", "old");
 
     let id = docker(&engine, "network ls -q -f name=net").ok();

@@ -34,9 +34,13 @@ impl Engine {
             let message = "configured logging driver does not support reading";
             return Err(Error::new(ErrorClass::NotImplemented, message));
         }
+        // Opened before the client gets an answer, since it may remove the container and then read the stream.
+        let path = container.log_path();
+        let files =
+            LogFiles::open(path.clone(), options.follow).map_err(io_error(path.display()))?;
         let (sender, receiver) = mpsc::channel(ENTRIES_AHEAD_MAX);
         tokio::spawn(async move {
-            if let Err(error) = read_all(container, options, &sender).await {
+            if let Err(error) = read_all(container, files, options, &sender).await {
                 let _ = sender.send(Err(error)).await;
             }
         });
@@ -53,12 +57,15 @@ impl Engine {
 
 type Entries = mpsc::Sender<Result<LogEntry>>;
 
-async fn read_all(container: Arc<Container>, options: LogOptions, out: &Entries) -> Result<()> {
-    let path = container.log_path();
-    let shown = path.display().to_string();
+async fn read_all(
+    container: Arc<Container>,
+    mut files: LogFiles,
+    options: LogOptions,
+    out: &Entries,
+) -> Result<()> {
+    let shown = container.log_path().display().to_string();
     let (wanted, reader) = (options.clone(), out.clone());
     let opened = blocking(move || {
-        let mut files = LogFiles::open(path, wanted.follow)?;
         if let Some(since) = wanted.since_nanos {
             files.skip_to_time(since)?;
         }

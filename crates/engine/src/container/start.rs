@@ -4,6 +4,7 @@
 //! If a step fails, the earlier steps are undone, and the reason stays in the container's state.
 
 use std::fs;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ impl Engine {
             self.cancel_restart(&container);
         }
         let _operation = container.operation.lock().await;
+        check_not_removed(&container)?;
         // A new container has nothing to reset, which saves a write.
         if container
             .read(|record| record.manually_stopped || record.state.status != Status::Created)
@@ -56,17 +58,11 @@ impl Engine {
 
     /// Starts a container. The caller holds its operation lock.
     pub(crate) async fn start_locked(&self, container: &Arc<Container>) -> Result<()> {
-        match container.read(|record| record.state.status) {
-            Status::Running => {
-                let message = format!("container {} is already running", container.id);
-                return Err(Error::new(ErrorClass::NotModified, message));
-            }
-            status if status == Status::Removing || container.is_marked_for_removal() => {
-                let message = "container is marked for removal and cannot be started";
-                return Err(Error::conflict(message));
-            }
-            _ => {}
+        if container.read(Record::is_running) {
+            let message = format!("container {} is already running", container.id);
+            return Err(Error::new(ErrorClass::NotModified, message));
         }
+        check_not_removed(container)?;
         match self.launch_container(container).await {
             Ok(()) => {
                 self.update_linking(container);
@@ -230,6 +226,14 @@ impl Engine {
         let rotation = host.log_config.as_ref().map(LogRotation::of).transpose()?;
         let rotation = rotation.unwrap_or_default();
         let json_log = host.log_config.as_ref().is_none_or(|l| l.typ.as_deref() != Some("none"));
+        if json_log {
+            // Clients may ask for the log before the shim has opened it. If this fails, the shim tries again.
+            let _ = fs::File::options()
+                .append(true)
+                .create(true)
+                .mode(0o640)
+                .open(container.log_path());
+        }
         let _ = fs::remove_dir_all(&container.bundle);
         let _ = fs::remove_file(container.exit_path());
         // With reserved space, the shim can record the container's exit even on a full disk.
@@ -286,6 +290,15 @@ impl Engine {
             None => Err(Error::invalid(format!("unknown or invalid runtime name: {name}"))),
         }
     }
+}
+
+fn check_not_removed(container: &Container) -> Result<()> {
+    if container.is_marked_for_removal()
+        || container.read(|record| record.state.status == Status::Removing)
+    {
+        return Err(Error::conflict("container is marked for removal and cannot be started"));
+    }
+    Ok(())
 }
 
 pub(super) fn write_json(path: &Path, value: &impl serde::Serialize) -> Result<()> {

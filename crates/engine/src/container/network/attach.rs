@@ -80,6 +80,10 @@ impl Engine {
         let prefix = network.definition.interface_prefix();
         let is_free = |interface: &String| {
             record.sandbox.attachments.values().all(|other| other.interface != *interface)
+                && record
+                    .networks
+                    .values()
+                    .all(|other| settings::interface(other) != Some(interface))
         };
         let request = AttachRequest {
             container_id: record.id.to_string(),

@@ -89,7 +89,9 @@ impl Engine {
             return container.update(true, |record| record.networks = wanted.networks).map(drop);
         }
         if !self.inner.config.netns_path(id).exists() {
-            return Err(Error::conflict(format!("container {id} was started without networking")));
+            return Err(Error::conflict(format!(
+                "container {id} has no network namespace to use: its networking is disabled, or it needs a restart"
+            )));
         }
         let before = container.record();
         if wanted.networks.contains_key(name) {

@@ -30,7 +30,7 @@ impl Engine {
             HOST => Ok(NetworkNamespace::Host),
             _ if path.exists() => Ok(NetworkNamespace::Shared(path)),
             _ => Err(Error::conflict(format!(
-                "container {} was started without networking",
+                "container {} has no network namespace to use: its networking is disabled, or it needs a restart",
                 owner.id
             ))),
         }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 
-use super::port_requests::port_requests;
+use super::port_requests::{keep_chosen, port_requests};
 use crate::container::{Container, Record, proxy};
 use crate::engine::Engine;
 use crate::error::Result;
@@ -52,7 +52,8 @@ impl Engine {
         }
         let Some(name) = to else { return Ok(()) };
         let network = self.inner.networks.named(&name)?;
-        let ports = port_requests(record, network.definition.host_binding()?)?;
+        let mut ports = port_requests(record, network.definition.host_binding()?)?;
+        container.read(|stored| keep_chosen(&mut ports, stored));
         let attachment = network.require_bridge()?.publish(id, &record.name, &ports).await?;
         let gateway = attachment.gateway;
         record.sandbox.attachments.insert(name.clone(), attachment);

@@ -1,9 +1,10 @@
 //! The ports that a container asks to publish. Pure.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bollard_stubs::models::HostConfig;
-use swarm_network::{HostPort, PortRequest};
+use swarm_network::{Attachment, HostPort, PortRequest};
 
 use crate::container::Record;
 use crate::container::ports::parse_port;
@@ -40,6 +41,26 @@ pub(super) fn port_requests(
     // Assign fixed ports first, so that a request for any port does not take a port that another request needs.
     requests.sort_by_key(|request| request.host_port == HostPort::Ephemeral);
     Ok(requests)
+}
+
+/// Makes the requests that leave the host port open ask for the one that the running container has.
+pub(super) fn keep_chosen(requests: &mut [PortRequest], record: &Record) {
+    let published = record.sandbox.attachments.values().flat_map(Attachment::published);
+    let mut chosen: BTreeSet<_> =
+        published.map(|port| (port.protocol, port.container_port, port.host_port)).collect();
+    requests.sort_by_key(|request| !matches!(request.host_port, HostPort::Fixed(_)));
+    for request in requests {
+        let (first, last) = match request.host_port {
+            HostPort::Fixed(port) => (port, port),
+            HostPort::Range(first, last) => (first, last.max(first)),
+            HostPort::Ephemeral => (0, u16::MAX),
+        };
+        let key = |host_port| (request.protocol, request.container_port, host_port);
+        if let Some(found) = chosen.range(key(first)..=key(last)).next().copied() {
+            chosen.remove(&found);
+            request.host_port = HostPort::Fixed(found.2);
+        }
+    }
 }
 
 fn publishes_all(host: &HostConfig) -> bool {

@@ -49,9 +49,12 @@ pub(super) fn parse(
             .flatten()
             .map(|text| link_local(text))
             .collect::<Result<_>>()?,
-        interface: option(INTERFACE_OPTION).cloned(),
+        interface: interface(settings).cloned(),
         ..AttachRequest::default()
     };
+    if let Some(mac) = request.mac.filter(|mac| mac.0 == [0; 6] || mac.0[0] & 1 == 1) {
+        return Err(Error::invalid(format!("invalid MAC address: {mac} is not a unicast address")));
+    }
     request.interface.as_deref().map(check_interface_name).transpose()?;
     for address in request.ipv4.map(IpAddr::V4).into_iter().chain(request.ipv6.map(IpAddr::V6)) {
         if is_predefined(name) {
@@ -68,6 +71,11 @@ pub(super) fn parse(
         }
     }
     Ok(request)
+}
+
+/// The requested name of the container's interface.
+pub(super) fn interface(settings: &EndpointSettings) -> Option<&String> {
+    settings.driver_opts.as_ref()?.get(INTERFACE_OPTION)
 }
 
 /// Keeps what a client may ask for. Clients that copy a container also send the state of its endpoint.
@@ -112,6 +120,7 @@ mod tests {
         for (network, settings, expect) in [
             ("bridge", json!({ "MacAddress": "02:42:AC:11:00:99" }), "Some(02:42:ac:11:00:99)"),
             ("bridge", json!({ "MacAddress": "x" }), "invalid MAC address: x"),
+            ("bridge", json!({ "MacAddress": "ff:ff:ff:ff:ff:ff" }), "invalid MAC address: ff"),
             ("bridge", address(""), "None"),
             ("bridge", address("172.17.0.9"), "user specified IP address is supported on user"),
             ("own", address("fd00::1"), "invalid IPv4 address: fd00::1"),
