@@ -152,7 +152,7 @@ impl SimulatedNode {
         let (messages, mut received) = mpsc::channel(1);
         tokio::spawn(async move { while received.recv().await.is_some() {} });
         let agent = Agent::open(AgentConfig {
-            node_id: materials.identity().node_id,
+            node_id: materials.identity().node_id.into(),
             folder: self.folder,
             executor: Arc::new(IdleExecutor { hostname: format!("crowd{}", self.number) }),
             connector: Arc::new(Managers {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::{NodeTlsInfo, SessionMessage};
 use tokio::sync::{mpsc, watch};
 
@@ -12,7 +13,7 @@ use crate::controller::Executor;
 /// What an agent needs to run.
 pub struct AgentConfig {
     /// This node's ID.
-    pub node_id: String,
+    pub node_id: NodeId,
     /// The directory of the task records.
     pub folder: PathBuf,
     /// Runs tasks.

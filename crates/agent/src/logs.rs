@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::{self, Stream};
 use swarm_proto::Channel;
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::log_broker_client::LogBrokerClient;
 use swarm_proto::v1::{LogContext, LogMessage, PublishLogsMessage, SubscriptionMessage};
 use tokio::sync::mpsc;
@@ -24,7 +25,7 @@ const LINES_PER_MESSAGE_MAX: usize = 64;
 
 /// The subscriptions of one session. Dropping it ends them.
 pub(crate) struct Subscriptions {
-    node_id: String,
+    node_id: NodeId,
     worker: Arc<Worker>,
     broker: LogBrokerClient<Channel>,
     running: HashMap<String, JoinHandle<()>>,
@@ -40,7 +41,7 @@ impl Drop for Subscriptions {
 
 impl Subscriptions {
     pub(crate) fn new(
-        node_id: String,
+        node_id: NodeId,
         worker: Arc<Worker>,
         broker: LogBrokerClient<Channel>,
     ) -> Self {
@@ -69,7 +70,7 @@ impl Subscriptions {
 }
 
 async fn publish(
-    node_id: String,
+    node_id: NodeId,
     worker: Arc<Worker>,
     mut broker: LogBrokerClient<Channel>,
     message: SubscriptionMessage,
@@ -113,7 +114,7 @@ fn messages(
 
 /// Reads the logs of all selected tasks concurrently. With `follow` set, includes tasks that are assigned later.
 async fn read_all(
-    node_id: String,
+    node_id: NodeId,
     worker: Arc<Worker>,
     message: SubscriptionMessage,
     sink: mpsc::Sender<LogMessage>,
@@ -130,7 +131,7 @@ async fn read_all(
             }
             let context = LogContext {
                 service_id: task.service_id.clone(),
-                node_id: node_id.clone(),
+                node_id: node_id.clone().into(),
                 task_id: task.id.clone(),
             };
             let (options, sink) = (options.clone(), sink.clone());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use swarm_heartbeat::{INVITATION_HEADER, Sender};
 use swarm_proto::Channel;
+use swarm_proto::id::SessionId;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::log_broker_client::LogBrokerClient;
@@ -70,7 +71,7 @@ impl Session<'_> {
         let mut tls_info = self.config.tls_info.clone();
         tls_info.mark_unchanged();
         let registered =
-            tokio::time::timeout(REGISTRATION_MAX, self.register(session_id.clone())).await;
+            tokio::time::timeout(REGISTRATION_MAX, self.register(session_id.clone().into())).await;
         let (first, messages) = match registered {
             Ok(Ok(registered)) => registered,
             // Keeps the last session's ID. That session may still exist, and the ID proves that this is not a copy of
@@ -124,12 +125,13 @@ impl Session<'_> {
 
     async fn register(
         &self,
-        session_id: String,
+        session_id: SessionId,
     ) -> Result<(SessionMessage, Streaming<SessionMessage>), Status> {
         let mut description = self.config.executor.describe().await;
         description.tls_info = Some(self.config.tls_info.borrow().clone());
         let description = Some(description);
-        let mut request = Request::new(SessionRequest { description, session_id });
+        let mut request =
+            Request::new(SessionRequest { description, session_id: session_id.into() });
         request
             .metadata_mut()
             .insert(swarm_base::header::AGENT, tonic::metadata::MetadataValue::from_static("1"));

@@ -81,7 +81,7 @@ impl Cluster for NodeCluster {
                 NodeState::Error => LocalState::Error,
                 NodeState::Locked => LocalState::Locked,
             },
-            node_id: status.node_id,
+            node_id: status.node_id.into(),
             node_addr: status.node_addr,
             control_available: status.is_manager,
             error: status.error,

@@ -130,7 +130,7 @@ impl Exporter {
         self.is_manager.set(f64::from(u8::from(view.is_some())));
         self.node_info.reset();
         if !cluster_id.is_empty() {
-            let labels = [cluster_id, self.node.status().node_id];
+            let labels = [cluster_id, self.node.status().node_id.into()];
             self.node_info.with_label_values(&labels).set(1.0);
         }
     }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
@@ -27,7 +28,7 @@ pub(crate) enum Dependency {
 /// One node's assignments, as last sent.
 #[derive(Debug)]
 pub struct AssignmentSet {
-    node_id: String,
+    node_id: NodeId,
     tasks: BTreeMap<String, Arc<Task>>,
     dependencies: BTreeSet<Dependency>,
     volumes: BTreeMap<String, i32>,
@@ -37,7 +38,7 @@ impl AssignmentSet {
     /// An empty set: nothing was sent yet.
     pub fn new(node_id: &str) -> Self {
         Self {
-            node_id: node_id.to_owned(),
+            node_id: node_id.into(),
             tasks: BTreeMap::new(),
             dependencies: BTreeSet::new(),
             volumes: BTreeMap::new(),
@@ -103,7 +104,7 @@ impl AssignmentSet {
         let mut changes = Vec::new();
         for volume in tables.iter::<Volume>() {
             let Some(status) =
-                volume.publish_status.iter().find(|status| status.node_id == self.node_id)
+                volume.publish_status.iter().find(|status| status.node_id == *self.node_id)
             else {
                 continue;
             };

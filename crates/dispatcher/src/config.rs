@@ -1,6 +1,7 @@
 //! The dispatcher's settings. Most values are SwarmKit's.
 
 use std::time::Duration;
+use swarm_proto::id::NodeId;
 
 /// Time limits of sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +108,7 @@ impl Timing {
 #[derive(Clone, Debug, Default)]
 pub struct Config {
     /// This manager's node ID, recorded in the statuses that it writes (`applied_by`).
-    pub node_id: String,
+    pub node_id: NodeId,
     /// Time limits of sessions.
     pub timing: Timing,
 }

@@ -50,7 +50,7 @@ impl Leadership {
             hub: Hub::default(),
             writer: Writer::new(),
             heartbeats,
-            applied_by: config.node_id.clone(),
+            applied_by: config.node_id.clone().into(),
             core: Mutex::new(Core::new(config.timing.clone(), &config.node_id, seed)),
             deadline_moved: Notify::new(),
         });

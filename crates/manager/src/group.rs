@@ -236,7 +236,7 @@ impl RaftMembership for Group {
             let reachability =
                 if is_reachable { Reachability::Reachable } else { Reachability::Unreachable };
             RaftMember {
-                node_id: member.node_id,
+                node_id: member.node_id.into(),
                 status: ManagerStatus {
                     raft_id: id,
                     addr: self.transport.address(id).unwrap_or(member.addr),

@@ -52,8 +52,10 @@ impl Services {
         group: &Group,
         peers: watch::Receiver<Vec<WeightedPeer>>,
     ) -> Self {
-        let dispatcher_config =
-            DispatcherConfig { node_id: identity.node_id.clone(), ..DispatcherConfig::default() };
+        let dispatcher_config = DispatcherConfig {
+            node_id: identity.node_id.clone().into(),
+            ..DispatcherConfig::default()
+        };
         let organization = &identity.organization;
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))

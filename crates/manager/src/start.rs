@@ -232,7 +232,7 @@ impl Admitted {
         tasks.spawn(key_manager.run());
         let (set_reformed, reformed) = watch::channel(!config.force_new_cluster);
         let duties = Duties {
-            node_id: identity.node_id.clone(),
+            node_id: identity.node_id.clone().into(),
             store: store.clone(),
             bootstrap: config.bootstrap,
             reformed: config.force_new_cluster.then_some(set_reformed),

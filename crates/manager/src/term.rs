@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use swarm_dispatcher::Dispatcher;
+use swarm_proto::id::NodeId;
 use swarm_proto::id::new_id;
 use swarm_raft::{RaftNode, Status};
 use swarm_store::{ControlLoop, Error, Store};
@@ -29,7 +30,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// The leader's duties, which can run for any number of terms.
 pub(crate) struct Duties {
-    pub(crate) node_id: String,
+    pub(crate) node_id: NodeId,
     pub(crate) store: Store,
     pub(crate) bootstrap: Option<Bootstrap>,
     /// Set to true when the first term has made this manager the only one. None without `--force-new-cluster`.
@@ -46,7 +47,7 @@ impl Duties {
     /// panic the duties are restarted, because an idle leader would be worse than none.
     pub(crate) async fn run(self, raft: RaftNode) {
         while AssertUnwindSafe(self.serve(&raft)).catch_unwind().await.is_err() {
-            error!(node.id = self.node_id, "the leader's duties panicked; restarting them");
+            error!(node.id = &*self.node_id, "the leader's duties panicked; restarting them");
             tokio::time::sleep(RESTART_DELAY).await;
         }
     }
@@ -57,12 +58,12 @@ impl Duties {
             if status.wait_for(|status| status.serving).await.is_err() {
                 return;
             }
-            info!(node.id = self.node_id, "leadership acquired");
+            info!(node.id = &*self.node_id, "leadership acquired");
             let mut until = status.clone();
             let mut loops = None;
             tokio::select! {
                 () = self.term(&mut loops) => {}
-                () = leadership_lost(&mut until) => info!(node.id = self.node_id, "leadership lost"),
+                () = leadership_lost(&mut until) => info!(node.id = &*self.node_id, "leadership lost"),
             }
             if let Some(loops) = loops {
                 // Unfinished work belongs to this term, so the next one must wait for it.

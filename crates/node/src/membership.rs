@@ -80,7 +80,7 @@ impl Membership {
         let (report_tls, tls_info) = watch::channel(materials.info());
         let (message_sender, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let agent = Agent::open(AgentConfig {
-            node_id: materials.identity().node_id,
+            node_id: materials.identity().node_id.into(),
             folder: folder.worker(),
             executor,
             connector: managers.clone(),

@@ -131,7 +131,7 @@ impl Node {
         match &current.membership {
             Some(membership) => NodeStatus {
                 state: LocalState::Active,
-                node_id: membership.node_id(),
+                node_id: membership.node_id().into(),
                 node_addr: host_of(&membership.saved().advertise_addr),
                 is_manager: membership.is_manager(),
                 error: membership.last_error(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use swarm_agent::Executor;
 use swarm_manager::BackupFolder;
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::ClusterSpec;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::watch_message::Event;
@@ -110,7 +111,7 @@ pub struct NodeStatus {
     /// The state of the membership.
     pub state: LocalState,
     /// Its ID; empty if it is not a member.
-    pub node_id: String,
+    pub node_id: NodeId,
     /// Its advertised IP address; may be empty.
     pub node_addr: String,
     /// Whether it is a manager.

@@ -87,7 +87,7 @@ impl Demand {
         constraints.retain(|constraint| constraint.affinity_term().is_none());
         Self {
             service: VersionedService {
-                service_id: task.service_id.clone(),
+                service_id: task.service_id.clone().into(),
                 spec_version: task.spec_version.as_ref().map(|version| version.index),
             },
             nano_cpus: reservations.map_or(0, |reservations| reservations.nano_cpus),

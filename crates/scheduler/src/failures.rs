@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
+use swarm_proto::id::ServiceId;
 
 /// How long a failure is counted.
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -21,7 +22,7 @@ pub const INCIDENT: Duration = Duration::from_secs(1);
 /// A service at one version of its specification.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct VersionedService {
-    pub(crate) service_id: String,
+    pub(crate) service_id: ServiceId,
     pub(crate) spec_version: Option<u64>,
 }
 

@@ -245,7 +245,7 @@ fn is_assignment(write: &Write) -> bool {
 
 fn versioned(task: &Task) -> VersionedService {
     VersionedService {
-        service_id: task.service_id.clone(),
+        service_id: task.service_id.clone().into(),
         spec_version: task.spec_version.as_ref().map(|version| version.index),
     }
 }

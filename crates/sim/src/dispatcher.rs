@@ -127,14 +127,14 @@ impl Dispatcher {
         let answer = match call {
             Call::Session { session_id } => self.register(env, store, conn, node_id, session_id),
             Call::Heartbeat { session_id } => {
-                let (node_id, session_id) = (node_id.into(), session_id.into());
+                let node_id = node_id.into();
                 match self.step(env, Event::Heartbeat { node_id, session_id }) {
                     Some(Command::NextHeartbeat(period)) => Some(Answer::Heartbeat(period)),
                     other => Some(refused(other)),
                 }
             }
             Call::Assignments { session_id } => {
-                match self.core.check(&node_id.into(), &session_id.into()) {
+                match self.core.check(&node_id.into(), &session_id) {
                     Ok(()) => {
                         let target = self.node_to_assign(env, node_id);
                         if let Some(session) = self.sessions.get_mut(&conn) {
@@ -147,7 +147,7 @@ impl Dispatcher {
                 }
             }
             Call::Statuses { session_id, updates } => {
-                match self.core.check(&node_id.into(), &session_id.into()) {
+                match self.core.check(&node_id.into(), &session_id) {
                     Ok(()) => self.report(env, store, conn, node_id, updates),
                     Err(error) => Some(Answer::Refused(error.to_string())),
                 }
@@ -174,14 +174,14 @@ impl Dispatcher {
         store: &Store,
         conn: ConnId,
         node_id: &str,
-        session_id: String,
+        session_id: SessionId,
     ) -> Option<Answer> {
         if store.view().get::<Node>(node_id).is_none() {
             return Some(Answer::Refused("node not found".to_owned()));
         }
         let registration = Registration {
             node_id: node_id.into(),
-            session_id: session_id.into(),
+            session_id,
             fresh_session_id: env.random.id().into(),
             stream: conn,
             is_swift: true,
@@ -209,8 +209,7 @@ impl Dispatcher {
             is_touched: false,
         };
         self.sessions.insert(conn, session);
-        self.waiters
-            .push(Waiter { conn, answer: Answer::Session { session_id: session_id.into() } });
+        self.waiters.push(Waiter { conn, answer: Answer::Session { session_id } });
         None
     }
 

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::SessionId;
 use swarm_proto::v1::AssignmentsMessage;
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 
@@ -15,16 +16,16 @@ use crate::trace::Trace;
 /// An agent's call to a dispatcher.
 #[derive(Debug, Clone)]
 pub(crate) enum Call {
-    Session { session_id: String },
-    Heartbeat { session_id: String },
-    Assignments { session_id: String },
-    Statuses { session_id: String, updates: Vec<TaskStatusUpdate> },
+    Session { session_id: SessionId },
+    Heartbeat { session_id: SessionId },
+    Assignments { session_id: SessionId },
+    Statuses { session_id: SessionId, updates: Vec<TaskStatusUpdate> },
 }
 
 /// A dispatcher's answer to an agent.
 #[derive(Debug, Clone)]
 pub(crate) enum Answer {
-    Session { session_id: String },
+    Session { session_id: SessionId },
     Heartbeat(Duration),
     Assignments(Box<AssignmentsMessage>),
     StatusesTaken,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_lifecycle::Operation;
+use swarm_proto::id::SessionId;
 use swarm_proto::v1::assignments_message::Type;
 use swarm_proto::v1::{Task, TaskState, TaskStatus};
 
@@ -28,7 +29,7 @@ pub(crate) struct Worker {
     pub(crate) agent: Option<Agent>,
     session: Option<Session>,
     /// The ID of the last session, to resume it.
-    session_id: String,
+    session_id: SessionId,
 }
 
 /// The agent's process.
@@ -70,7 +71,7 @@ impl Worker {
             older: BTreeMap::new(),
             agent: None,
             session: None,
-            session_id: String::new(),
+            session_id: SessionId::default(),
         }
     }
 
@@ -82,7 +83,7 @@ impl Worker {
     pub(crate) fn start(&mut self, env: &mut Env) {
         self.boot += 1;
         self.session = None;
-        self.session_id.clear();
+        self.session_id = SessionId::default();
         env.note(format_args!("worker {} starts ({})", self.id, self.boot));
         self.agent = Some(Agent::default());
         for task in self.records.values().cloned().collect::<Vec<_>>() {
@@ -189,7 +190,7 @@ impl Worker {
             Answer::Refused(why) => {
                 env.note(format_args!("worker {} is refused: {why}", self.id));
                 if !session.is_registered {
-                    self.session_id.clear();
+                    self.session_id = SessionId::default();
                 }
                 self.end_session(env, conn);
             }

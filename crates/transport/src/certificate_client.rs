@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use swarm_proto::Channel;
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::ca_client::CaClient;
 use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::node_ca_client::NodeCaClient;
@@ -128,19 +129,19 @@ pub async fn request_certificate(
     };
     let node_id = within(client.issue_node_certificate(issue)).await?.into_inner().node_id;
     debug!(node.id = node_id, "certificate requested");
-    let chain_pem = wait_until_issued(&mut client, node_id, signing.csr_pem()).await?;
+    let chain_pem = wait_until_issued(&mut client, node_id.into(), signing.csr_pem()).await?;
     let certificate = NodeCertificate::from_pem(&chain_pem, signing.key_pem(), root)?;
     Ok(IssuedCertificate { certificate, chain_pem, key_pem: signing.key_pem().to_vec() })
 }
 
 async fn wait_until_issued(
     client: &mut NodeCaClient<Channel>,
-    node_id: String,
+    node_id: NodeId,
     csr: &[u8],
 ) -> Result<Vec<u8>, CaError> {
     let (mut pause, mut failures) = (POLL_FIRST, 0);
     loop {
-        let request = NodeCertificateStatusRequest { node_id: node_id.clone() };
+        let request = NodeCertificateStatusRequest { node_id: node_id.clone().into() };
         match within(client.node_certificate_status(request)).await {
             Ok(answer) => match verdict(answer.into_inner(), csr) {
                 Verdict::Issued(chain) => return Ok(chain),

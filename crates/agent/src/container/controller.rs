@@ -13,6 +13,7 @@ use futures::StreamExt as _;
 use swarm_engine::{
     Engine, ErrorClass, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
 };
+use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::{
     ContainerStatus, LogAttr, LogMessage, LogStream, LogSubscriptionOptions, PortConfig,
@@ -76,7 +77,7 @@ impl ContainerController {
 
 async fn create(
     engine: Engine,
-    task_id: String,
+    task_id: TaskId,
     name: String,
     mut body: ContainerCreateBody,
 ) -> Result<(), ControllerError> {
@@ -86,7 +87,7 @@ async fn create(
     }
     match engine.create(Some(name.clone()), body).await {
         Ok(created) => {
-            debug!(task.id = task_id, container.id = created.id, "container created");
+            debug!(task.id = &*task_id, container.id = created.id, "container created");
             Ok(())
         }
         // The container was created before the daemon restarted or the caller was cancelled.
@@ -124,7 +125,7 @@ impl Controller for ContainerController {
         let targets = files::targets(&self.task).map_err(ControllerError::Fatal)?;
         self.fetch(body.image.as_deref().unwrap_or_default()).await?;
         let (engine, task_id) = (self.engine.clone(), self.task.id.clone());
-        self.run_to_completion(create(engine, task_id, self.name.clone(), body)).await?;
+        self.run_to_completion(create(engine, task_id.into(), self.name.clone(), body)).await?;
         self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
     }
 

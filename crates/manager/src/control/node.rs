@@ -154,7 +154,7 @@ fn check_demotion(
             "attempting to demote the last manager of the swarm",
         ));
     }
-    let Some(member) = members.iter().find(|member| member.node_id == id) else {
+    let Some(member) = members.iter().find(|member| *member.node_id == *id) else {
         return Err(Status::not_found("can't find manager in raft memberlist"));
     };
     let removable = |raft_id| control.membership.as_ref().is_some_and(|m| m.can_remove(raft_id));
@@ -174,7 +174,7 @@ fn check_removal(control: &Control, node: &Node, force: bool) -> Result<(), Stat
                 "node {id} is a manager but cannot access node information from the raft memberlist"
             )));
         };
-        if membership.members().iter().any(|member| member.node_id == *id) {
+        if membership.members().iter().any(|member| *member.node_id == *id) {
             return Err(Status::failed_precondition(format!(
                 "node {id} is a cluster manager and is a member of the raft cluster. \
                  It must be demoted to worker before removal"

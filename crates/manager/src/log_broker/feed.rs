@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_dispatcher::Waiting;
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::SubscriptionMessage;
 use tokio::sync::mpsc;
 
@@ -14,7 +15,7 @@ use super::term::Term;
 /// A node's subscription stream. When it ends, the broker considers the node disconnected.
 pub(super) struct Listener {
     term: Arc<Term>,
-    node_id: String,
+    node_id: NodeId,
     id: ListenerId,
     /// The subscriptions that the node knows.
     sent: BTreeSet<String>,
@@ -27,7 +28,7 @@ impl Drop for Listener {
 }
 
 impl Listener {
-    pub(super) fn connect(term: Arc<Term>, node_id: String, id: ListenerId) -> Self {
+    pub(super) fn connect(term: Arc<Term>, node_id: NodeId, id: ListenerId) -> Self {
         term.change_if(|registry| registry.connect(&node_id, id));
         Self { term, node_id, id, sent: BTreeSet::new() }
     }

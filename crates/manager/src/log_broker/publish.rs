@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt as _};
 use swarm_ca::rpc_error_text;
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::PublishLogsMessage;
 use tonic::Status;
 
@@ -14,7 +15,7 @@ use super::term::{Outbox, Term};
 /// A publishing node. Marks the node as done when the call ends for any reason.
 pub(super) struct Publisher {
     term: Arc<Term>,
-    node_id: String,
+    node_id: NodeId,
     current: Option<(String, Outbox)>,
     /// The error to report. Until anything else is known, it is a dropped call.
     error: Option<String>,
@@ -29,7 +30,7 @@ impl Drop for Publisher {
 }
 
 impl Publisher {
-    pub(super) fn new(term: Arc<Term>, node_id: String) -> Self {
+    pub(super) fn new(term: Arc<Term>, node_id: NodeId) -> Self {
         let error = Some(format!("node {node_id} disconnected unexpectedly"));
         Self { term, node_id, current: None, error }
     }
@@ -99,7 +100,7 @@ impl Publisher {
     fn check_origin(&self, message: &PublishLogsMessage) -> Result<(), Status> {
         for log in &message.messages {
             let claimed = log.context.as_ref().map_or("", |context| &context.node_id);
-            if claimed != self.node_id {
+            if *claimed != *self.node_id {
                 let text = format!("invalid NodeID: expected={};received={claimed}", self.node_id);
                 return Err(Status::permission_denied(text));
             }

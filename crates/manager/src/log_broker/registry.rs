@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_proto::id::{NodeId, ServiceId, TaskId};
 use swarm_proto::v1::{SubscriptionMessage, Task, TaskState};
 use swarm_store::Tables;
 
@@ -38,14 +39,14 @@ struct Subscription {
 /// A task and its service, as the source of a node's log lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Source {
-    pub(super) service_id: String,
-    pub(super) task_id: String,
+    pub(super) service_id: ServiceId,
+    pub(super) task_id: TaskId,
 }
 
 /// A gap in a followed log: a node's lines are missing from here on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Gap {
-    pub(super) node_id: String,
+    pub(super) node_id: NodeId,
     /// One of the tasks with missing lines.
     pub(super) source: Source,
     pub(super) reason: String,
@@ -209,7 +210,8 @@ impl Subscription {
             return false;
         }
         self.pending_tasks.remove(&task.id);
-        let source = Source { service_id: task.service_id.clone(), task_id: task.id.clone() };
+        let source =
+            Source { service_id: task.service_id.clone().into(), task_id: task.id.clone().into() };
         self.nodes.insert(task.node_id.clone(), source).is_none()
     }
 
@@ -228,7 +230,7 @@ impl Subscription {
             if let Some(reason) = error
                 && self.reported.insert(node_id.to_owned())
             {
-                self.gaps.push(Gap { node_id: node_id.to_owned(), source, reason });
+                self.gaps.push(Gap { node_id: node_id.into(), source, reason });
             }
             return;
         }

@@ -129,7 +129,7 @@ impl log_broker_server::LogBroker for LogBroker {
     ) -> Result<Response<Self::ListenSubscriptionsStream>, Status> {
         let node_id = self.caller(&request, &[Role::Worker, Role::Manager])?;
         let id = self.shared.listener_last.fetch_add(1, Ordering::Relaxed);
-        let listener = Listener::connect(self.term()?, node_id, id);
+        let listener = Listener::connect(self.term()?, node_id.into(), id);
         let (sender, messages) = channel();
         tokio::spawn(listener.serve(sender));
         Ok(Response::new(messages))
@@ -142,7 +142,9 @@ impl log_broker_server::LogBroker for LogBroker {
         let node_id = self.caller(&request, &[Role::Worker, Role::Manager])?;
         let (store, node) = (self.shared.store.clone(), node_id.clone());
         let is_member = move || standing(&store.view(), &node) != Admission::Removed;
-        Publisher::new(self.term()?, node_id).receive(request.into_inner(), is_member).await?;
+        Publisher::new(self.term()?, node_id.into())
+            .receive(request.into_inner(), is_member)
+            .await?;
         Ok(Response::new(PublishLogsResponse {}))
     }
 }
