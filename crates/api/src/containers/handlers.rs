@@ -3,8 +3,7 @@
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use bollard_stubs::models::{
-    ContainerCreateResponse, ContainerPruneResponse, ContainerSummary, ContainerTopResponse,
-    FilesystemChange,
+    ContainerCreateResponse, ContainerPruneResponse, ContainerTopResponse, FilesystemChange,
 };
 use http::{StatusCode, Uri};
 use swarm_syntax::filter_keys;
@@ -13,6 +12,7 @@ use super::{create_body, inspect};
 use crate::engine_backend::{ListContainers, WaitUntil};
 use crate::error::ApiError;
 use crate::http::json::Json;
+use crate::http::list::JsonList;
 use crate::http::logs::{Layout, read_logs, respond};
 use crate::http::params::Params;
 use crate::http::shape::Shaped;
@@ -25,7 +25,7 @@ const PLATFORM_VERSION: ApiVersion = ApiVersion(1, 41);
 pub(super) async fn list(
     State(state): State<ApiState>,
     params: Params,
-) -> Result<Json<Vec<ContainerSummary>>, ApiError> {
+) -> Result<JsonList, ApiError> {
     let limit: Option<i64> = params.number("limit")?;
     let options = ListContainers {
         all: params.flag("all"),
@@ -33,7 +33,7 @@ pub(super) async fn list(
         size: params.flag("size"),
         filters: params.filters(&filter_keys::CONTAINERS)?,
     };
-    state.engine.list_containers(options).await.map(Json)
+    Ok(JsonList::of(state.engine.list_containers(options).await?.into_iter()))
 }
 
 pub(super) async fn create(
