@@ -9,13 +9,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
 use libcontainer::oci_spec::runtime::Spec;
 use nix::sys::wait::waitpid;
-use nix::unistd::{Pid, Uid};
+use nix::unistd::Pid;
 
 use super::bundle::{CONFIG_FILE, EXEC_FILE, ExecCommand, SOCKET_FILE, ShimConfig};
 use super::entry::Entry;
@@ -94,7 +94,6 @@ fn start_sibling(
     streams: [OwnedFd; 3],
     pid_write: OwnedFd,
 ) -> Failure {
-    let user = spec.process().as_ref().map(|process| process.user().uid());
     let entry = match Entry::join(spec, config, container) {
         Ok(entry) => entry,
         Err(failure) => return failure,
@@ -107,7 +106,7 @@ fn start_sibling(
         }
         Ok(None) => {
             drop(pid_write);
-            match take_streams(&streams, user.unwrap_or(0), config.tty) {
+            match take_streams(&streams, config.tty) {
                 Ok(()) => entry.execute(|| Ok(())),
                 Err(error) => internal("streams", error),
             }
@@ -115,28 +114,17 @@ fn start_sibling(
     }
 }
 
-/// Makes the streams this process's standard streams, and its user their owner, so that it can open `/dev/stdout`.
-fn take_streams(streams: &[OwnedFd; 3], user: u32, tty: bool) -> io::Result<()> {
+/// Makes the streams this process's standard streams.
+fn take_streams(streams: &[OwnedFd; 3], tty: bool) -> io::Result<()> {
     nix::unistd::setsid()?;
     let [stdin, stdout, stderr] = streams;
     if tty {
         sys::take_terminal(stdin)?;
     }
-    for stream in streams {
-        // Impossible for /dev/null, and harmless if it fails.
-        if !is_null(stream) {
-            let _ = nix::unistd::fchown(stream.as_fd(), Some(Uid::from_raw(user)), None);
-        }
-    }
     nix::unistd::dup2_stdin(stdin)?;
     nix::unistd::dup2_stdout(stdout)?;
     nix::unistd::dup2_stderr(stderr)?;
     Ok(())
-}
-
-fn is_null(stream: &OwnedFd) -> bool {
-    const NULL: u64 = nix::sys::stat::makedev(1, 3);
-    nix::sys::stat::fstat(stream).is_ok_and(|status| status.st_rdev == NULL)
 }
 
 /// Our ends: the output or the terminal, the error output, and the input.

@@ -21,7 +21,7 @@ use super::cgroup_view::CgroupView;
 use super::failure::Failure;
 use super::own_dev::OwnDev;
 use super::propagation::Propagation;
-use super::{descriptors, init, sys, working_dir};
+use super::{descriptors, init, streams, sys, working_dir};
 
 /// The launcher's settings for the steps before exec.
 #[derive(Clone)]
@@ -115,6 +115,7 @@ impl ContainerExecutor {
         let args = process.and_then(|p| p.args().clone()).unwrap_or_default();
         let env = process.and_then(|p| p.env().clone()).unwrap_or_default();
         let name = args.first().cloned().unwrap_or_default();
+        streams::take_ownership();
         for filter in &self.filters {
             sys::install_seccomp(filter)
                 .map_err(|e| system("installing the seccomp filter", &e))?;

@@ -1,8 +1,12 @@
 //! The standard streams of a container's processes: pipes, or a terminal that the runtime hands over.
 
 use std::fs::File;
-use std::os::fd::OwnedFd;
+use std::io::{self, IsTerminal as _};
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixListener;
+
+use libc::{S_IFIFO, S_IFMT};
+use nix::sys::stat::fstat;
 
 use super::bundle::ShimConfig;
 use super::failure::{Failure, internal};
@@ -78,6 +82,20 @@ impl Output {
                     sys::receive_fd(&console).map_err(|e| internal(CONSOLE_SOCKET, e))?;
                 Ok(Launched { pid, stdout: terminal, stderr: None, stdin: None, logger: None })
             }
+        }
+    }
+}
+
+/// Makes this process's user the owner of its standard streams. Opening `/dev/stdout` opens the pipe or terminal anew,
+/// which only its owner may do, and servers open their logs that way.
+pub(super) fn take_ownership() {
+    let user = nix::unistd::geteuid();
+    for stream in [io::stdin().as_fd(), io::stdout().as_fd(), io::stderr().as_fd()] {
+        let is_pipe = fstat(stream).is_ok_and(|status| status.st_mode & S_IFMT == S_IFIFO);
+        // Anything else is shared with the host, such as its /dev/null.
+        if is_pipe || stream.is_terminal() {
+            // If this fails, the program can still use the open streams.
+            let _ = nix::unistd::fchown(stream, Some(user), None);
         }
     }
 }
