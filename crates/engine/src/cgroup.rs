@@ -9,12 +9,16 @@ pub(crate) mod realtime;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use libcgroups::common::{CgroupConfig, CgroupManager as _, ControllerOpt, create_cgroup_manager};
 use oci_spec::runtime::LinuxResources;
 
 use crate::error::{Error, Result};
 use crate::spec::mounts::CGROUP_FOLDER;
+
+/// How long a removal waits for killed processes to exit. One that waits for a dead file server never does.
+const EXIT_WAIT: Duration = Duration::from_secs(1);
 
 /// One mounted cgroup hierarchy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,11 +163,12 @@ impl CgroupLayout {
         Ok(entrances)
     }
 
-    /// Removes `cgroup` and everything below it from every hierarchy, except what is in use.
+    /// Removes `cgroup` and everything below it from every hierarchy, except what stays in use.
     pub(crate) fn remove(&self, cgroup: &Path) {
         self.release_realtime(cgroup);
+        let deadline = Instant::now() + EXIT_WAIT;
         for hierarchy in &self.hierarchies {
-            remove_tree(&within(hierarchy, cgroup));
+            remove_tree(&within(hierarchy, cgroup), deadline);
         }
     }
 
@@ -207,14 +212,17 @@ fn within(hierarchy: &Hierarchy, cgroup: &Path) -> PathBuf {
     hierarchy.mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
 }
 
-fn remove_tree(folder: &Path) {
+fn remove_tree(folder: &Path, deadline: Instant) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     for entry in entries.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            remove_tree(&entry.path());
+            remove_tree(&entry.path(), deadline);
         }
     }
-    let _ = fs::remove_dir(folder);
+    let is_busy = |error: io::Error| error.kind() == io::ErrorKind::ResourceBusy;
+    while fs::remove_dir(folder).is_err_and(is_busy) && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 #[cfg(test)]

@@ -2,12 +2,16 @@
 //!
 //! An open connection means that the shim is alive. When it closes, the exit record on disk says how the container
 //! ended. If there is no record, the shim itself was lost.
+//!
+//! The launch is an exception. Until its start, the container's first process has a copy of the shim's socket, and it
+//! waits for ever if the shim dies. So a daemon that adopts a shim watches its process until it has answered.
 
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -22,11 +26,15 @@ use crate::shim::{ExitRecord, LaunchReply, SOCKET_FILE};
 
 /// How many answers are buffered. Requests are made one at a time.
 const ANSWERS_MAX: usize = 4;
+/// How often the daemon checks that a shim which has not answered yet still exists.
+const LIFE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A connection to a running shim.
 #[derive(Debug, Clone)]
 pub(crate) struct ShimClient {
     exchange: Arc<Mutex<Exchange>>,
+    /// The shim's own process, if the daemon's PID namespace has it.
+    process: Option<i32>,
 }
 
 #[derive(Debug)]
@@ -44,10 +52,12 @@ pub(crate) struct ShimEnd {
 impl ShimClient {
     /// Connects to the shim of a bundle.
     pub(crate) async fn connect(bundle: &Path) -> io::Result<(Self, ShimEnd)> {
-        let (read, requests) = connect(bundle).await?.into_split();
+        let connection = connect(bundle).await?;
+        let process = connection.peer_cred()?.pid().filter(|pid| *pid > 0);
+        let (read, requests) = connection.into_split();
         let (sender, answers) = mpsc::channel(ANSWERS_MAX);
         let exchange = Arc::new(Mutex::new(Exchange { requests, answers }));
-        Ok((Self { exchange }, ShimEnd { lines: BufReader::new(read), answers: sender }))
+        Ok((Self { exchange, process }, ShimEnd { lines: BufReader::new(read), answers: sender }))
     }
 
     /// Sends a signal to the container's init process.
@@ -60,11 +70,26 @@ impl ShimClient {
         check(&self.ask(&format!("resize {rows} {columns}\n")).await?)
     }
 
-    /// Asks for the PID of the container's init process.
+    /// Asks for the PID of the container's init process. A shim answers once its launch is complete.
     pub(crate) async fn status(&self) -> io::Result<i32> {
-        let answer = self.ask("status\n").await?;
+        let answer = tokio::select! {
+            answer = self.ask("status\n") => answer?,
+            () = self.process_ended() => return Err(io::Error::other("the shim was lost")),
+        };
         let pid = answer.strip_prefix("running ").and_then(|pid| pid.parse().ok());
         pid.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, answer))
+    }
+
+    async fn process_ended(&self) {
+        let Some(process) = self.process else { return std::future::pending().await };
+        loop {
+            tokio::time::sleep(LIFE_CHECK_INTERVAL).await;
+            // A zombie has no executable either.
+            let executable = std::fs::read_link(format!("/proc/{process}/exe"));
+            if executable.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+                return;
+            }
+        }
     }
 
     async fn ask(&self, request: &str) -> io::Result<String> {
@@ -153,6 +178,10 @@ pub(crate) async fn launch(
     tokio::spawn(async move { child.wait().await });
     serde_json::from_str(&text).map_err(|e| {
         let log = std::fs::read_to_string(bundle.join("shim.log")).unwrap_or_default();
-        Error::system(format!("the shim did not answer: {}", log.trim())).with_source(e)
+        let message = match log.trim() {
+            "" => "the shim ended without an answer".to_owned(),
+            log => format!("the shim did not answer: {log}"),
+        };
+        Error::system(message).with_source(e)
     })
 }

@@ -76,6 +76,10 @@ impl Unlisted {
         };
         // The shim's answers arrive through the same reader, so it runs on its own.
         let end = tokio::spawn(end.wait());
+        if shim.status().await.is_err() {
+            self.clean_up();
+            return None;
+        }
         let end = end.map(|exit| exit.ok().flatten().map_or(UNKNOWN_EXIT_CODE, |e| e.exit_code));
         Some(Run { container: self, shim, end: end.boxed().shared() })
     }
