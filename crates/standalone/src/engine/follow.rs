@@ -15,8 +15,8 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 
 use super::events::{EventHub, nanoseconds};
 use super::read::{
-    Depth, read_all, read_container, read_images, read_networks, read_volumes, refresh_specs,
-    was_restarted,
+    Depth, read_all, read_changing_container, read_container, read_images, read_networks,
+    read_volumes, refresh_specs, was_restarted,
 };
 use super::{Engine, EngineError, Verbatim};
 
@@ -143,6 +143,9 @@ async fn take(engine: &Engine, event: &Value) -> Result<(), EngineError> {
     let id = event["Actor"]["ID"].as_str().unwrap_or_default();
     let read = match event["Type"].as_str().unwrap_or_default() {
         "container" if IDLE_ACTIONS.contains(&action) => Ok(()),
+        "container" if ["pause", "unpause"].contains(&action) => {
+            read_changing_container(engine, id).await
+        }
         "container" => match read_container(engine, id).await {
             Ok(()) if action == "commit" => read_images(engine).await,
             read => read,
@@ -150,7 +153,7 @@ async fn take(engine: &Engine, event: &Value) -> Result<(), EngineError> {
         "image" => read_images(engine).await,
         "network" => {
             match (read_networks(engine).await, &event["Actor"]["Attributes"]["container"]) {
-                (Ok(()), Value::String(id)) => read_container(engine, id).await,
+                (Ok(()), Value::String(id)) => read_changing_container(engine, id).await,
                 (read, _) => read,
             }
         }
@@ -173,9 +176,47 @@ async fn take(engine: &Engine, event: &Value) -> Result<(), EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU8, Ordering};
+
     use serde_json::json;
 
     use super::*;
+    use crate::hostile::{Answer, engine, honest, manager, names, wait_for};
+
+    #[tokio::test]
+    async fn a_change_is_seen_though_its_event_precedes_the_list() {
+        const BEFORE: u8 = 0;
+        const LOCKED: u8 = 1;
+        const DONE: u8 = 2;
+        let id = format!("{:0<64}", "n");
+        for event in [
+            json!({"Type": "network", "Action": "connect", "Actor": {"Attributes": {"container": id}}}),
+            json!({"Type": "container", "Action": "pause", "Actor": {"ID": id}}),
+        ] {
+            let stream: &str = format!("HTTP/1.1 200 OK\r\n\r\n{event}\n").leak();
+            let stage = AtomicU8::new(BEFORE);
+            let changed = json!([{"Id": id, "Names": ["/changed"], "State": "running"}]);
+            let (addr, _) = engine(move |path| match stage.load(Ordering::SeqCst) {
+                BEFORE if path.starts_with("/events") => {
+                    stage.store(LOCKED, Ordering::SeqCst);
+                    Answer::Endless(stream, "")
+                }
+                // The periodic refresh must not make up for the event.
+                LOCKED | DONE if path == "/containers/json?all=1" => Answer::Hang,
+                DONE if path.starts_with("/containers/json") => Answer::Json(changed.clone()),
+                // An inspection returns when the change is complete.
+                LOCKED if path.starts_with("/containers/n") => {
+                    stage.store(DONE, Ordering::SeqCst);
+                    honest("n", path)
+                }
+                _ => honest("n", path),
+            })
+            .await;
+            let manager = manager(&[&addr]);
+            let is_seen = async || (names(&manager).await == ["/n/changed"]).then_some(());
+            wait_for(&event.to_string(), is_seen).await;
+        }
+    }
 
     #[test]
     fn a_stream_that_is_taken_up_tells_nothing_twice() {

@@ -256,6 +256,17 @@ pub(crate) async fn read_container(engine: &Engine, id: &str) -> Result<(), Engi
     Ok(())
 }
 
+/// Reads one container again, once the change that the engine is making to it is complete.
+///
+/// Docker publishes some events while it holds the container's lock, before it has updated its list of containers. An
+/// inspection waits for that lock, but a list does not.
+pub(super) async fn read_changing_container(engine: &Engine, id: &str) -> Result<(), EngineError> {
+    let path = format!("/containers/{}/json", encoded(id));
+    // Only the wait matters. The read below meets any error again.
+    let _ = engine.target().read(Method::GET, &path, HeaderMap::new(), None, ONE).await;
+    read_container(engine, id).await
+}
+
 pub(crate) async fn read_images(engine: &Engine) -> Result<(), EngineError> {
     let images = list(engine, "/images/json?all=1").await?;
     let images = images.into_iter().map(ImageRecord::read).collect();
