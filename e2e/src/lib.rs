@@ -39,6 +39,12 @@ pub fn single() -> Cluster {
     cluster
 }
 
+/// Gives nodes half a minute before they count as down. On a busy machine, a daemon's restart can take longer than the
+/// usual 3 s, and its tasks would move.
+pub fn allow_slow_restarts(manager: &impl Engine) {
+    manager.docker(&["swarm", "update", "--dispatcher-heartbeat", "50s"]).ok();
+}
+
 /// Loads the image into an engine that is not part of a [`Cluster`].
 pub fn load_image(engine: &impl Engine) {
     let path = engine.host().folder().join("image.tar");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use swarm_testkit::{Engine, Output, has_buildkit_client};
+use swarm_testkit::{Engine, Output, require_buildkit_client};
 
 use super::images::{MEMORY_MEGABYTES_MAX, setting, time_command};
 use super::{Goal, Samples};
@@ -20,7 +20,7 @@ const FILE_BYTES: usize = 25_000;
 
 /// Builds a Dockerfile of small commands without the cache, then repeats one request that the cache has in full.
 pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
-    ensure!(has_buildkit_client(), "this needs Docker's command line 20.10");
+    ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
     let (engine, folder) = (side.engine(0), side.engine(0).host().folder().join("steps"));
     let steps: String = (0..STEPS).map(|step| format!("RUN echo {step} > /step{step}\n")).collect();
     fs::create_dir(&folder)?;
@@ -56,7 +56,7 @@ pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
 
 /// Copies a large context into an image: with an empty cache, and after one file has changed.
 pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
-    ensure!(has_buildkit_client(), "this needs Docker's command line 20.10");
+    ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
     let (engine, folder) = (side.engine(0), side.engine(0).host().folder().join("context"));
     let files = setting("BENCH_CONTEXT_FILES", FILES)?;
     for file in 0..files {

@@ -122,11 +122,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
     fn the_parser_accepts_the_default_profile() {
-        if !Path::new(PARSER).exists() {
-            assert!(std::env::var_os("CI").is_none(), "needs apparmor_parser");
-            eprintln!("skipped: needs apparmor_parser");
+        if !swarm_testkit::require(Path::new(PARSER).exists(), "needs apparmor_parser") {
             return;
         }
         let folder = tempfile::tempdir().expect("folder");

@@ -158,11 +158,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
     fn an_overlay_runs_and_cannot_be_written() {
-        if !nix::unistd::geteuid().is_root() {
-            assert!(std::env::var_os("CI").is_none(), "needs root");
-            eprintln!("skipped: needs root");
+        if !swarm_testkit::require_root() {
             return;
         }
         let folder = tempfile::tempdir().expect("folder");

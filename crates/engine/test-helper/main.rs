@@ -69,7 +69,9 @@ fn serve(folder: &str, work: impl AsyncFnOnce(Engine, &Path) -> Outcome) -> std:
     let open_and_work = async {
         let exe = std::env::current_exe()?;
         let mut config = EngineConfig::new(folder.join("data"), folder.join("exec"), exe);
-        config.cgroup_parent = PathBuf::from("/swarm-engine-test");
+        // This is the cgroup of the test's own engine.
+        let name = folder.to_string_lossy().trim_start_matches('/').replace('/', "-");
+        config.cgroup_parent = Path::new("/").join(name);
         work(Engine::open(config, None).await?, &folder).await
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

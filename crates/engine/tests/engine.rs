@@ -3,7 +3,7 @@
 //!
 //! Needs root, overlayfs and busybox. Without them each test prints why it is skipped, except in CI, where it fails.
 
-#![expect(clippy::print_stderr, reason = "a test that is skipped says why")]
+#![expect(clippy::print_stderr, reason = "tests print what they measured")]
 
 #[path = "engine/full_log.rs"]
 mod full_log;
@@ -26,8 +26,11 @@ use swarm_engine::image::{ImportOptions, Platform, Reference, RemoveOptions};
 use swarm_engine::{
     Engine, EngineConfig, ErrorClass, LogOptions, LogSource, StopOptions, WaitCondition,
 };
+use swarm_testkit::{Cgroup, require, require_root};
 
 const HELPER: &str = env!("CARGO_BIN_EXE_engine-test-helper");
+/// The beginning of the name of a fixture's folder.
+const PREFIX: &str = "swarm-engine-";
 const BUSYBOX: &str = "/bin/busybox";
 /// How long a test waits for anything.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -44,20 +47,14 @@ impl Fixture {
     }
 
     async fn open_with(bridge: bool) -> Option<Self> {
-        let reason = if !nix::unistd::geteuid().is_root() {
-            "needs root"
-        } else if !Path::new(BUSYBOX).exists() {
-            "needs a static busybox at /bin/busybox"
-        } else {
-            let folder = tempfile::tempdir().expect("temporary folder");
-            let bridge = if bridge { Some(open_bridge(folder.path()).await) } else { None };
-            let engine = open_with(folder.path(), bridge).await;
-            import_busybox(&engine).await;
-            return Some(Self { engine, folder });
-        };
-        assert!(std::env::var_os("CI").is_none(), "{reason}");
-        eprintln!("skipped: {reason}");
-        None
+        if !(require_root() && require(Path::new(BUSYBOX).exists(), "needs a static busybox")) {
+            return None;
+        }
+        let folder = tempfile::TempDir::with_prefix(PREFIX).expect("temporary folder");
+        let bridge = if bridge { Some(open_bridge(folder.path()).await) } else { None };
+        let engine = open_with(folder.path(), bridge).await;
+        import_busybox(&engine).await;
+        Some(Self { engine, folder })
     }
 
     /// Creates a container that runs a shell script.
@@ -93,7 +90,16 @@ impl Drop for Fixture {
             }
         };
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(clean));
+        cgroup_of(self.folder.path()).destroy();
     }
+}
+
+/// The cgroup of the fixture that a folder is in. The helper's daemons choose the same one.
+fn cgroup_of(folder: &Path) -> Cgroup {
+    let is_fixture = |path: &&Path| {
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+    };
+    Cgroup::of_directory(folder.ancestors().find(is_fixture).expect("a fixture's folder"))
 }
 
 async fn open(folder: &Path) -> Engine {
@@ -103,7 +109,7 @@ async fn open(folder: &Path) -> Engine {
 async fn open_with(folder: &Path, bridge: Option<swarm_network::Bridge>) -> Engine {
     let config = EngineConfig::new(folder.join("data"), folder.join("exec"), HELPER.into());
     let config = EngineConfig {
-        cgroup_parent: PathBuf::from("/swarm-engine-test"),
+        cgroup_parent: cgroup_of(folder).path().to_owned(),
         runtimes: HashMap::from([("runc".to_owned(), PathBuf::from("/usr/sbin/runc"))]),
         ..config
     };
@@ -876,8 +882,7 @@ async fn ask(address: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_containers_with_an_external_runtime() {
     let Some(fixture) = Fixture::open().await else { return };
-    if !Path::new("/usr/sbin/runc").exists() {
-        eprintln!("skipped: needs runc");
+    if !require(Path::new("/usr/sbin/runc").exists(), "needs runc") {
         return;
     }
     let host = || HostConfig { runtime: Some("runc".to_owned()), ..HostConfig::default() };

@@ -18,6 +18,7 @@ use swarm_engine::image::{Digest, ImageStore, Progress, Reference};
 use swarm_engine::registry::{
     PullRequest, PushRequest, RegistryAuth, RegistryClient, RegistryConfig,
 };
+use swarm_testkit::require_root;
 use tempfile::TempDir;
 
 struct Host {
@@ -80,16 +81,6 @@ impl Host {
         let (pushed, text) = tokio::join!(pushed, read);
         pushed.map(|()| text)
     }
-}
-
-/// Whether layers can be unpacked, which sets owners.
-#[expect(clippy::print_stderr, reason = "a skipped test says why")]
-fn is_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        eprintln!("skipped: unpacking layers needs root");
-    }
-    is_root
 }
 
 /// Two layers with every kind of member.

@@ -137,6 +137,20 @@ impl World {
         removed.await.expect("written");
     }
 
+    /// Connects one channel after the other. Both ends are in this process, so on a busy machine hundreds of handshakes
+    /// at once would exceed the time limit of each.
+    async fn connect_anonymously(&self, count: usize) -> Vec<Channel> {
+        let mut channels = Vec::new();
+        for _ in 0..count {
+            let channel = self.channel(Credentials::Joining(self.root.clone()));
+            let mut client = CaClient::new(channel.clone());
+            let asked = client.get_root_ca_certificate(GetRootCaCertificateRequest::default());
+            asked.await.expect("connected");
+            channels.push(channel);
+        }
+        channels
+    }
+
     async fn serves(&self) {
         let mut control = ControlClient::new(self.member("m1", Role::Manager));
         let asked = control.list_nodes(ListNodesRequest::default());
@@ -458,8 +472,9 @@ async fn endless_anonymous_requests_do_not_block_others() {
     let world = World::new().await;
     let issue = "/docker.swarmkit.v1.NodeCA/IssueNodeCertificate";
     let mut endless = JoinSet::new();
-    for _ in 0..300 {
-        let channel = world.channel(Credentials::Joining(world.root.clone()));
+    // As many machines as one site might start at once.
+    let joining = world.connect_anonymously(60).await;
+    for channel in world.connect_anonymously(300).await {
         endless.spawn(async move {
             let mut client = Grpc::new(channel);
             client.ready().await.expect("ready");
@@ -476,9 +491,7 @@ async fn endless_anonymous_requests_do_not_block_others() {
         let root = tables.cluster().and_then(|cluster| cluster.root_ca.clone()).expect("a root");
         root.join_tokens.expect("tokens").worker
     };
-    // As many machines as one site might start at once.
-    let joining = (0..60).map(|_| async {
-        let channel = world.channel(Credentials::Joining(world.root.clone()));
+    let joining = joining.into_iter().map(|channel| async {
         let request = CertificateRequest { token: token.clone(), ..CertificateRequest::default() };
         request_certificate(channel, &world.root, &request).await.map(drop)
     });

@@ -2,10 +2,7 @@
 //!
 //! The test runs itself again inside `unshare --net --mount`, so that it can't change the machine's own network.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "a test says why it was skipped and how long an attach took"
-)]
+#![expect(clippy::print_stdout, reason = "a test says how long an attach took")]
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
@@ -168,10 +165,7 @@ fn bridge_in_a_namespace() {
             containers_pass_a_dropping_firewall().await;
         }),
         Ok(_) => in_runtime(without_nft()),
-        Err(_) if !nix::unistd::geteuid().is_root() => {
-            assert!(std::env::var("CI").as_deref() != Ok("true"), "must run as root in CI");
-            println!("skipped: needs root to make network namespaces");
-        }
+        Err(_) if !swarm_testkit::require_root() => {}
         Err(_) => {
             run_inside("with nft", None);
             run_inside("without nft", Some("/nowhere"));

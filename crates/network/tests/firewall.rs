@@ -2,8 +2,6 @@
 //!
 //! The test runs itself again inside `unshare --net`, so that it can't change the machine's own rules.
 
-#![expect(clippy::print_stdout, reason = "a test says why it was skipped")]
-
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,13 +22,10 @@ fn a_guard_in_a_namespace() {
     if std::env::var_os(INSIDE).is_some() {
         restores_until_it_is_dropped();
         a_restore_that_never_helps_backs_off();
-    } else if nix::unistd::geteuid().is_root() {
+    } else if swarm_testkit::require_root() {
         let this = std::env::current_exe().expect("this test");
         let status = Command::new("unshare").arg("--net").arg(this).env(INSIDE, "1").status();
         assert!(status.expect("unshare").success());
-    } else {
-        assert!(std::env::var("CI").as_deref() != Ok("true"), "must run as root in CI");
-        println!("skipped: needs root to make network namespaces");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use swarm_raft::{
     Capture, Committed, Leadership, LogError, MachineError, MemberChange, Outgoing, RaftConfig,
@@ -110,14 +111,12 @@ async fn propose(node: &RaftNode, number: u64) -> Result<u64, RaftError> {
 #[tokio::test]
 async fn leads_at_once_and_survives_restarts() {
     let dir = tempfile::tempdir().expect("a directory");
-    let begun = std::time::Instant::now();
     for round in 0..3 {
-        let (node, machine) = start(dir.path(), |_| {});
-        until(&node, |status| status.serving).await;
-        assert!(
-            begun.elapsed().as_millis() < 900 * (round + 1),
-            "does not wait for an election timeout"
-        );
+        // No election timeout can pass during the test.
+        let (node, machine) = start(dir.path(), |config| config.tick = Duration::from_secs(3600));
+        let serving = until(&node, |status| status.serving);
+        let waited = tokio::time::timeout(Duration::from_secs(30), serving).await;
+        waited.expect("does not wait for an election timeout");
         assert_eq!(
             machine.applied(),
             (0..u64::try_from(round).expect("small") * 10).collect::<Vec<_>>()

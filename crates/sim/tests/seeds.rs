@@ -9,7 +9,24 @@ fn expect(seed: u64, options: Options) -> Report {
     run(seed, options).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
+/// The first seeds of each of the long tests.
 #[test]
+fn every_check_holds_for_a_few_seeds() {
+    let usual = Options::default();
+    for (seeds, options) in [
+        (0..4, usual),
+        (2000..2002, Options { has_labels: true, ..usual }),
+        (3000..3001, Options { loses_admissions: true, ..usual }),
+        (4000..4001, Options { expires_certificates: true, ..usual }),
+    ] {
+        for seed in seeds {
+            assert!(expect(seed, options).terms > 0, "seed {seed} elected no leader");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long: many seeds"]
 fn every_check_holds() {
     let (mut terms, mut acknowledged, mut reads, mut tasks) = (0, 0, 0, 0);
     let (mut endpoints, mut drains, mut reuses) = (0, 0, 0);
@@ -34,6 +51,7 @@ fn every_check_holds() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn every_check_holds_with_features_that_docker_lacks() {
     let options = Options { has_labels: true, ..Options::default() };
     let (mut replacements, mut scalings) = (0, 0);
@@ -48,6 +66,7 @@ fn every_check_holds_with_features_that_docker_lacks() {
 
 /// New managers must learn that they were admitted when they ask again, with or without a leader.
 #[test]
+#[ignore = "long: many seeds"]
 fn every_check_holds_if_answers_to_new_managers_are_lost() {
     let options = Options { loses_admissions: true, ..Options::default() };
     for seed in 3000..3025 {
@@ -58,6 +77,7 @@ fn every_check_holds_if_answers_to_new_managers_are_lost() {
 /// All managers are offline for a long time, and lose their leader soon after they have reconnected. Others are
 /// restored from backups that are older than their demotion.
 #[test]
+#[ignore = "long: many seeds"]
 fn every_check_holds_if_certificates_expire() {
     let options = Options { expires_certificates: true, ..Options::default() };
     for seed in 4000..4030 {
@@ -66,6 +86,7 @@ fn every_check_holds_if_certificates_expire() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn runs_are_reproducible() {
     let options = Options { fault_time: Duration::from_secs(30), ..Options::default() };
     let digests = |seed| expect(seed, options).digest;
@@ -90,6 +111,7 @@ fn find(bug: Bug, checks: &[&str]) {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_the_log() {
     // The bug also loses votes.
     let lost = [
@@ -104,6 +126,7 @@ fn detects_injected_bugs_of_the_log() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_tasks_and_roles() {
     find(Bug::DropStatus, &["services converge"]);
     find(Bug::StatusGoesBack, &["task states move forward"]);
@@ -114,6 +137,7 @@ fn detects_injected_bugs_of_tasks_and_roles() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_overlay_networks() {
     find(Bug::BlindToAddresses, &["an address is given once"]);
     find(Bug::PublishProposed, &["no follower is ahead of the log"]);
@@ -123,6 +147,7 @@ fn detects_injected_bugs_of_overlay_networks() {
 }
 
 #[test]
+#[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_configs_and_scaling() {
     find(Bug::BlindToPrevious, &["a config stays while it is needed"]);
     find(Bug::ReportServiceLoad, &["scaling follows the load"]);

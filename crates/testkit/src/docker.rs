@@ -5,10 +5,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::Host;
+use crate::{Host, require};
 
-/// The command line of Debian's package.
-const PACKAGED_CLI: &str = "/usr/bin/docker";
+/// The command line of Debian's package. Version 20.10 builds with BuildKit by itself, where later ones need a plugin.
+pub const BUILDKIT_CLIENT: &str = "/usr/bin/docker";
 
 /// A daemon that a Docker client can talk to.
 pub trait Engine {
@@ -27,9 +27,9 @@ pub trait Engine {
         command
     }
 
-    /// Like [`docker_command`](Self::docker_command), with the CLI of [`has_buildkit_client`] and BuildKit turned on.
+    /// Like [`docker_command`](Self::docker_command), with [`BUILDKIT_CLIENT`] and BuildKit turned on.
     fn buildkit_command(&self, arguments: &[&str]) -> Command {
-        let mut command = command_of(PACKAGED_CLI.as_ref(), self.host(), &self.socket());
+        let mut command = command_of(BUILDKIT_CLIENT.as_ref(), self.host(), &self.socket());
         command.env("DOCKER_BUILDKIT", "1").args(arguments);
         command
     }
@@ -114,20 +114,22 @@ pub(crate) fn docker_command(host: &Host, socket: &Path) -> Command {
     command_of(&program, host, socket)
 }
 
-/// Whether the packaged command line is 20.10, which builds with BuildKit by itself. Newer systems have no such
-/// command line, so this only prints why a test is skipped.
-pub fn has_buildkit_client() -> bool {
-    let version = Command::new(PACKAGED_CLI).arg("--version").output();
+/// Whether [`BUILDKIT_CLIENT`] is version 20.10.
+#[must_use]
+pub fn require_buildkit_client() -> bool {
+    let version = Command::new(BUILDKIT_CLIENT).arg("--version").output();
     let has_it =
         version.is_ok_and(|said| String::from_utf8_lossy(&said.stdout).contains("version 20.10"));
-    if !has_it {
-        println!("skipped: {PACKAGED_CLI} is not version 20.10");
-    }
-    has_it
+    require(has_it, "needs the command line of Docker 20.10")
 }
 
 fn command_of(program: &std::ffi::OsStr, host: &Host, socket: &Path) -> Command {
     let mut command = Command::new(program);
+    // With one thread, the program starts in little more than half the processor time. Benchmarks, which are optimised
+    // builds, run it as users do.
+    if cfg!(debug_assertions) {
+        command.env("GOMAXPROCS", "1");
+    }
     command
         .env("DOCKER_HOST", format!("unix://{}", socket.display()))
         .env("DOCKER_CONFIG", host.folder().join("docker-config"))

@@ -12,10 +12,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use swarm_network::netns;
 
-use crate::{Lab, Output, processes, wait_until};
+use crate::{Cgroup, Lab, Output, processes, wait_until};
 
 /// The nftables table of [`Host::deafen`].
 const DEAF: &str = "deaf";
+/// The `TMPDIR` of a host's programs, since those that are killed leave their files.
+const TEMPORARY: &str = "tmp";
 
 /// A host in a lab. Dropping it kills everything that runs on it.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ pub struct Host {
 impl Host {
     pub(crate) fn start(lab: Lab, name: &str, address: Ipv4Addr) -> Result<Self> {
         let folder = lab.folder().join(name);
-        fs::create_dir_all(&folder)?;
+        fs::create_dir_all(folder.join(TEMPORARY))?;
         let netns = folder.join("netns");
         netns::create(&netns)?;
         lab.plug_in(&netns, address)?;
@@ -50,7 +52,7 @@ impl Host {
             .spawn()
             .context("start the process that keeps a host's namespaces")?;
         let process = PathBuf::from(format!("/proc/{}", namespace_holder.id()));
-        wait_until(Duration::from_secs(5), "a host's namespaces", || {
+        wait_until(Duration::from_secs(30), "a host's namespaces", || {
             fs::read_to_string(process.join("comm")).ok().filter(|comm| comm.trim() == "sleep")
         });
         Ok(Self { lab, name: name.into(), address, folder, namespace_holder })
@@ -71,6 +73,11 @@ impl Host {
         &self.folder
     }
 
+    /// The cgroup for the containers of the host's engine, which no other host shares; removed with the host.
+    pub fn cgroup(&self) -> Cgroup {
+        Cgroup::of_directory(&self.folder)
+    }
+
     /// Returns a command that runs on the host.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("nsenter");
@@ -82,7 +89,7 @@ impl Host {
             &self.namespace_holder.id().to_string(),
             "--",
         ]);
-        command.arg(program);
+        command.arg(program).env("TMPDIR", self.folder.join(TEMPORARY));
         command
     }
 
@@ -100,6 +107,8 @@ impl Host {
     /// stays.
     pub fn kill_all(&self) {
         processes::kill_all_of(self.namespace_holder.id());
+        // A container whose shim is gone can only be found here.
+        self.cgroup().destroy();
     }
 
     /// Disconnects the host's network cable: no packets get in or out.

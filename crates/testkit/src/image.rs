@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
@@ -44,18 +44,24 @@ pub fn program_image_tar(name: &str, program: &Path) -> Vec<u8> {
 pub fn write_large_image(path: &Path, name: &str, layers: usize, layer_bytes: usize) {
     let written = fs::File::create(path).map_err(anyhow::Error::from).and_then(|file| {
         let layers = (0..layers).map(|number| large_layer(number, layer_bytes));
-        archive(file, name, layers)
+        archive(file, name, &shell_config(), layers)
     });
     written.expect("write a large image");
 }
 
 fn build(name: &str, programs: &[&Path]) -> Result<Vec<u8>> {
-    archive(Vec::new(), name, [layer(programs)].into_iter())
+    archive(Vec::new(), name, &shell_config(), [layer(programs)].into_iter())
 }
 
-fn archive<W: Write>(
+fn shell_config() -> Value {
+    json!({ "Env": [format!("PATH={PATH}")], "Cmd": ["sh"] })
+}
+
+/// Writes an image in the format of `docker save`. `config` is what its containers start with.
+pub(crate) fn archive<W: Write>(
     output: W,
     name: &str,
+    config: &Value,
     layers: impl Iterator<Item = Result<Vec<u8>>>,
 ) -> Result<W> {
     let (mut archive, mut diff_ids, mut layer_names) = (Builder::new(output), vec![], vec![]);
@@ -72,7 +78,7 @@ fn archive<W: Write>(
         "architecture": architecture(),
         "os": "linux",
         "created": "2020-01-01T00:00:00Z",
-        "config": { "Env": [format!("PATH={PATH}")], "Cmd": ["sh"] },
+        "config": config,
         "rootfs": { "type": "layers", "diff_ids": diff_ids },
         "history": vec![step; diff_ids.len()],
     }))?;

@@ -1,7 +1,7 @@
 //! Finds and kills the processes of a host: those in its mount namespace and their descendants.
 //!
 //! Daemons and shims share the host's mount namespace with the process that holds it; containers have their own and are
-//! children of a shim. The cgroups are removed afterwards, since a killed daemon can't do that any more.
+//! children of a shim. Their cgroups are removed too, since a killed daemon can't do that any more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,29 +11,41 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::Cgroup;
+
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
-const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// Kills all processes in the holder's mount namespace and their descendants, except the holder.
 pub(crate) fn kill_all_of(holder: u32) {
     let Some(namespace_id) = namespace(holder, "mnt") else { return };
-    let deadline = Instant::now() + KILL_TIMEOUT;
-    let mut cgroups = BTreeSet::new();
-    // A process that forks at the wrong moment may escape one round, but not all of them.
+    // All processes stop before the first one dies. Otherwise one could react to another's death, or fork a child that
+    // is nobody's descendant a moment later.
+    let mut stopped = BTreeSet::new();
     loop {
-        let processes = processes_of_host(holder, &namespace_id);
-        if processes.is_empty() || Instant::now() > deadline {
+        let found = processes_of_host(holder, &namespace_id);
+        let running: Vec<u32> = found.difference(&stopped).copied().collect();
+        if running.is_empty() {
             break;
         }
-        cgroups.extend(processes.iter().flat_map(|process| cgroups_of(*process)));
-        for process in processes {
-            let _ = kill(pid(process), Signal::SIGKILL);
-        }
-        std::thread::sleep(Duration::from_millis(5));
+        signal_all(&running, Signal::SIGSTOP);
+        stopped.extend(running);
     }
-    let kept: BTreeSet<PathBuf> = cgroups_of(holder).into_iter().collect();
-    for cgroup in cgroups.iter().rev().filter(|cgroup| !kept.contains(*cgroup)) {
-        remove_cgroup(cgroup, &kept);
+    let containers: BTreeSet<Cgroup> =
+        stopped.iter().filter_map(|it| container_cgroup(*it)).collect();
+    let mut alive: Vec<u32> = stopped.into_iter().collect();
+    signal_all(&alive, Signal::SIGKILL);
+    containers.iter().for_each(Cgroup::destroy);
+    let deadline = Instant::now() + KILL_TIMEOUT;
+    while !alive.is_empty() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(5));
+        alive = processes_of_host(holder, &namespace_id).into_iter().collect();
+        signal_all(&alive, Signal::SIGKILL);
+    }
+}
+
+fn signal_all(processes: &[u32], signal: Signal) {
+    for process in processes {
+        let _ = kill(pid(*process), signal);
     }
 }
 
@@ -93,34 +105,15 @@ fn namespace(process: u32, kind: &str) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{process}/ns/{kind}")).ok()
 }
 
-/// Returns the directories of a process's cgroups, in every hierarchy.
-fn cgroups_of(process: u32) -> Vec<PathBuf> {
-    let text = fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default();
-    text.lines()
-        .filter_map(|line| {
-            let mut parts = line.splitn(3, ':').skip(1);
-            let (controllers, path) = (parts.next()?, parts.next()?.trim_start_matches('/'));
-            let hierarchy = match controllers.strip_prefix("name=").unwrap_or(controllers) {
-                "" if Path::new(CGROUP_ROOT).join("unified").is_dir() => "unified",
-                hierarchy => hierarchy,
-            };
-            (!path.is_empty()).then(|| Path::new(CGROUP_ROOT).join(hierarchy).join(path))
-        })
-        .collect()
-}
-
-/// Removes an empty cgroup, and its ancestors that become empty.
-fn remove_cgroup(cgroup: &Path, kept: &BTreeSet<PathBuf>) {
-    let is_ours = |folder: &&Path| {
-        folder.starts_with(CGROUP_ROOT)
-            && folder.components().count() > 5
-            && !kept.iter().any(|kept| kept.starts_with(folder))
-    };
-    for folder in cgroup.ancestors().take_while(is_ours) {
-        if fs::remove_dir(folder).is_err() {
-            return;
-        }
-    }
+/// Returns the cgroup of the container that a process is in, unless the tests themselves run in that container.
+fn container_cgroup(process: u32) -> Option<Cgroup> {
+    let own = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let text = fs::read_to_string(format!("/proc/{process}/cgroup")).ok()?;
+    let mut paths = text.lines().filter_map(|line| line.splitn(3, ':').nth(2));
+    let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    paths
+        .find(|path| path.rsplit('/').next().is_some_and(is_id) && !own.contains(path))
+        .map(Cgroup::new)
 }
 
 fn pid(process: u32) -> Pid {

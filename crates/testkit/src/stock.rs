@@ -1,6 +1,7 @@
 //! A stock Docker Engine on a host, as a node in a swarm or for comparison.
 
 use std::fs::{self, File};
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::docker::docker_command;
-use crate::{Engine, Host, Output, wait_until};
+use crate::{Engine, Host, Output, wait_closely, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// What `dockerd` says where the machine is too busy for its own patience.
@@ -33,6 +34,11 @@ impl StockEngine {
     /// Starts `dockerd` (`DOCKERD_BIN`, or `dockerd`) and waits for its API.
     pub fn start(host: Host, flags: &[&str]) -> Self {
         let flags = flags.iter().map(ToString::to_string).collect();
+        // The engine keeps sockets of shims and files of load balancers here, whatever its roots are.
+        for directory in ["/run/containerd", "/var/lib/docker/network"] {
+            let script = "mkdir -p $0 && mount -n -t tmpfs tmpfs $0";
+            Output::of(host.command("sh").args(["-c", script, directory])).ok();
+        }
         let mut engine = Self { host, flags, child: None };
         engine.restart();
         engine
@@ -55,6 +61,9 @@ impl StockEngine {
         command.arg("--data-root").arg(folder.join("data"));
         command.arg("--exec-root").arg(folder.join("exec"));
         command.arg("--pidfile").arg(folder.join("pid"));
+        // The driver for systemd would want a slice.
+        command.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]);
+        command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         command.args(&self.flags);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         self.child = Some(command.spawn().expect("start dockerd"));
@@ -97,7 +106,7 @@ impl StockEngine {
     }
 
     fn wait_ready(&mut self) {
-        wait_until(START_TIMEOUT, "dockerd's API", || {
+        wait_closely(START_TIMEOUT, "dockerd's API", || {
             let ended = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
             if let Some(status) = ended {
                 let log = self.log();
@@ -108,6 +117,8 @@ impl StockEngine {
                 self.launch();
             }
             let socket = self.socket();
+            // The engine listens early, and lets clients wait until it is ready.
+            UnixStream::connect(&socket).ok()?;
             Output::of(docker_command(&self.host, &socket).arg("version")).success().then_some(())
         });
     }

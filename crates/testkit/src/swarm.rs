@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{Engine, Host, wait_until};
+use crate::{Engine, Host, wait_closely, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,18 +19,23 @@ pub fn swarm_binary() -> PathBuf {
     if let Some(path) = std::env::var_os("SWARM_BIN") {
         return path.into();
     }
-    let test = std::env::current_exe().expect("the test's own path");
-    let folder = test
-        .parent()
-        .filter(|folder| !folder.ends_with("deps"))
-        .or_else(|| test.ancestors().nth(2));
-    let binary = folder.expect("a build folder").join("swarm");
+    let binary = build_directory().join("swarm");
     assert!(
         binary.is_file(),
         "{} is missing: cargo build -p swarm-cli, or set SWARM_BIN",
         binary.display()
     );
     binary
+}
+
+/// The directory of the running test's or benchmark's profile, such as `target/debug`.
+pub(crate) fn build_directory() -> PathBuf {
+    let mut path = std::env::current_exe().expect("the test's own path");
+    path.pop();
+    if path.ends_with("deps") {
+        path.pop();
+    }
+    path
 }
 
 /// A `swarm daemon` on a host. It can be killed and restarted; its data stays on the host.
@@ -50,7 +55,8 @@ impl Engine for Daemon {
 }
 
 impl Daemon {
-    /// Starts the daemon on a host, with additional flags, and waits for its API. Its directories are set already.
+    /// Starts the daemon on a host, with additional flags, and waits for its API. Its directories and its cgroup parent are set
+    /// already.
     pub fn start(host: Host, flags: &[&str]) -> Self {
         Self::start_with_umask(host, 0o022, flags)
     }
@@ -123,7 +129,7 @@ impl Daemon {
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         self.child = Some(command.spawn().expect("start the daemon"));
         let socket = self.socket();
-        wait_until(START_TIMEOUT, "the daemon's API", || {
+        wait_closely(START_TIMEOUT, "the daemon's API", || {
             if let Some(status) =
                 self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
             {
@@ -143,6 +149,7 @@ impl Daemon {
         command.arg("--plugin-dir").arg(folder.join("plugins"));
         command.arg("--pidfile").arg(folder.join("pid"));
         command.arg("--host").arg(format!("unix://{}", self.socket().display()));
+        command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         command.args(&self.flags);
         command
     }

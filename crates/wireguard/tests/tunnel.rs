@@ -2,7 +2,7 @@
 //!
 //! The test runs itself again inside `unshare --net --mount`, so that it can't change the machine's own network.
 
-#![expect(clippy::print_stdout, reason = "a test says why it was skipped, and what it measured")]
+#![expect(clippy::print_stdout, reason = "a test says what it measured")]
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -17,6 +17,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
+use swarm_testkit::{require, require_root};
 use swarm_wireguard::{Config, DEVICE, Peer, PrivateKey, Supervisor};
 use tempfile::TempDir;
 
@@ -149,12 +150,8 @@ fn two_nodes() {
             let _ = swarm_wireguard::serve(socket.into());
         }
         Ok(_) => tokio::runtime::Runtime::new().expect("a runtime").block_on(scenario()),
-        Err(_)
-            if !nix::unistd::geteuid().is_root() || swarm_wireguard::check_support().is_err() =>
-        {
-            assert!(std::env::var("CI").as_deref() != Ok("true"), "needs root and TUN in CI");
-            println!("skipped: needs root and /dev/net/tun");
-        }
+        Err(_) if !require_root() => {}
+        Err(_) if !require(swarm_wireguard::check_support().is_ok(), "needs /dev/net/tun") => {}
         Err(_) => {
             // The namespace of PIDs ends the servers even if the test fails.
             let mut command = Command::new("unshare");

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use swarm_e2e::{can_run, load_image};
-use swarm_testkit::{Daemon, Engine, Lab, Output, require, require_command, start_registry};
+use swarm_testkit::{
+    BUILDKIT_CLIENT, Daemon, Engine, Lab, Output, optional, require, require_buildkit_client,
+    require_command, start_registry,
+};
 
 use crate::registry::HTPASSWD;
-use crate::standalone_images::docker_with_buildkit;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/build_clients");
 const PLUGIN_FOLDERS: [&str; 3] = [
@@ -38,10 +40,12 @@ fn classic_clients_build() {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "the plugin is optional")]
 fn the_buildx_plugin_builds() {
-    if buildx().is_none() {
-        return println!("skipped: needs the buildx plugin; BUILDX may name it");
+    if !optional(
+        buildx().is_some(),
+        "needs the buildx plugin: install it, or set BUILDX to its path",
+    ) {
+        return;
     }
     let Some((_lab, daemon)) = daemon() else { return };
     run(&daemon, "buildx.sh");
@@ -58,17 +62,8 @@ fn clients_build_through_standalone_swarm() {
     run(&manager, "standalone.sh");
 }
 
-#[expect(clippy::print_stdout, reason = "newer systems have no such command line, and skip this")]
-pub(crate) fn has_buildkit_client() -> bool {
-    if docker_with_buildkit().is_none() {
-        println!("skipped: needs the command line of Docker 20.10");
-        return false;
-    }
-    true
-}
-
 fn has_tools() -> bool {
-    has_buildkit_client()
+    require_buildkit_client()
         && can_run()
         && ["docker-registry", "ssh-add", "pgrep"].into_iter().all(require_command)
 }
@@ -104,13 +99,12 @@ fn script(engine: &impl Engine, name: &str) -> Command {
             .expect("link");
         symlink(buildx, plugins.join("docker-buildx")).expect("link");
     }
-    let folder = docker_with_buildkit().and_then(|docker| Path::new(docker).parent());
-    let first = folder.map(|folder| format!("{}:", folder.display())).filter(|it| it != ":");
+    let clients = Path::new(BUILDKIT_CLIENT).parent().expect("a directory").display();
     let mut command = engine.host().command("timeout");
     command.args(["300", "bash", "-c", &format!("cd; . {SCRIPTS}/lib.sh; . {SCRIPTS}/{name}")]);
     command
         .env_clear()
-        .env("PATH", first.unwrap_or_default() + &std::env::var("PATH").unwrap_or_default())
+        .env("PATH", format!("{clients}:{}", std::env::var("PATH").unwrap_or_default()))
         .env("HOME", home)
         .env("DOCKER_HOST", format!("unix://{}", engine.socket().display()))
         .env("REGISTRY", format!("127.0.0.1:{REGISTRY_PORT}"));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image, request};
-use swarm_testkit::{Daemon, Engine, Lab, Output, has_buildkit_client, wait_until};
+use swarm_testkit::{Daemon, Engine, Lab, Output, require_buildkit_client, wait_until};
 
 /// Every process of a step that hangs has this in its command line.
 const HANG: &str = "sleep 86399";
@@ -15,7 +15,7 @@ const SECRET: &str = "correct-horse-battery";
 
 /// Starts a daemon with the image, after `prepare` has run in its host's folder.
 fn start(prepare: &str, config: &str) -> Option<Daemon> {
-    if !(can_run() && has_buildkit_client()) {
+    if !(can_run() && require_buildkit_client()) {
         return None;
     }
     let host = Lab::new().host("node1");

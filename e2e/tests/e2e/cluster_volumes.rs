@@ -1,7 +1,5 @@
 //! Cluster volumes with CSI plugins that check the contract. The tests use plain requests where CLI 20.10 has no flags.
 
-#![expect(clippy::print_stdout, reason = "a test prints why it skips a part")]
-
 mod faults;
 mod plugin;
 mod storage;
@@ -15,7 +13,7 @@ use swarm_e2e::{
     IMAGE, PATIENCE, await_output, await_running, await_spread, can_run, file, request, swarm,
     table,
 };
-use swarm_testkit::{Cluster, Daemon, Engine, Host, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, optional, wait_until};
 
 use plugin::Plugin;
 use storage::{Fault, Storage};
@@ -231,8 +229,9 @@ fn check_lists_and_refusals(cluster: &Cluster) {
 
 fn check_command_line(manager: &Daemon, storage: &Storage) {
     let docker = |line: &str| manager.docker(&line.split(' ').collect::<Vec<_>>());
-    if !docker("volume create --help").ok().contains("--sharing") {
-        return println!("skipped in part: this CLI has no flags for cluster volumes");
+    let has_flags = docker("volume create --help").ok().contains("--sharing");
+    if !optional(has_flags, "needs a command line with flags for cluster volumes") {
+        return;
     }
     docker(
         "volume create --driver disk --type mount --scope multi --sharing onewriter --group g \

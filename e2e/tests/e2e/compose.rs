@@ -39,15 +39,23 @@ volumes:
   data:
 "#;
 
+fn has_tools() -> bool {
+    can_run() && require(std::path::Path::new(COMPOSE).exists(), "needs docker-compose")
+}
+
 #[test]
-fn a_project_runs_as_on_docker() {
-    let is_installed = std::path::Path::new(COMPOSE).exists();
-    if !(can_run() && require_command("dockerd") && require(is_installed, "needs docker-compose")) {
-        return;
+fn a_project_runs() {
+    if has_tools() {
+        run_project(&Daemon::start(Lab::new().host("ours"), &[]));
     }
-    let lab = Lab::new();
-    run_project(&Daemon::start(lab.host("ours"), &[]));
-    run_project(&StockEngine::start(lab.host("stock"), &[]));
+}
+
+#[test]
+#[ignore = "long: a wide comparison with stock Docker"]
+fn stock_docker_runs_the_project_alike() {
+    if has_tools() && require_command("dockerd") {
+        run_project(&StockEngine::start(Lab::new().host("stock"), &[]));
+    }
 }
 
 fn run_project(engine: &impl Engine) {
@@ -107,8 +115,9 @@ late.remove(force=True)
 "#;
 
 #[test]
+#[ignore = "long: some forty runs of Compose"]
 fn projects_join_an_attachable_overlay_network() {
-    if !(can_run() && require(std::path::Path::new(COMPOSE).exists(), "needs docker-compose")) {
+    if !has_tools() {
         return;
     }
     let cluster = swarm(3);

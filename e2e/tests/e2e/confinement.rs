@@ -1,9 +1,13 @@
 //! Compares the isolation of our containers with stock Docker's: the same script inspects both, for every option that
-//! restricts a container or gives it more access. A difference fails the test unless it is listed with a reason.
+//! restricts a container or gives it more access. A difference fails the test unless it is listed with its option and a reason.
 
-use swarm_testkit::{Daemon, Engine, Lab, Output, StockEngine, busybox_image_tar, require_command};
+use std::path::Path;
 
-use swarm_e2e::{IMAGE, can_run};
+use swarm_testkit::{Daemon, Engine, Lab, Output, StockEngine, require, require_command};
+
+use swarm_e2e::{IMAGE, can_run, load_image};
+
+use crate::excuses::{self, Excuse, Side};
 
 /// Prints the container's permissions and what it can see, one fact per line.
 const INSPECT: &str = r#"
@@ -72,31 +76,42 @@ const OPTIONS: [&str; 39] = [
     "--shm-size 1m",
 ];
 
-/// Expected differences: the beginning of the fact, which engine has it, and the reason.
-const KNOWN: [(&str, Side, &str); 9] = [
-    (
-        "mount / /sys/fs/cgroup rw,",
-        Side::Stock,
-        "runc leaves the parent directory of the cgroup hierarchies writable",
-    ),
-    ("mount / /sys/fs/cgroup ro,", Side::Ours, "ours is read-only"),
-    ("writes /sys/fs/cgroup", Side::Stock, "same reason"),
-    ("mount /null /proc/interrupts", Side::Ours, "newer versions of Docker hide this file, too"),
-    (
-        "mount / /sys/fs/cgroup/",
-        Side::Stock,
-        "20.10 does not apply a read-only bind to the mounts below it",
-    ),
-    ("mount / /sys/fs/cgroup/", Side::Ours, "newer versions of Docker make all of them read-only"),
-    ("mount /usr/bin/tini", Side::Stock, "our init is not a separate file"),
-    ("mount /null /proc/", Side::Stock, "files are hidden by the /dev/null of a new /dev,"),
-    ("mount /null /proc/", Side::Ours, "even if the user mounts another /dev"),
-];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Side {
-    Stock,
-    Ours,
+/// Returns the facts in which the engines differ with these options. Each is safer on our side, or harmless.
+fn expected_differences(options: &str) -> Vec<Excuse> {
+    let mut expected = Vec::new();
+    let mut expect = |side, text: &str| {
+        expected.push(Excuse { side, text: text.to_owned(), is_optional: false });
+    };
+    if options != "--security-opt systempaths=unconfined" {
+        // Newer versions of Docker hide this file, too.
+        expect(Side::Ours, "mount /null /proc/interrupts ");
+    }
+    if options.starts_with("--init") {
+        // Our init is not a separate file.
+        expect(Side::Stock, "mount /usr/bin/tini-static /sbin/docker-init ");
+    }
+    if options == "--volume /dev:/dev" {
+        // Files are hidden by the /dev/null of a new /dev, even if the user mounts another one. The flags differ.
+        for file in ["kcore", "keys", "latency_stats", "sched_debug", "timer_list", "timer_stats"] {
+            if Path::new("/proc").join(file).exists() {
+                expect(Side::Both, &format!("mount /null /proc/{file} "));
+            }
+        }
+    }
+    let has_hierarchies = !Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+    if has_hierarchies && options == "--volume /sys/fs/cgroup:/sys/fs/cgroup:ro" {
+        // Newer versions of Docker apply a read-only bind to the mounts below it, too.
+        let entries = std::fs::read_dir("/sys/fs/cgroup").expect("list the hierarchies").flatten();
+        for hierarchy in entries.map(|entry| entry.path()).filter(|path| !path.is_symlink()) {
+            expect(Side::Stock, &format!("mount / {} rw,", hierarchy.display()));
+            expect(Side::Ours, &format!("mount / {} ro,", hierarchy.display()));
+        }
+    } else if has_hierarchies {
+        // runc leaves the parent directory of the hierarchies writable.
+        expect(Side::Stock, "mount / /sys/fs/cgroup rw,");
+        expect(Side::Ours, "mount / /sys/fs/cgroup ro,");
+    }
+    expected
 }
 
 /// Returns the facts that a container with these options reports, without what differs between any two containers.
@@ -109,14 +124,15 @@ fn inspect(engine: &impl Engine, options: &str) -> Vec<String> {
     arguments.extend([IMAGE, "sh", "-c", INSPECT]);
     let Output { status, stdout, stderr, .. } = engine.docker(&arguments);
     let root = engine.host().folder().to_str().expect("plain").to_owned();
+    let cgroup = engine.host().cgroup().path().display().to_string();
     let mut facts: Vec<String> = format!("exit {status}\n{stdout}\n{stderr}")
         .lines()
         .map(|line| {
             plain(
                 &line
                     .replace(&root, "ROOT")
-                    .replace(engine.host().name(), "HOST")
-                    .replace("/docker/", "/swarm/"),
+                    .replace(&cgroup, "/PARENT")
+                    .replace(engine.host().name(), "HOST"),
             )
         })
         .collect();
@@ -150,30 +166,18 @@ fn options_change_isolation_as_in_docker() {
     let lab = Lab::new();
     let stock = StockEngine::start(lab.host("docker1"), &[]);
     let ours = Daemon::start(lab.host("swarm1"), &[]);
-    let image = busybox_image_tar(IMAGE);
-    for folder in [stock.host().folder(), ours.host().folder()] {
-        std::fs::write(folder.join("image.tar"), &image).expect("write the image");
+    let version = stock.docker(&["version", "--format", "{{.Server.Version}}"]).ok();
+    if !require(version.starts_with("20.10."), "the differences are listed for Docker 20.10") {
+        return;
     }
-    for load in [load(&stock), load(&ours)] {
-        load.ok();
-    }
+    load_image(&stock);
+    load_image(&ours);
     let mut differences = Vec::new();
     for options in OPTIONS {
-        let (theirs, own) = (inspect(&stock, options), inspect(&ours, options));
-        let missing = theirs.iter().filter(|fact| !own.contains(fact)).map(|f| (Side::Stock, f));
-        let added = own.iter().filter(|fact| !theirs.contains(fact)).map(|f| (Side::Ours, f));
-        for (side, fact) in missing.chain(added) {
-            let known =
-                |(start, of, _): &(&str, Side, &str)| fact.starts_with(start) && *of == side;
-            if !KNOWN.iter().any(known) {
-                differences.push(format!("{options:40} {side:?}: {fact}"));
-            }
-        }
+        let expected = expected_differences(options);
+        let complaints =
+            excuses::compare(&inspect(&stock, options), &inspect(&ours, options), &expected);
+        differences.extend(complaints.iter().map(|complaint| format!("{options:40} {complaint}")));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-}
-
-fn load(engine: &impl Engine) -> Output {
-    let image = engine.host().folder().join("image.tar");
-    engine.docker(&["load", "--input", image.to_str().expect("plain")])
 }

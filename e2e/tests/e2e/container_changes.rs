@@ -187,8 +187,7 @@ fn containers_share_the_daemons_time_for_real_time_scheduling() {
     if !can_run() {
         return;
     }
-    let parent = format!("swarm-realtime-{}", std::process::id());
-    let mut daemon = Daemon::start(Lab::new().host("node"), &["--cgroup-parent", &parent]);
+    let mut daemon = Daemon::start(Lab::new().host("node"), &[]);
     load_image(&daemon);
     let refusal = script(&daemon, "--cpu-rt-runtime 100", "true").refused();
     if !std::path::Path::new("/sys/fs/cgroup/cpu/cpu.rt_runtime_us").exists() {
@@ -196,8 +195,7 @@ fn containers_share_the_daemons_time_for_real_time_scheduling() {
     }
     assert!(refusal.contains("start the daemon with --cpu-rt-runtime"), "{refusal}");
     daemon.stop();
-    let flags = ["--cgroup-parent", &parent, "--cpu-rt-runtime", "100"];
-    let daemon = Daemon::start(Lab::new().host("node"), &flags);
+    let daemon = Daemon::start(Lab::new().host("node"), &["--cpu-rt-runtime", "100"]);
     load_image(&daemon);
     run(&daemon, &format!("run -d --name all --cpu-rt-runtime 100 {IMAGE} sleep 600")).ok();
     script(&daemon, "--cpu-rt-runtime 50", "true").refused();
@@ -210,9 +208,6 @@ fn containers_share_the_daemons_time_for_real_time_scheduling() {
     let half = script(&daemon, "--cpu-rt-runtime 20 --cpu-rt-period 500000", show).ok();
     assert_eq!(half, "20\n500000");
     run(&daemon, "rm -f all").ok();
-    drop(daemon);
-    let remove = format!("rmdir /sys/fs/cgroup/*/{parent}/* /sys/fs/cgroup/*/{parent}");
-    Output::of(std::process::Command::new("sh").args(["-c", &remove]));
 }
 
 #[test]

@@ -11,7 +11,6 @@ fn every_host_answers_and_nothing_is_left() {
     let lab = Lab::new();
     let host = lab.host("laptop");
     let folder = host.folder().join("tmp");
-    std::fs::create_dir(&folder).expect("create a folder");
     let network = || {
         Output::of(
             host.command("sh").args(["-c", "ip -o link | cut -d: -f2; ip route; nft list ruleset"]),
@@ -20,7 +19,7 @@ fn every_host_answers_and_nothing_is_left() {
     };
     let before = network();
     let mut demo = host.command(swarm_binary());
-    let output = Output::of(demo.env("TMPDIR", &folder).args(["demo", "--once"])).ok();
+    let output = Output::of(demo.args(["demo", "--once"])).ok();
     for number in 1..=3 {
         let command = format!("$ curl http://10.99.0.{number}:8080");
         let answer: Vec<_> = output.lines().skip_while(|line| *line != command).take(3).collect();

@@ -11,12 +11,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use swarm_e2e::{PATIENCE, can_run, load_image};
-use swarm_testkit::{Daemon, Engine, Lab, Output, StockEngine, require_command, wait_until};
+use swarm_testkit::{
+    BUILDKIT_CLIENT, Daemon, Engine, Lab, Output, StockEngine, require_buildkit_client,
+    require_command, wait_until,
+};
 
 use self::image::Image;
 use self::row::Row;
-use crate::build_clients::has_buildkit_client;
-use crate::standalone_images::docker_with_buildkit;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/dockerfiles");
 const TABLES: [&str; 6] = ["copy", "add", "run", "config", "stages", "cache"];
@@ -30,6 +31,7 @@ fn dockerfiles_give_their_images() {
 }
 
 #[test]
+#[ignore = "long: a wide comparison with stock Docker"]
 fn stock_docker_gives_the_same_images() {
     if has_tools() && require_command("dockerd") {
         check(&StockEngine::start(Lab::new().host("stock"), &[]), |row| !row.is_ours_only);
@@ -37,7 +39,7 @@ fn stock_docker_gives_the_same_images() {
 }
 
 fn has_tools() -> bool {
-    has_buildkit_client() && can_run() && ["git", "xz"].into_iter().all(require_command)
+    require_buildkit_client() && can_run() && ["git", "xz"].into_iter().all(require_command)
 }
 
 /// Builds the rows in order, and reports all that fail.
@@ -61,8 +63,6 @@ fn check(engine: &impl Engine, applies: fn(&Row) -> bool) {
 /// An engine with the base image, the context, and the servers that the rows use.
 struct Bench<'a, E> {
     engine: &'a E,
-    /// The client, which speaks BuildKit's API without a plugin.
-    docker: &'static str,
     folder: PathBuf,
     base: Image,
     /// The image of the previous row.
@@ -79,8 +79,7 @@ impl<'a, E: Engine> Bench<'a, E> {
             Output::of(host.command("git").args(["ls-remote", REPOSITORY])).success().then_some(())
         });
         let base = Image::read(&host.folder().join("image.tar"));
-        let docker = docker_with_buildkit().expect("a client");
-        Self { engine, docker, folder, base, previous: Image::default() }
+        Self { engine, folder, base, previous: Image::default() }
     }
 
     /// Returns what the build gave, if that is not what the row expects.
@@ -109,7 +108,7 @@ impl<'a, E: Engine> Bench<'a, E> {
             fs::write(&dockerfile, &row.dockerfile).expect("write the Dockerfile");
         }
         let template = self.engine.docker_command(&[]);
-        let mut docker = Command::new(self.docker);
+        let mut docker = Command::new(BUILDKIT_CLIENT);
         docker
             .env_clear()
             .envs(template.get_envs().filter_map(|(name, value)| Some((name, value?))));

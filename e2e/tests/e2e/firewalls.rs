@@ -2,10 +2,7 @@
 //!
 //! Each firewall runs in the namespaces of its test's host, with a copy of its configuration.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "a test says why it was skipped and how long a repair took"
-)]
+#![expect(clippy::print_stdout, reason = "a test says how long a repair took")]
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
@@ -13,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use swarm_e2e::{IMAGE, PATIENCE, can_run, load_image};
-use swarm_testkit::{Daemon, Engine, Host, Lab, require_command, wait_until};
+use swarm_testkit::{Daemon, Engine, Host, Lab, optional, require_command, wait_until};
 
 use crate::networks::{docker, shell};
 
@@ -255,8 +252,8 @@ fn containers_pass_ufw() {
 #[test]
 fn containers_pass_firewalld() {
     // `./dev test` does not install it, since its package turns the firewall on.
-    if !Path::new("/usr/sbin/firewalld").exists() {
-        return println!("skipped: needs firewalld");
+    if !optional(Path::new("/usr/sbin/firewalld").exists(), "needs firewalld") {
+        return;
     }
     if !(can_run() && ["dbus-daemon", "iptables-legacy"].into_iter().all(require_command)) {
         return;

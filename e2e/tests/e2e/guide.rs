@@ -14,6 +14,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use swarm_e2e::can_run;
+use swarm_testkit::optional;
 
 use crate::documents::{files, repository};
 use page::Command;
@@ -71,7 +72,7 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
     }
     let mut site = Site::new(path, &scene.hosts);
     if let Some(condition) = prepare(&mut site, 0, &scene.opening)? {
-        println!("skipped: the page needs {condition}");
+        let _ = optional(false, &format!("the page needs {condition}"));
         return Ok(());
     }
     for (command, cue) in commands.iter().zip(matched) {
@@ -103,7 +104,7 @@ fn run(site: &mut Site, command: &Command, cue: &Cue) -> Result<(), String> {
     }
     let host = cue.host.as_ref().or(command.host.as_ref()).map_or(0, |name| site.number(name));
     if let Some(condition) = prepare(site, host, cue)? {
-        println!("skipped: {title}: needs {condition}");
+        let _ = optional(false, &format!("`{title}` needs {condition}"));
         return Ok(());
     }
     println!("$ {title}");

@@ -9,7 +9,9 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Output, StockEngine, busybox_image_tar, require_command, wait_until,
 };
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, processes};
+use swarm_e2e::{
+    IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, processes,
+};
 
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. \
                       Please use \"docker swarm unlock\" to unlock it.";
@@ -85,6 +87,7 @@ fn a_locked_manager_waits_for_its_key_while_containers_run() {
     assert!(cluster.daemons().iter().all(is_locked_on_disk));
     assert_eq!(unlock_key(&cluster[2]), key);
 
+    allow_slow_restarts(&cluster[0]);
     restart(&mut cluster[1]);
     let locked = &cluster[1];
     assert_eq!(state(locked), "locked");

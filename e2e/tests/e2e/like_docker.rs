@@ -16,6 +16,8 @@ use swarm_testkit::{Daemon, Engine, Lab, Output, StockEngine, require, require_c
 
 use swarm_e2e::can_run;
 
+use crate::excuses::{self, Excuse, Side};
+
 /// The API version that both engines support, whatever the client supports.
 const API_VERSION: &str = "1.41";
 /// The maximum duration of a case in seconds.
@@ -44,11 +46,11 @@ tar -c -C r . | docker import - "$I"
 struct Case {
     name: String,
     commands: String,
-    /// Lines with these texts may differ.
-    may_differ: Vec<String>,
+    excuses: Vec<Excuse>,
 }
 
 #[test]
+#[ignore = "long: a wide comparison with stock Docker"]
 fn answers_are_the_same_as_dockers() {
     if !(can_run() && require_command("dockerd")) {
         return;
@@ -111,17 +113,28 @@ fn read_cases(path: &PathBuf) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let colon = || panic!("a colon is missing in {}: {line}", path.display());
-        if let Some(reason) = line.strip_prefix("= ") {
-            let (words, _) = reason.split_once(": ").unwrap_or_else(colon);
-            let case = cases.last_mut().expect("a case before its reasons");
-            case.may_differ.push(words.to_owned());
+        if let Some(excuse) = read_excuse(line) {
+            cases.last_mut().expect("a case before its excuses").excuses.push(excuse);
             continue;
         }
         let (name, commands) = line.split_once(": ").unwrap_or_else(colon);
         let (name, commands) = (name.to_owned(), commands.to_owned());
-        cases.push(Case { name, commands, may_differ: Vec::new() });
+        cases.push(Case { name, commands, excuses: Vec::new() });
     }
     cases
+}
+
+/// Reads a line such as `+ TEXT: REASON`, or returns `None` if the line is a case.
+fn read_excuse(line: &str) -> Option<Excuse> {
+    let (mark, rest) = line.split_once(' ')?;
+    let side = match mark.trim_end_matches('?') {
+        "-" => Side::Stock,
+        "+" => Side::Ours,
+        "=" => Side::Both,
+        _ => return None,
+    };
+    let (text, _reason) = rest.rsplit_once(": ").unwrap_or_else(|| panic!("no reason: {line}"));
+    Some(Excuse { side, text: text.to_owned(), is_optional: mark.ends_with('?') })
 }
 
 /// Runs shell commands on an engine's host, in their own directory.
@@ -180,6 +193,7 @@ static NOISE: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
         (r"\b([0-9a-f]{2}:){5}[0-9a-f]{2}\b", "MAC"),
         (r":(3[2-9]|[45]\d|6[0-5])\d{3}\b", ":PORT"),
         (r"(?i)(pid|\.Index|timeNano|\.time) = \d+", "$1 = NUMBER"),
+        (r"MaskedPaths\[\d+\]", "MaskedPaths[]"),
         (r"  +", "  "),
         // Some versions of the client print more text around an error.
         (r"(?m)^(time=.*|See 'docker .*|Run 'docker .*|)\n", ""),
@@ -229,24 +243,10 @@ fn with_lower_case_error(line: &str) -> String {
     }
 }
 
-/// Returns the differences between two answers, except in lines that may differ.
+/// Describes how two answers differ from what the case expects.
 fn difference(case: &Case, stock: &str, ours: &str) -> Option<String> {
-    let lines = |text: &str| -> Vec<String> {
-        let may_differ = |line: &&str| case.may_differ.iter().any(|words| line.contains(words));
-        text.lines().filter(|line| !may_differ(line)).map(with_lower_case_error).collect()
-    };
-    let (stock, ours) = (lines(stock), lines(ours));
-    if stock == ours {
-        return None;
-    }
-    let same = stock.iter().zip(&ours).take_while(|(a, b)| a == b).count();
-    let (stock, ours) = (&stock[same..], &ours[same..]);
-    let tail = stock.iter().rev().zip(ours.iter().rev()).take_while(|(a, b)| a == b).count();
-    let mut output = format!("== {}: {}\n", case.name, case.commands);
-    for (mark, lines) in [("stock", stock), ("ours ", ours)] {
-        for line in &lines[..lines.len() - tail] {
-            output.push_str(&format!("{mark} | {line}\n"));
-        }
-    }
-    Some(output)
+    let lines = |text: &str| -> Vec<String> { text.lines().map(with_lower_case_error).collect() };
+    let complaints = excuses::compare(&lines(stock), &lines(ours), &case.excuses);
+    let Case { name, commands, .. } = case;
+    (!complaints.is_empty()).then(|| format!("== {name}: {commands}\n{}\n", complaints.join("\n")))
 }

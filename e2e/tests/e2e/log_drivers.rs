@@ -15,25 +15,32 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/runtime_op
 
 #[test]
 fn receivers_and_docker_py_get_what_docker_gives() {
+    if let Some(host) = host() {
+        run_script(&Daemon::start(host, &[]));
+    }
+}
+
+#[test]
+#[ignore = "long: a wide comparison with stock Docker"]
+fn stock_docker_gives_receivers_and_docker_py_the_same() {
+    if let Some(host) = host().filter(|_| require_command("dockerd")) {
+        run_script(&StockEngine::start(host, &[]));
+    }
+}
+
+fn host() -> Option<Host> {
     let imported = Command::new(PYTHON).args(["-c", "import docker"]).output();
     let is_installed = imported.is_ok_and(|output| output.status.success());
     if !(can_run()
         && require_command("openssl")
         && require(is_installed, "python3-docker is missing"))
     {
-        return;
+        return None;
     }
-    let lab = Lab::new();
-    let host = |name| {
-        let host: Host = lab.host(name);
-        // The script plays the journal.
-        Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs", "/run"])).ok();
-        host
-    };
-    run_script(&Daemon::start(host("ours"), &[]));
-    if require_command("dockerd") {
-        run_script(&StockEngine::start(host("stock"), &[]));
-    }
+    let host = Lab::new().host("node");
+    // The script plays the journal.
+    Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs", "/run"])).ok();
+    Some(host)
 }
 
 fn run_script(engine: &impl Engine) {

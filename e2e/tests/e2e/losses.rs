@@ -39,6 +39,7 @@ fn others(cluster: &Cluster, lost: &[usize]) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "long: many rounds of kills"]
 fn five_managers_survive_two_kills_while_clients_write() {
     if !can_run() {
         return;
@@ -143,6 +144,7 @@ fn three_managers_continue_with_one_cut_off() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for three managers"]
 fn five_managers_continue_with_two_cut_off() {
     if !can_cut() {
         return;

@@ -8,8 +8,8 @@ use swarm_testkit::{Cluster, Engine, StockEngine, busybox_image_tar, require_com
 
 use crate::load::Load;
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_nodes, await_nodes_as, await_output, await_running, can_run, file,
-    nodes, processes, services,
+    IMAGE, PATIENCE, allow_slow_restarts, await_nodes, await_nodes_as, await_output, await_running,
+    can_run, file, nodes, processes, services,
 };
 
 /// The target for the first write after the leader's failure is 1 s; the rest allows for other tests that run on the
@@ -66,6 +66,7 @@ fn a_lost_leader_is_replaced_and_comes_back() {
     });
     let before: Vec<_> = (1..4).map(|node| processes(&cluster[node])).collect();
 
+    allow_slow_restarts(&cluster[0]);
     cluster[0].kill();
     let start = Instant::now();
     wait_until(PATIENCE, "a write without the old leader", || {
@@ -432,6 +433,7 @@ fn a_stock_engine_can_be_a_manager_with_ours() {
 
 /// Our managers send such a large log entry to each other in chunks.
 #[test]
+#[ignore = "long: large messages among stock managers"]
 fn a_large_config_reaches_stock_managers() {
     if !(can_run() && require_command("dockerd")) {
         return;

@@ -4,7 +4,10 @@ use std::process::Command;
 
 use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_nodes_as, await_running, can_run, nodes, processes, swarm};
+use swarm_e2e::{
+    IMAGE, PATIENCE, allow_slow_restarts, await_nodes_as, await_running, can_run, nodes, processes,
+    swarm,
+};
 
 /// Returns the index of the manager that this node's newest session is with.
 fn managed_by(cluster: &Cluster, worker: usize) -> usize {
@@ -94,6 +97,7 @@ fn a_copy_of_a_worker_is_refused_and_stops_nothing() {
     assert!(log.contains("two machines have the certificate of one node"), "{log}");
 
     // The worker itself may restart. It gets its session back although the copy keeps trying to connect.
+    allow_slow_restarts(&cluster[0]);
     cluster[1].kill();
     cluster[1].restart();
     let began = || cluster[1].log().matches("session with a manager began").count();

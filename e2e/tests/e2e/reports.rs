@@ -4,6 +4,9 @@ use swarm_testkit::{Cluster, Daemon, Engine, Output};
 
 use swarm_e2e::{IMAGE, await_output, await_running, can_run, request, single, swarm};
 
+/// The exit status of `timeout` for a command that it has ended.
+const TIMED_OUT: i32 = 124;
+
 /// Runs a shell command on the daemon's host, with the CLI's settings and the image in `$I`.
 fn shell(engine: &Daemon, line: &str) -> Output {
     let host = engine.host();
@@ -76,8 +79,8 @@ const CONTAINER_REPORTS: &[(&str, &str, &str)] = &[
     ),
     (
         "output without a newline is shown at once",
-        "mkfifo answer; (docker run --rm -i $I sh -c 'printf ready; read x; echo $x' <answer | head -c 5; echo) & \
-         exec 3>answer; wait $!; echo done >&3",
+        "mkfifo answer; exec 3<>answer; \
+         docker run --rm -i $I sh -c 'printf ready; read x' <&3 | { head -c 5; echo done >&3; }",
         "ready",
     ),
     (
@@ -108,7 +111,7 @@ fn reported_problems_of_containers_are_fixed() {
     let mut wrong = Vec::new();
     for (what, line, expect) in CONTAINER_REPORTS {
         let output = shell(&cluster[0], line);
-        if output.stdout != *expect {
+        if output.stdout != *expect || output.status == TIMED_OUT {
             wrong.push(format!("{what}: {output}"));
         }
     }

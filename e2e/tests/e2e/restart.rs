@@ -2,7 +2,9 @@
 
 use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, processes, swarm};
+use swarm_e2e::{
+    IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, processes, swarm,
+};
 
 #[test]
 fn containers_survive_a_restart_of_their_daemon() {
@@ -26,6 +28,7 @@ fn containers_survive_a_restart_of_their_daemon() {
     );
     let tasks = tasks(&cluster[0]);
 
+    allow_slow_restarts(&cluster[0]);
     for index in [1, 0] {
         cluster[index].kill();
         cluster[index].restart();

@@ -40,6 +40,7 @@ impl Drop for Over<'_> {
 }
 
 #[test]
+#[ignore = "long: random faults"]
 fn no_container_is_lost_doubled_or_ended() {
     if !(can_run() && require_command("dockerd") && require_command("etcd")) {
         return;

@@ -14,7 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_testkit::{
     Consul, Engine, Etcd, Host, KeyStore, Lab, Output, StockEngine, ZooKeeper, busybox_image_tar,
-    require, require_command, swarm_binary, wait_until,
+    require, require_command, swarm_binary, wait_closely, wait_until,
 };
 
 use crate::tls::make_certificates;
@@ -126,7 +126,7 @@ impl Drop for Process {
 /// Waits until one manager is the primary and all other running managers follow it. Returns its index.
 #[track_caller]
 pub(crate) fn await_primary(managers: &[Process], limit: Duration) -> usize {
-    wait_until(limit, "one primary that the others follow", || {
+    wait_closely(limit, "one primary that the others follow", || {
         let primary = managers.iter().position(Process::leads)?;
         let expect = format!("replica of {}", managers[primary].address());
         let others = managers
@@ -244,6 +244,7 @@ fn managers_fail_over_with_consul() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for etcd"]
 fn managers_fail_over_with_zookeeper() {
     if !(can_run() && require_command("java") && require_zookeeper()) {
         return;

@@ -4,7 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use swarm_testkit::{Engine, Lab, Output, busybox_image_tar, require_command};
+use swarm_testkit::{
+    BUILDKIT_CLIENT, Engine, Lab, Output, busybox_image_tar, require_buildkit_client,
+    require_command,
+};
 
 use crate::registry::Registry;
 use crate::standalone::{Manager, empty_engines, pool};
@@ -32,25 +35,20 @@ fn build_with(docker: &mut Command, manager: &Manager, context: &Path, flags: &[
     Output::of(docker.arg("build").args(flags).arg(context))
 }
 
-/// A Docker CLI with a built-in BuildKit client, such as 20.10 in Debian 12.
-pub(crate) fn docker_with_buildkit() -> Option<&'static str> {
-    let has_it = |docker: &&str| {
-        let version = Command::new(docker).arg("--version").output();
-        version.is_ok_and(|said| String::from_utf8_lossy(&said.stdout).contains("version 20.10"))
-    };
-    ["docker", "/usr/bin/docker"].into_iter().find(has_it)
-}
-
 #[test]
-#[expect(clippy::print_stdout, reason = "newer systems have no such command line, and skip this")]
 fn buildkit_builds_through_the_manager() {
-    let Some(docker) = docker_with_buildkit() else {
-        return println!("skipped: needs the command line of Docker 20.10");
-    };
+    if !require_buildkit_client() {
+        return;
+    }
     let Some((lab, engines, manager)) = pool(2) else { return };
     let folder = write_context(&lab);
     let build = |flags: &[&str]| {
-        build_with(Command::new(docker).env("DOCKER_BUILDKIT", "1"), &manager, &folder, flags)
+        build_with(
+            Command::new(BUILDKIT_CLIENT).env("DOCKER_BUILDKIT", "1"),
+            &manager,
+            &folder,
+            flags,
+        )
     };
     let flags = ["--build-arg", "constraint:node==node2", "--build-arg", "WORD=good day"];
     build(&[&flags[..], &["--tag", "team/built:v1"]].concat()).ok();
@@ -62,7 +60,7 @@ fn buildkit_builds_through_the_manager() {
     let mut tar = Command::new("tar");
     Output::of(tar.arg("-cf").arg(&archive).arg("-C").arg(&folder).arg("Dockerfile")).ok();
     for node in ["node1", "node2"] {
-        let mut docker = Command::new(docker);
+        let mut docker = Command::new(BUILDKIT_CLIENT);
         docker.env("DOCKER_BUILDKIT", "1").stdin(File::open(&archive).expect("open the archive"));
         let (tag, wanted) = (format!("{node}:1"), format!("constraint:node=={node}"));
         let flags = ["--tag", &tag, "--build-arg", &wanted];

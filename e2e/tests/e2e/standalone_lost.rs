@@ -172,6 +172,7 @@ fn an_empty_etcd_moves_nothing() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for etcd"]
 fn an_empty_consul_moves_nothing() {
     if !(can_run() && require_command("dockerd")) {
         return;
@@ -182,6 +183,7 @@ fn an_empty_consul_moves_nothing() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for etcd"]
 fn an_empty_zookeeper_moves_nothing() {
     if !(can_run() && require_command("dockerd") && require_command("java") && require_zookeeper())
     {

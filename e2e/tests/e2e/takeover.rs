@@ -35,6 +35,7 @@ fn takes_over_from_overlay2() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for overlay2"]
 fn takes_over_from_vfs() {
     takes_over("vfs");
 }

@@ -64,6 +64,7 @@ fn tls_flags_control_access_over_tcp() {
 
 /// Checks the table itself against dockerd.
 #[test]
+#[ignore = "long: a wide comparison with stock Docker"]
 fn stock_dockerd_admits_the_same_clients() {
     if !(can_run() && require_command("openssl") && require_command("dockerd")) {
         return;

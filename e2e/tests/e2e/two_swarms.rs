@@ -8,7 +8,8 @@ use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, wait_until};
 
 use crate::recovery::{create, force, swarm};
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_output, await_running, can_run, nodes, processes, services,
+    IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, nodes, processes,
+    services,
 };
 
 /// Waits until `docker info` on each of these daemons reports the conflict.
@@ -131,6 +132,7 @@ fn a_forced_manager_that_was_cut_off_does_not_affect_the_others() {
     check(&cluster);
 
     // The worker looks for a manager, and stays with its own swarm whichever manager it finds first.
+    allow_slow_restarts(&cluster[1]);
     for restarts in 1..=3 {
         cluster[3].kill();
         cluster[3].restart();

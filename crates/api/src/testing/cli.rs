@@ -34,11 +34,7 @@ async fn check(socket: &str, args: &'static [&'static str], expect: Expect) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stock_cli_prints_the_cluster() {
-    if Command::new("docker").arg("--version").output().is_err() {
-        #[expect(clippy::print_stderr, reason = "a skipped test says why")]
-        {
-            eprintln!("skipped: there is no docker CLI");
-        }
+    if !swarm_testkit::require_command("docker") {
         return;
     }
     let folder = tempfile::tempdir().expect("folder");

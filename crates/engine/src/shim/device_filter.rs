@@ -120,6 +120,8 @@ fn access(letters: &str) -> i32 {
 
 #[cfg(test)]
 mod tests {
+    use swarm_testkit::{require, require_root};
+
     use super::*;
     use oci_spec::runtime::LinuxDeviceCgroupBuilder;
 
@@ -142,16 +144,14 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
     fn kernel_follows_the_rules() {
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let unified = mounts.lines().find(|l| l.split(' ').nth(2) == Some("cgroup2"));
         let unified = unified.and_then(|line| line.split(' ').nth(1));
-        let (true, Some(unified)) = (nix::unistd::geteuid().is_root(), unified) else {
-            assert!(std::env::var_os("CI").is_none(), "needs root and a cgroup v2 mount");
-            eprintln!("skipped: needs root and a cgroup v2 mount");
+        if !(require_root() && require(unified.is_some(), "needs a cgroup v2 mount")) {
             return;
-        };
+        }
+        let unified = unified.expect("a mount");
         let cgroup = Path::new(unified).join(format!("swarm-device-{}", std::process::id()));
         std::fs::create_dir(&cgroup).expect("cgroup");
         let rules = [

@@ -34,8 +34,10 @@ fn own_ip() -> Ipv4Addr {
 
 impl Registry {
     /// Starts a registry, or prints why the test is skipped. In CI a missing registry is a failure.
-    #[expect(clippy::print_stderr, reason = "a skipped test says why")]
     pub(crate) fn start(login: bool) -> Option<Self> {
+        if !swarm_testkit::require_command("docker-registry") {
+            return None;
+        }
         let folder = TempDir::new().expect("temporary folder");
         // The port is free until the registry binds it, but nothing else looks for a port on this address.
         let own = TcpListener::bind((own_ip(), 0)).expect("bind");
@@ -51,17 +53,7 @@ impl Registry {
             .stderr(log)
             .stdin(Stdio::null())
             .spawn();
-        let process = match started {
-            Ok(process) => process,
-            Err(error) => {
-                let ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-                assert!(!ci, "docker-registry does not start: {error}");
-                eprintln!(
-                    "skipped: docker-registry (package docker-registry) does not start: {error}"
-                );
-                return None;
-            }
-        };
+        let process = started.expect("start the registry");
         let registry = Self { process, address, login, _folder: folder };
         registry.wait();
         Some(registry)

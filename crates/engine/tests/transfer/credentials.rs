@@ -55,7 +55,7 @@ async fn a_password_is_exchanged_for_an_identity_token() {
 
 #[tokio::test]
 async fn a_token_that_expires_during_a_push_is_renewed() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let current = AtomicU32::new(0);
@@ -81,7 +81,7 @@ async fn a_token_that_expires_during_a_push_is_renewed() {
 
 #[tokio::test]
 async fn other_servers_get_no_credentials() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     // It redirects once more to itself, and then asks for credentials.

@@ -15,7 +15,7 @@ const NOBODY: RegistryAuth = RegistryAuth::Anonymous;
 
 #[tokio::test]
 async fn layers_are_uploaded_once_and_then_found_or_mounted() {
-    let Some(registry) = is_root().then(|| Registry::start(false)).flatten() else { return };
+    let Some(registry) = require_root().then(|| Registry::start(false)).flatten() else { return };
     let name = |rest: &str| format!("{}/{rest}", registry.address);
     let host = Host::with(&layers(), &[&name("a:1"), &name("a:2")]).await;
     let lines = host.push(&name("a"), NOBODY).await.expect("pushed");
@@ -49,7 +49,7 @@ async fn layers_are_uploaded_once_and_then_found_or_mounted() {
 
 #[tokio::test]
 async fn a_blob_is_sent_again_after_a_failure_and_in_chunks_if_it_is_too_large() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let has_failed = AtomicBool::new(false);
@@ -77,7 +77,7 @@ async fn a_blob_is_sent_again_after_a_failure_and_in_chunks_if_it_is_too_large()
 
 #[tokio::test]
 async fn a_push_that_fails_sets_no_tag() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let denial = r#"{"errors":[{"code":"DENIED","message":"over quota"}]}"#;
@@ -107,7 +107,7 @@ async fn a_push_that_fails_sets_no_tag() {
 
 #[tokio::test]
 async fn a_damaged_layer_is_not_committed() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let registry = ScriptedRegistry::start(|_| None);

@@ -34,7 +34,7 @@ fn blob(content: &[u8]) -> String {
 
 #[tokio::test]
 async fn layers_leave_as_they_came() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let host = Host::with(&layers(), &["app:1", "app:2", "apple:1"]).await;
@@ -75,7 +75,7 @@ async fn layers_leave_as_they_came() {
 
 #[tokio::test]
 async fn sparse_files_leave_as_they_came() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let (host, folder) = (Host::new(), TempDir::new().expect("a folder"));
@@ -95,7 +95,7 @@ async fn sparse_files_leave_as_they_came() {
 
 #[tokio::test]
 async fn layers_without_split_data_are_packed_again() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let [lower, upper] = layers();
@@ -121,7 +121,7 @@ async fn layers_without_split_data_are_packed_again() {
 
 #[tokio::test]
 async fn a_damaged_layer_is_not_saved() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let host = Host::with(&layers(), &["app:1"]).await;
@@ -132,7 +132,7 @@ async fn a_damaged_layer_is_not_saved() {
 
 #[tokio::test]
 async fn an_image_may_be_removed_while_it_is_saved() {
-    if !is_root() {
+    if !require_root() {
         return;
     }
     let large = Layer::new().file("large", &vec![1; 2 << 20]);

@@ -1,5 +1,4 @@
 //! Tests the proxy between clients on `::1` and servers on 127.0.0.1, which act as the container.
-#![expect(clippy::print_stdout, reason = "a test says why it was skipped")]
 
 use std::io::{Read, Write};
 use std::net::{
@@ -16,12 +15,7 @@ fn has_ipv6() -> bool {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("a network");
         crate::netlink::Netlink::open().and_then(|mut n| n.link_up(1)).expect("loopback");
     }
-    let is_available = is_ipv6_available();
-    if !is_available {
-        assert!(std::env::var("CI").as_deref() != Ok("true"), "needs IPv6 in CI");
-        println!("skipped: needs IPv6");
-    }
-    is_available
+    swarm_testkit::require(is_ipv6_available(), "needs IPv6")
 }
 
 /// A running proxy for one port.

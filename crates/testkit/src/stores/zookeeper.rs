@@ -129,7 +129,7 @@ impl Server {
         let log = log.expect("a log file");
         let mut command = self.host.command("java");
         command
-            .args(["-Xmx96m", "-XX:TieredStopAtLevel=1", "-cp"])
+            .args(["-Xmx96m", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp"])
             .arg(format!("/etc/zookeeper/conf:{JAR}"))
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(&settings)

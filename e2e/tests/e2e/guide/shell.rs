@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use regex::Regex;
-use swarm_testkit::{Host, Lab, Output, swarm_binary};
+use swarm_testkit::{Cgroup, Host, Lab, Output, swarm_binary};
 
 use super::page::squeeze;
 use super::scene::Cue;
@@ -150,6 +150,19 @@ impl Drop for Site {
     fn drop(&mut self) {
         // After a failure, a command may still have something to clean up.
         let _ = self.interrupt();
+        self.hosts.iter().for_each(remove_cgroups);
+    }
+}
+
+/// The engines of a page use their default cgroup parents, which they share with others. So this removes the cgroup of
+/// each container, which remains if the container ends while its engine is stopped.
+fn remove_cgroups(host: &Host) {
+    host.kill_all();
+    for engine in ["swarm", "docker"] {
+        let containers = host.folder().join(format!("files/var/lib/{engine}/containers"));
+        for container in fs::read_dir(containers).into_iter().flatten().flatten() {
+            Cgroup::new(Path::new(engine).join(container.file_name())).destroy();
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::probe::IMAGE;
 const LINKS: &str = "ip -brief link | cut -d ' ' -f 1 | cut -d @ -f 1";
 
 #[test]
+#[ignore = "long: many rounds of crashes"]
 fn a_crash_during_starts_leaks_nothing() {
     if !can_run() {
         return;

@@ -72,6 +72,7 @@ impl Round {
 }
 
 #[test]
+#[ignore = "long: random faults"]
 fn names_and_virtual_ips_are_right_soon_after_a_partition() {
     if !can_run() {
         return;

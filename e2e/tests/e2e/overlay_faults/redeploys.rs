@@ -17,6 +17,7 @@ const STACK_ROUNDS: usize = 7;
 
 /// moby#52661: after a redeploy, packets for a reused address still go to the node of its previous owner.
 #[test]
+#[ignore = "long: many rounds of tasks"]
 fn a_reused_address_leads_to_its_new_task() {
     if !can_run() {
         return;

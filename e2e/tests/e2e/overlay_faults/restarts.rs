@@ -15,6 +15,7 @@ fn restarts_and_leader_changes_drop_nothing() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for plain networks"]
 fn restarts_drop_nothing_on_an_encrypted_network() {
     if can_run() {
         restart_under_load(1, "--opt encrypted");

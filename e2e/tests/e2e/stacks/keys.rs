@@ -93,9 +93,8 @@ fn every_key_takes_effect_with_every_client() {
             let left = format!("{kind} ls --quiet --filter label=com.docker.stack.namespace");
             assert_eq!(client.run(&left).ok(), "", "{kind}");
         }
-        match client.major() {
-            28.. => check_newer_keys(&client, node),
-            older => println!("skipped for client {older}: version 3.13 and --detach=false"),
+        if client.major() >= 28 {
+            check_newer_keys(&client, node);
         }
     }
 }

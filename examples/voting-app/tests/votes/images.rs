@@ -13,6 +13,7 @@ use crate::stack::{PATIENCE, can_run};
 const IMAGES: [&str; 5] = ["web-vote-app", "vote-worker", "results-app", "redis", "postgres"];
 
 #[test]
+#[ignore = "long: the voting application"]
 fn images_work_as_in_the_walk_through() {
     let has = ["docker", "dockerd", "busybox", "curl"].iter().all(|name| require_command(name));
     if !(can_run() && require_hosts() && has) {

@@ -1,7 +1,7 @@
 //! Checks that every acknowledged vote is counted exactly once, while each part is killed and restarted in turn.
 //!
 //! `VOTES` sets the number of votes (5,000 by default), so that the test can be used as a benchmark:
-//! `VOTES=100000 cargo test --release -p swarm-voting-app --test votes loss -- --nocapture`.
+//! `VOTES=100000 cargo test --release -p swarm-voting-app --test votes loss -- --ignored --nocapture`.
 
 use swarm_testkit::wait_until;
 use swarm_voting_app::crowd::{self, Outcome, Verdict};
@@ -11,6 +11,7 @@ use crate::proof::{Application, TIMEOUT, prove};
 use crate::stack::{PATIENCE, Stack, can_run};
 
 #[test]
+#[ignore = "long: the voting application"]
 fn acknowledged_votes_survive_every_part() {
     if !can_run() {
         return;

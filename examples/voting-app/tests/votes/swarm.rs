@@ -36,6 +36,7 @@ struct Swarm {
 }
 
 #[test]
+#[ignore = "long: the voting application"]
 fn acknowledged_votes_survive_every_part_and_node() {
     let has = ["docker", "busybox", "curl"].iter().all(|name| require_command(name));
     if !(can_run() && require_hosts() && has) {

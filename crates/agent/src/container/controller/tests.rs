@@ -62,10 +62,7 @@ fn cancel(work: impl Future<Output = Result<(), ControllerError>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_operation_does_not_disturb_the_next_one() {
-    #[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
-    if !nix::unistd::geteuid().is_root() {
-        assert!(std::env::var_os("CI").is_none(), "needs root");
-        eprintln!("skipped: needs root");
+    if !swarm_testkit::require_root() {
         return;
     }
     let folder = tempfile::tempdir().expect("temporary directory");

@@ -26,10 +26,9 @@ fn packed(folder: &Path, source: Source<'_>) -> Vec<String> {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says why")]
 fn the_marks_of_overlayfs_become_those_of_images() {
-    if !nix::unistd::geteuid().is_root() {
-        return eprintln!("skipped: the marks of overlayfs need root");
+    if !swarm_testkit::require_root() {
+        return;
     }
     let folder = tempfile::tempdir().expect("a folder");
     let (upper, merged) = (folder.path().join("upper"), folder.path().join("merged"));
