@@ -76,6 +76,17 @@ const REQUEST_STREAMS: [&str; 3] = [
     "/swarm.tunnels.v1.Tunnels/Open",
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
+/// The services whose calls all have one response, not a stream.
+const UNARY_SERVICES: [&str; 5] = [
+    "docker.swarmkit.v1.Control",
+    "docker.swarmkit.v1.CA",
+    "docker.swarmkit.v1.NodeCA",
+    "docker.swarmkit.v1.ResourceAllocator",
+    "docker.swarmkit.v1.RaftMembership",
+];
+/// How long the rest of a single response may take after its leader has lost leadership. The call was carried out, and
+/// may itself be the cause, as the leader's demotion is.
+const RESPONSE_REST_MAX: Duration = Duration::from_secs(2);
 /// Marks a forwarded call. Forwarding it again could cause a loop.
 const REDIRECT: &str = "redirect";
 /// How long a call waits for a leader. An election takes less, and the caller gets its answer within a second.
@@ -117,7 +128,16 @@ pub(crate) async fn forward_to_leader(
 }
 
 fn is_for_leader(path: &str) -> bool {
-    path.split('/').nth(1).is_some_and(|service| LEADER_SERVICES.contains(&service))
+    LEADER_SERVICES.contains(&service(path))
+}
+
+fn service(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
+}
+
+/// How long a response that has begun may go on after its leader has lost leadership.
+fn grace_period(path: &str) -> Duration {
+    if UNARY_SERVICES.contains(&service(path)) { RESPONSE_REST_MAX } else { Duration::ZERO }
 }
 
 fn is_read(path: &str) -> bool {
@@ -209,13 +229,15 @@ async fn call(
         leaders.channel(other).map_err(|status| Failure { status, is_unsent: true })?;
     let calling = channel.oneshot(request);
     let answer = tokio::select! {
+        biased;
         answer = calling => Ok(answer),
         status = leaders.error_after_leader_loss(other.raft_id) => Err(status),
     };
     match answer {
         Ok(Ok(answer)) => {
             let lost_leadership = leaders.lost_leadership(other.raft_id);
-            Ok(answer.map(|body| Body::new(Answer::new(body, lost_leadership))))
+            let grace = grace_period(parts.uri.path());
+            Ok(answer.map(|body| Body::new(Answer::new(body, lost_leadership, grace))))
         }
         Ok(Err(error)) => {
             leaders.disconnect(&other.addr);

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -18,10 +19,16 @@ pub(super) struct Answer {
 }
 
 impl Answer {
+    /// The body may go on for `grace` after the change.
     pub(super) fn new(
         body: tonic::body::Body,
         lost_leadership: impl Future<Output = ()> + Send + 'static,
+        grace: Duration,
     ) -> Self {
+        let lost_leadership = async move {
+            lost_leadership.await;
+            tokio::time::sleep(grace).await;
+        };
         Self { body, lost_leadership: Some(Box::pin(lost_leadership)) }
     }
 }
@@ -65,4 +72,36 @@ fn leader_changed() -> HeaderMap {
         HeaderValue::from_static("the leader of the swarm has changed"),
     );
     trailers
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::{BodyExt as _, StreamBody};
+
+    use super::*;
+    use crate::forward::grace_period;
+
+    /// What the caller gets of a response whose message arrives `delay` after the leader has changed.
+    async fn received(path: &str, delay: Duration) -> (Bytes, Option<Code>) {
+        let message = futures::stream::once(async move {
+            tokio::time::sleep(delay).await;
+            Ok::<_, Status>(Frame::data(Bytes::from_static(b"done")))
+        });
+        let body = tonic::body::Body::new(StreamBody::new(message));
+        let answer = Answer::new(body, async {}, grace_period(path)).collect().await.unwrap();
+        let status = answer.trailers().and_then(Status::from_header_map);
+        (answer.to_bytes(), status.map(|status| status.code()))
+    }
+
+    #[tokio::test]
+    async fn a_single_response_outlasts_a_change_of_leader_and_a_stream_does_not() {
+        let demotion = "/docker.swarmkit.v1.Control/UpdateNode";
+        let session = "/docker.swarmkit.v1.Dispatcher/Session";
+        let (soon, never) = (Duration::from_millis(200), Duration::from_secs(3600));
+        let cut = (Bytes::new(), Some(Code::Unavailable));
+        assert_eq!(received(demotion, soon).await, (Bytes::from_static(b"done"), None));
+        assert_eq!(received(demotion, never).await, cut);
+        assert_eq!(grace_period(session), Duration::ZERO);
+        assert_eq!(received(session, never).await, cut);
+    }
 }
