@@ -37,3 +37,12 @@ pub use stock::StockEngine;
 pub use stores::{Consul, Etcd, KeyStore, ZooKeeper};
 pub use swarm::{Daemon, swarm_binary};
 pub use wait::{wait_closely, wait_until};
+
+/// Prints a program's log for a test that has failed.
+#[expect(
+    clippy::print_stderr,
+    reason = "the log must follow the failure's message, not precede it"
+)]
+pub fn print_log(name: &str, log: &str) {
+    eprintln!("--- log of {name}\n{log}");
+}

@@ -127,7 +127,7 @@ impl StockEngine {
 impl Drop for StockEngine {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("--- log of {}\n{}", self.host.name(), self.log());
+            crate::print_log(self.host.name(), &self.log());
         }
         self.kill_machine();
     }

@@ -162,7 +162,7 @@ impl Daemon {
 impl Drop for Daemon {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("--- log of {}\n{}", self.host.name(), self.log());
+            crate::print_log(self.host.name(), &self.log());
         }
         self.kill_machine();
     }

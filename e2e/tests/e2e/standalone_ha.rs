@@ -114,7 +114,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("--- log of {}\n{}", self.host.name(), self.log());
+            swarm_testkit::print_log(self.host.name(), &self.log());
         }
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
