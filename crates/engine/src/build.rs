@@ -16,4 +16,5 @@ pub use crate::container::step::{Step, StepExit};
 pub use crate::error::io as io_error;
 pub use crate::image::layer::start_writeback;
 pub use crate::transfer::blocking;
+pub use crate::tree_removal::remove_tree;
 pub use crate::volume::copy_up::copy_content;

@@ -34,6 +34,7 @@ pub mod shim;
 mod spec;
 pub mod takeover;
 mod transfer;
+mod tree_removal;
 pub mod volume;
 
 pub use cgroup::realtime::Realtime;

@@ -13,9 +13,10 @@ use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{Mode, mkdirat};
-use nix::unistd::{Gid, Uid, fchownat};
+use nix::unistd::{Gid, Uid, UnlinkatFlags, fchownat, unlinkat};
 
 use crate::error::{Result, io as io_error};
+use crate::tree_removal::remove_tree;
 
 /// The kernel reads one page of mount options, including the terminating zero.
 const OPTIONS_BYTES_MAX: usize = 4095;
@@ -99,7 +100,7 @@ impl Overlay {
     /// Unmounts the overlay and removes its folders.
     pub(crate) fn remove(&self) -> Result<()> {
         self.unmount()?;
-        match fs::remove_dir_all(&self.folder) {
+        match remove_tree(&self.folder) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
                 Err(io_error(self.folder.display())(e))
             }
@@ -252,6 +253,13 @@ impl Root {
     pub(crate) fn is_file(&self, path: &Path) -> bool {
         let found = self.open_in(path, OFlag::O_PATH).map(File::from);
         found.and_then(|file| file.metadata()).is_ok_and(|metadata| !metadata.is_dir())
+    }
+
+    /// Removes a file or a link.
+    pub(crate) fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let (parent, name) = path.parent().zip(path.file_name()).ok_or(Errno::EISDIR)?;
+        let folder = self.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
+        Ok(unlinkat(&folder, name, UnlinkatFlags::NoRemoveDir)?)
     }
 
     /// Creates a folder and its missing parents.

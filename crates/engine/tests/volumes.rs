@@ -208,3 +208,29 @@ fn a_new_volume_gets_the_images_content() {
     store.copy_up("data", rootfs.path(), "/app".as_ref()).expect("no copy");
     assert!(!data.join("later").exists(), "a volume with content is left alone");
 }
+
+/// Another container may use the volume while it is filled.
+#[test]
+fn filling_a_volume_follows_no_link_that_appears_in_it() {
+    let (_root, store) = store();
+    let [rootfs, outside] = [(); 2].map(|()| TempDir::new().expect("temporary folder"));
+    std::fs::create_dir(rootfs.path().join("folder")).expect("a folder");
+    for number in 0..2000 {
+        std::fs::write(rootfs.path().join(format!("folder/{number}")), "").expect("write");
+    }
+    let before = outside.path().metadata().expect("status");
+    store.create(named("data")).expect("create");
+    let data = store.mount("data", "other").expect("mount");
+    let (folder, link) = (data.join("folder"), outside.path().with_extension("link"));
+    symlink(outside.path(), &link).expect("symlink");
+    std::thread::scope(|scope| {
+        let copy = scope.spawn(|| store.copy_up("data", rootfs.path(), "/".as_ref()));
+        while !folder.exists() && !copy.is_finished() {}
+        let flags = rustix::fs::RenameFlags::EXCHANGE;
+        rustix::fs::renameat_with(rustix::fs::CWD, &link, rustix::fs::CWD, &folder, flags)
+            .expect("swap");
+    });
+    std::fs::remove_dir_all(link).expect("remove");
+    let after = outside.path().metadata().expect("status");
+    assert_eq!((after.mode(), after.ctime_nsec()), (before.mode(), before.ctime_nsec()));
+}

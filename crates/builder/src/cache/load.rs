@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use serde::Deserialize;
 use swarm_engine::build::io_error;
+use swarm_engine::build::remove_tree;
 use swarm_engine::image::Digest;
 use swarm_engine::{Engine, Result};
 
@@ -42,7 +43,7 @@ impl Cache {
             let record = record.filter(|record| is_complete(record, &path, &boot, &mut pinned));
             match (record, path.file_name().and_then(|name| name.to_str())) {
                 (Some(record), Some(id)) => records.push((id.to_owned(), record)),
-                _ => drop(fs::remove_dir_all(&path)),
+                _ => drop(remove_tree(&path)),
             }
         }
         if !has_newer && !pinned.is_empty() {

@@ -7,6 +7,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use swarm_engine::Result;
+use swarm_engine::build::remove_tree;
 
 use super::prune::{Prune, choose};
 use super::record::{FILE, Kind};
@@ -135,7 +136,7 @@ impl Cache {
             layers.extend(layer.filter(|_| !folder.join(FILES).exists()).map(|layer| layer.chain));
             // The record goes first, so that the next daemon removes what a crash leaves.
             if let Err(error) =
-                fs::remove_file(folder.join(FILE)).and_then(|()| fs::remove_dir_all(&folder))
+                fs::remove_file(folder.join(FILE)).and_then(|()| remove_tree(&folder))
             {
                 tracing::warn!(id, %error, "removing an entry of the build cache failed");
             }

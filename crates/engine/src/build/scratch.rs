@@ -11,6 +11,7 @@ use crate::container::propagation::mounts_below;
 use crate::engine::Engine;
 use crate::error::{Result, io as io_error};
 use crate::image::durable::scratch_path;
+use crate::tree_removal::remove_tree;
 
 /// A folder that only root can enter. Dropping it removes it in the background.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.0);
-        let remove = move || match fs::remove_dir_all(&path) {
+        let remove = move || match remove_tree(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(path = %path.display(), %error, "can't remove a build's folder before the next start");
             }

@@ -26,7 +26,7 @@ impl Engine {
         layers.push(self.inner.config.base_layer());
         let upper = container.overlay.upper();
         let mut found = Found { layers, changes: Vec::new(), folders: HashSet::new() };
-        found.walk(&upper, Path::new("/")).map_err(io_error(upper.display()))?;
+        found.walk(&upper).map_err(io_error(upper.display()))?;
         found.changes.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(found.changes)
     }
@@ -41,12 +41,19 @@ struct Found {
 }
 
 impl Found {
-    /// Compares the files in a folder, whose path in the container is `path`.
-    fn walk(&mut self, folder: &Path, path: &Path) -> std::io::Result<()> {
-        let Some(entries) = unless_gone(fs::read_dir(folder))? else { return Ok(()) };
-        let mut entries: Vec<_> = entries.collect::<std::io::Result<_>>()?;
-        entries.sort_by_key(fs::DirEntry::file_name);
-        for entry in entries {
+    fn walk(&mut self, upper: &Path) -> std::io::Result<()> {
+        let mut left = vec![(upper.to_owned(), PathBuf::from("/"))];
+        while let Some((folder, path)) = left.pop() {
+            left.extend(self.compare(&folder, &path)?);
+        }
+        Ok(())
+    }
+
+    /// Compares the files in a folder, whose path in the container is `path`. Returns both paths of each subfolder.
+    fn compare(&mut self, folder: &Path, path: &Path) -> std::io::Result<Vec<(PathBuf, PathBuf)>> {
+        let mut subfolders = Vec::new();
+        for entry in unless_gone(fs::read_dir(folder))?.into_iter().flatten() {
+            let entry = entry?;
             let Some(status) = unless_gone(entry.metadata())? else { continue };
             let path = path.join(entry.file_name());
             let kind = self.kind(&path, &status);
@@ -63,10 +70,10 @@ impl Found {
                 self.add(&path, kind);
             }
             if status.is_dir() {
-                self.walk(&entry.path(), &path)?;
+                subfolders.push((entry.path(), path));
             }
         }
-        Ok(())
+        Ok(subfolders)
     }
 
     fn add(&mut self, path: &Path, kind: ChangeType) {

@@ -28,9 +28,6 @@ use crate::transfer::Transfer;
 /// A tar archive, in pieces. If it is incomplete, its last item is an error.
 pub type Archive = stream::BoxStream<'static, Result<bytes::Bytes>>;
 
-/// Packing recurses once per level of folders. Only the pages in use take memory.
-const STACK_BYTES: usize = 16 << 20;
-
 /// What a copy sees.
 #[derive(Debug, Clone, Copy)]
 enum Scope {
@@ -168,7 +165,7 @@ impl Engine {
         let (report, result) = oneshot::channel();
         let runtime = tokio::runtime::Handle::current();
         // Not a thread of the runtime's pool, since it never leaves the view's namespace.
-        let thread = std::thread::Builder::new().name("copy".to_owned()).stack_size(STACK_BYTES);
+        let thread = std::thread::Builder::new().name("copy".to_owned());
         let run = move || {
             let _runtime = runtime.enter();
             let _ = report.send(View::enter(&layout).and_then(|view| work(&view)));

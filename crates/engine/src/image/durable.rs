@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use crate::tree_removal::remove_tree;
 use nix::fcntl::AT_FDCWD;
 use nix::unistd::syncfs;
 
@@ -41,7 +42,7 @@ pub(crate) fn move_folder(from: &Path, dest: &Path) -> io::Result<bool> {
     ) {
         Ok(()) => {}
         Err(nix::Error::EEXIST | nix::Error::ENOTEMPTY) => {
-            fs::remove_dir_all(from)?;
+            remove_tree(from)?;
             return Ok(false);
         }
         Err(error) => return Err(error.into()),
@@ -85,7 +86,7 @@ impl ScratchFolder {
 
 impl Drop for ScratchFolder {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0)
+        if let Err(error) = remove_tree(&self.0)
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(path = %self.0.display(), %error, "can't remove scratch folder before the next start");
@@ -111,7 +112,7 @@ pub(crate) fn fresh_scratch(scratch: &Path) -> io::Result<()> {
     for entry in fs::read_dir(scratch)?.flatten() {
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let path = entry.path();
-        let removed = if is_folder { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+        let removed = if is_folder { remove_tree(&path) } else { fs::remove_file(&path) };
         if let Err(error) = removed {
             tracing::warn!(path = %path.display(), %error, "can't remove scratch file before the next start");
         }

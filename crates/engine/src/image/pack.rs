@@ -5,9 +5,11 @@
 
 mod marks;
 
+mod level;
+
 use std::collections::HashMap;
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata};
+use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -18,6 +20,7 @@ use nix::fcntl::{OFlag, openat, readlinkat};
 use nix::sys::stat::Mode;
 use tar::{EntryType, Header};
 
+use self::level::Level;
 use self::marks::Marks;
 use super::layer::{OPAQUE, WHITEOUT_PREFIX};
 use super::tarball::{COPY_BYTES, copy_with};
@@ -25,10 +28,8 @@ use crate::error::{Error, Result, io as io_error};
 use crate::rootfs::{Root, through_proc};
 
 const BLOCK: u64 = 512;
-/// No client can unpack longer names (PATH_MAX). This also limits the depth of the recursion.
+/// No client can unpack longer names (PATH_MAX). This also limits the depth of folders.
 const NAME_BYTES_MAX: usize = 4096;
-/// How many names of the folders being read are held for sorting. Larger folders are sorted in parts.
-const SORTED_NAMES_MAX: usize = 128 * 1024;
 /// The memory for names of files with several links. Beyond it, further links are packed as files of their own.
 const LINK_BYTES_MAX: usize = 32 << 20;
 /// What the table of those names takes for each of them.
@@ -75,10 +76,49 @@ impl<'a, W: Write> Packer<'a, W> {
 
     /// Adds a file that was opened with `O_PATH`, and everything below it.
     pub(crate) fn add(&mut self, file: &File, name: &[u8]) -> Result<()> {
+        let folder = self.add_one(file.try_clone().map_err(failed(name))?, name)?;
+        self.descend(folder)
+    }
+
+    /// Adds the content of a folder. What disappears in the meantime is left out.
+    pub(crate) fn add_children(&mut self, folder: &File, prefix: &[u8]) -> Result<()> {
+        let folder = folder.try_clone().map_err(failed(prefix))?;
+        self.descend(Level::open(folder, prefix.to_vec(), self.source)?)
+    }
+
+    /// Does not recurse, since a container chooses how deep its folders are.
+    fn descend(&mut self, top: Option<Level<'a>>) -> Result<()> {
+        let (source, mut levels) = (self.source, Vec::from_iter(top));
+        while let Some(level) = levels.last_mut() {
+            let Some(name) = level.next(&mut self.sorted_names)? else {
+                levels.pop();
+                continue;
+            };
+            let path = [&level.prefix, name.as_bytes()].concat();
+            if self.is_layer && name.as_bytes().starts_with(WHITEOUT_PREFIX) {
+                return Err(Error::invalid(format!(
+                    "an image can't hold /{}: names that begin with .wh. mark deleted files",
+                    String::from_utf8_lossy(&path)
+                )));
+            }
+            self.source = level.source;
+            let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+            match openat(&level.folder, name.as_os_str(), flags, Mode::empty()) {
+                Ok(file) => levels.extend(self.add_one(file.into(), &path)?),
+                Err(Errno::ENOENT) => {}
+                Err(error) => return Err(failed(&path)(error.into())),
+            }
+        }
+        self.source = source;
+        Ok(())
+    }
+
+    /// Adds a file. If it is a folder, returns the content to add.
+    fn add_one(&mut self, file: File, name: &[u8]) -> Result<Option<Level<'a>>> {
         let status = file.metadata().map_err(failed(name))?;
         let is_plain = matches!(self.source, Source::Files);
         let (content, marks) = if status.is_file() || (status.is_dir() && !is_plain) {
-            let content = File::open(through_proc(file)).map_err(failed(name))?;
+            let content = File::open(through_proc(&file)).map_err(failed(name))?;
             let marks =
                 Marks::read(&content, self.source, &mut self.buffer).map_err(failed(name))?;
             (Some(content).filter(|_| status.is_file()), marks)
@@ -86,71 +126,34 @@ impl<'a, W: Write> Packer<'a, W> {
             (None, Marks::default())
         };
         if !status.is_dir() {
-            if marks.is_elsewhere {
-                return self.add_merged(name, |packer, file| packer.add(file, name));
+            if !marks.is_elsewhere {
+                self.entry(&file, content, &status, name, &marks).map_err(failed(name))?;
+                return Ok(None);
             }
-            return self.entry(file, content, &status, name, &marks).map_err(failed(name));
+            let Some(file) = self.merged(name)? else { return Ok(None) };
+            let source = std::mem::replace(&mut self.source, Source::Files);
+            let added = self.add_one(file, name);
+            self.source = source;
+            return added;
         }
         let name = [name, b"/"].concat();
-        self.entry(file, None, &status, &name, &marks).map_err(failed(&name))?;
+        self.entry(&file, None, &status, &name, &marks).map_err(failed(&name))?;
         if marks.is_opaque || marks.is_elsewhere {
             self.marker(&status, &[&name, OPAQUE].concat()).map_err(failed(&name))?;
         }
-        if marks.is_elsewhere {
-            return self.add_merged(&name, |packer, folder| packer.add_children(folder, &name));
+        if !marks.is_elsewhere {
+            return Level::open(file, name, self.source);
         }
-        self.add_children(file, &name)
+        self.merged(&name)?.map_or(Ok(None), |folder| Level::open(folder, name, Source::Files))
     }
 
-    /// Calls `add` for what the container sees at `name`.
-    fn add_merged(
-        &mut self,
-        name: &[u8],
-        add: impl FnOnce(&mut Self, &File) -> Result<()>,
-    ) -> Result<()> {
-        let Source::Upper(merged) = self.source else { return Ok(()) };
+    /// What the container sees at `name`.
+    fn merged(&self, name: &[u8]) -> Result<Option<File>> {
+        let Source::Upper(merged) = self.source else { return Ok(None) };
         let path = Path::new(OsStr::from_bytes(name));
-        let file = match merged.open_in(path, OFlag::O_PATH | OFlag::O_NOFOLLOW) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            file => File::from(file.map_err(failed(name))?),
-        };
-        self.source = Source::Files;
-        let added = add(self, &file);
-        self.source = Source::Upper(merged);
-        added
-    }
-
-    /// Adds the content of a folder. What disappears in the meantime is left out.
-    pub(crate) fn add_children(&mut self, folder: &File, prefix: &[u8]) -> Result<()> {
-        let mut entries = match fs::read_dir(through_proc(folder)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(failed(prefix))?,
-        };
-        loop {
-            let room = (SORTED_NAMES_MAX.saturating_sub(self.sorted_names) / 2).max(1);
-            let names = entries.by_ref().take(room).map(|entry| Ok(entry?.file_name()));
-            let mut names = names.collect::<io::Result<Vec<_>>>().map_err(failed(prefix))?;
-            if names.is_empty() {
-                return Ok(());
-            }
-            names.sort();
-            self.sorted_names += names.len();
-            for name in &names {
-                let path = [prefix, name.as_bytes()].concat();
-                if self.is_layer && name.as_bytes().starts_with(WHITEOUT_PREFIX) {
-                    return Err(Error::invalid(format!(
-                        "an image can't hold /{}: names that begin with .wh. mark deleted files",
-                        String::from_utf8_lossy(&path)
-                    )));
-                }
-                let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-                match openat(folder, name.as_os_str(), flags, Mode::empty()) {
-                    Ok(file) => self.add(&file.into(), &path)?,
-                    Err(Errno::ENOENT) => {}
-                    Err(error) => return Err(failed(&path)(error.into())),
-                }
-            }
-            self.sorted_names -= names.len();
+        match merged.open_in(path, OFlag::O_PATH | OFlag::O_NOFOLLOW) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => Ok(Some(file.map_err(failed(name))?.into())),
         }
     }
 

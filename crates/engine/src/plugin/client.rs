@@ -1,10 +1,12 @@
 //! Calls a plugin: a POST of JSON to `/INTERFACE.METHOD`, whose answer reports a failure in its field `Err`.
 
-use std::fs::File;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::fcntl::{OFlag, open};
+use nix::sys::stat::Mode;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, Response};
 use rustls::client::WebPkiServerVerifier;
@@ -19,7 +21,7 @@ use swarm_ca::AnyCertificate;
 use super::discovery::{Address, Tls};
 use crate::error::Error;
 use crate::image::tarball::inside;
-use crate::rootfs::through_proc;
+use crate::rootfs::{Root, through_proc};
 
 /// How long a call may take. Docker gives a volume plugin as long to create or mount a volume.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(120);
@@ -36,6 +38,8 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 pub struct Endpoint {
     pub(super) name: String,
     pub(super) address: Address,
+    /// The folder in which a managed plugin creates its socket. No link leads out of it.
+    pub(super) socket_root: Option<PathBuf>,
     /// Folders of a managed plugin, each with its place on the host. The first one that contains a path counts.
     pub(super) folders: Vec<(PathBuf, PathBuf)>,
     pub(super) call_max: Duration,
@@ -116,7 +120,7 @@ impl Endpoint {
     /// Sends a request, and returns when the answer begins. This has no time limit.
     async fn send(&self, method: &str, request: &impl Serialize) -> Result<Response, Failure> {
         let unreachable = |error: Cause| Failure::Unreachable(self.word(method, &error));
-        let (client, base, _folder) = self.client().map_err(unreachable)?;
+        let (client, base, _socket) = self.client().map_err(unreachable)?;
         let body = serde_json::to_vec(request).map_err(|error| unreachable(error.into()))?;
         let post = client.post(format!("{base}/{method}")).body(body);
         let sent = post.header(ACCEPT, MEDIA_TYPE).header(CONTENT_TYPE, MEDIA_TYPE).send().await;
@@ -127,16 +131,16 @@ impl Endpoint {
     }
 
     /// A client for one call and its base URL, so that no connection outlives a restart of the plugin.
-    fn client(&self) -> Result<(Client, String, Option<File>), Cause> {
+    fn client(&self) -> Result<(Client, String, Option<OwnedFd>), Cause> {
         let builder = |tls: Option<&Tls>| -> Result<_, Cause> {
             let builder = Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
             Ok(builder.tls_backend_preconfigured(tls_config(tls.unwrap_or(&Tls::default()))?))
         };
         match &self.address {
             Address::Unix(path) => {
-                let (folder, short) = short_path(path)?;
-                let client = builder(None)?.unix_socket(short).build()?;
-                Ok((client, "http://plugin.moby.localhost".to_owned(), Some(folder)))
+                let socket = open_socket(path, self.socket_root.as_deref())?;
+                let client = builder(None)?.unix_socket(through_proc(&socket)).build()?;
+                Ok((client, "http://plugin.moby.localhost".to_owned(), Some(socket)))
             }
             Address::Tcp { authority, tls } => {
                 let scheme = if tls.is_some() { "https" } else { "http" };
@@ -154,11 +158,14 @@ impl Endpoint {
     }
 }
 
-/// A path to a socket that is short enough to connect to, valid while the folder is open.
-pub(super) fn short_path(socket: &Path) -> std::io::Result<(File, PathBuf)> {
-    let folder = File::open(socket.parent().unwrap_or(socket))?;
-    let path = through_proc(&folder).join(socket.file_name().unwrap_or_default());
-    Ok((folder, path))
+/// Opens a socket's file, following links as if `root` were the root. Its path in `/proc` is short enough to connect to.
+pub(super) fn open_socket(socket: &Path, root: Option<&Path>) -> std::io::Result<OwnedFd> {
+    match root {
+        Some(root) => {
+            Root::open(root)?.open_in(socket.strip_prefix(root).unwrap_or(socket), OFlag::O_PATH)
+        }
+        None => Ok(open(socket, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?),
+    }
 }
 
 async fn read(mut response: Response) -> Result<Vec<u8>, Cause> {
@@ -224,6 +231,7 @@ mod tests {
     fn paths_of_a_managed_plugin_stay_in_its_folders() {
         let folders = [("/data", "/p/propagated"), ("/", "/p/rootfs")];
         let endpoint = Endpoint {
+            socket_root: None,
             name: String::new(),
             address: Address::Unix(PathBuf::new()),
             folders: folders.map(|(own, host)| (own.into(), host.into())).to_vec(),

@@ -25,6 +25,7 @@ use crate::image::pack::{Source, pack_folder};
 use crate::image::{Digest, Message, Progress, Reference, decompress, layer};
 use crate::registry::{RegistryAuth, RegistryClient};
 use crate::transfer::blocking;
+use crate::tree_removal::remove_tree;
 
 /// Real configs have a few kilobytes.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
@@ -266,7 +267,7 @@ fn unpack_layers(content: &Path, layers: &[Digest]) -> std::io::Result<()> {
         layer::unpack(decompress(File::open(blob(content, digest))?)?, &unpacked, sink())?;
         if root.exists() {
             layer::merge(&unpacked, &root)?;
-            fs::remove_dir_all(&unpacked)?;
+            remove_tree(&unpacked)?;
         } else {
             fs::rename(&unpacked, &root)?;
         }

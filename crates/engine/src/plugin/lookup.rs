@@ -109,7 +109,8 @@ impl Plugins {
             implements: Vec<String>,
         }
         let (name, address) = (name.to_owned(), file.address.clone());
-        let endpoint = Endpoint { name, address, folders: Vec::new(), call_max: CALL_MAX };
+        let endpoint =
+            Endpoint { name, address, socket_root: None, folders: Vec::new(), call_max: CALL_MAX };
         if let Some(known) = lock(&self.activations).get(&endpoint.name)
             && known.file == file
         {

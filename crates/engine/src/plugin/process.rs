@@ -10,13 +10,14 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::client::{CALL_MAX, Endpoint, short_path};
+use super::client::{CALL_MAX, Endpoint, open_socket};
 use super::discovery::Address;
 use super::sandbox;
 use super::store::Managed;
 use crate::container::unlisted::{Run, Unlisted};
 use crate::engine::Engine;
 use crate::error::{Error, Result, io};
+use crate::rootfs::{Root, through_proc};
 
 /// How long a plugin may take until it listens. Docker waits about as long.
 pub(super) const START_MAX: Duration = Duration::from_secs(15);
@@ -117,7 +118,8 @@ impl Managed {
             0 => CALL_MAX,
             seconds => Duration::from_secs(seconds),
         };
-        Endpoint { name: record.name, address: Address::Unix(self.socket()), folders, call_max }
+        let (address, socket_root) = (Address::Unix(self.socket()), Some(self.socket_root()));
+        Endpoint { name: record.name, address, socket_root, folders, call_max }
     }
 
     /// The folder of the host in which the plugin's mounts appear.
@@ -125,8 +127,12 @@ impl Managed {
         self.folder.join("propagated-mount")
     }
 
+    fn socket_root(&self) -> PathBuf {
+        self.exec_folder.join("run")
+    }
+
     fn socket(&self) -> PathBuf {
-        self.read(|record| self.exec_folder.join("run").join(&record.config.interface.socket))
+        self.read(|record| self.socket_root().join(&record.config.interface.socket))
     }
 
     fn unlisted(&self, engine: &Engine) -> Unlisted {
@@ -149,9 +155,8 @@ impl Managed {
             made.map_err(io(folder.display()))?;
         }
         // The socket of the last run would keep the plugin from listening.
-        if let Ok((_folder, socket)) = short_path(&self.socket()) {
-            let _ = fs::remove_file(socket);
-        }
+        let _ = Root::open(&self.socket_root())
+            .and_then(|root| root.remove_file(Path::new(&record.config.interface.socket)));
         let (config, host, mounts) = sandbox::prepare(self, &record)?;
         self.unlisted(engine).start(&self.content().join("rootfs"), config, host, mounts).await
     }
@@ -159,7 +164,7 @@ impl Managed {
     async fn await_socket(&self, run: &mut Run) -> Result<()> {
         let socket = self.socket();
         let listening = async {
-            while !accepts(&socket).await {
+            while !accepts(&socket, &self.socket_root()).await {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
@@ -178,7 +183,7 @@ impl Managed {
     }
 }
 
-async fn accepts(socket: &Path) -> bool {
-    let Ok((_folder, socket)) = short_path(socket) else { return false };
-    UnixStream::connect(socket).await.is_ok()
+async fn accepts(socket: &Path, root: &Path) -> bool {
+    let Ok(socket) = open_socket(socket, Some(root)) else { return false };
+    UnixStream::connect(through_proc(&socket)).await.is_ok()
 }

@@ -22,6 +22,7 @@ use crate::error::{Error, Result, io};
 use crate::image::digest::is_lower_hex;
 use crate::image::{Digest, Reference, durable};
 use crate::record_file;
+use crate::tree_removal::remove_tree;
 
 pub(super) const VERSION: u32 = 1;
 const FILE: &str = "plugin.json";
@@ -165,7 +166,7 @@ impl Plugins {
     pub(super) fn remove(&self, plugin: &Managed) -> Result<()> {
         durable::remove_folder(&self.scratch(), &plugin.folder).map_err(io("remove plugin"))?;
         lock(&self.managed).remove(&plugin.name);
-        let _ = fs::remove_dir_all(&plugin.exec_folder);
+        let _ = remove_tree(&plugin.exec_folder);
         Ok(())
     }
 
@@ -209,7 +210,7 @@ impl Managed {
         let own = self.content();
         for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(CONTENT) && entry.path() != own {
-                let _ = fs::remove_dir_all(entry.path());
+                let _ = remove_tree(entry.path());
             }
         }
     }

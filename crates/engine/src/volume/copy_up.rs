@@ -1,12 +1,15 @@
 //! Copy-up: fills a new, empty volume with what the image has at the mount point.
 //!
 //! The path is resolved with the container's root as root (`openat2`, RESOLVE_IN_ROOT), so that a symlink in the image
-//! can't bring files of the host into the volume.
+//! can't bring files of the host into the volume. Another container may use the volume meanwhile, so no link in it is
+//! followed.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, lchown, symlink};
+use std::os::unix::fs::{
+    FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown, symlink,
+};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, open, openat2};
@@ -17,6 +20,7 @@ use nix::unistd::{Whence, lseek};
 use super::store::VolumeStore;
 use crate::error::{Result, io as io_error};
 use crate::image::layer::copy_xattrs;
+use crate::rootfs::through_proc;
 
 impl VolumeStore {
     /// Fills an empty volume from folder `inside` of a root file system. Does nothing if the volume has content or the
@@ -53,34 +57,50 @@ pub(super) fn copy_into_empty(rootfs: &Path, inside: &Path, target: &Path) -> io
         Err(nix::Error::ENOENT | nix::Error::ENOTDIR) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
-    // The dot makes the kernel follow the link in /proc/self/fd.
-    let source_path = PathBuf::from(format!("/proc/self/fd/{}/.", source.as_raw_fd()));
-    copy_folder(&source_path, target)
+    copy_folder(itself(&source), File::open(target)?)
+}
+
+/// A path to an open folder. The dot makes even those calls reach it that follow no link.
+fn itself(folder: &impl AsRawFd) -> PathBuf {
+    through_proc(folder).join(".")
+}
+
+/// Opens a file or a link itself, only to name it.
+fn open_entry(path: &Path) -> io::Result<File> {
+    File::options().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path)
 }
 
 /// Copies a folder's content and attributes to an existing folder. The kernel's path length limits the depth.
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
+fn copy_folder(from: PathBuf, to: File) -> io::Result<()> {
+    let mut levels = vec![(fs::read_dir(&from)?, from, to)];
+    while let Some((entries, from, folder)) = levels.last_mut() {
+        let Some(entry) = entries.next().transpose()? else {
+            copy_attributes(from, &itself(folder))?;
+            levels.pop();
+            continue;
+        };
+        let (from, to) = (entry.path(), through_proc(folder).join(entry.file_name()));
+        if entry.file_type()?.is_dir() {
             fs::create_dir(&to)?;
-            copy_folder(&from, &to)?;
-            continue;
-        }
-        if kind.is_symlink() {
-            symlink(fs::read_link(&from)?, &to)?;
-        } else if kind.is_file() {
-            copy_content(&File::open(&from)?, &File::create_new(&to)?)?;
-        } else if !kind.is_socket() {
-            let status = entry.metadata()?;
-            let kind = SFlag::from_bits_truncate(status.mode() & SFlag::S_IFMT.bits());
-            mknod(&to, kind, Mode::from_bits_truncate(0o600), status.rdev())?;
+            levels.push((fs::read_dir(&from)?, from, open_entry(&to)?));
         } else {
-            continue;
+            copy_file(&from, &to, &entry.metadata()?)?;
         }
-        copy_attributes(&from, &to)?;
+    }
+    Ok(())
+}
+
+/// Copies anything but a folder. A socket is left out.
+fn copy_file(from: &Path, to: &Path, status: &Metadata) -> io::Result<()> {
+    if status.is_symlink() {
+        symlink(fs::read_link(from)?, to)?;
+    } else if status.is_file() {
+        copy_content(&File::open(from)?, &File::create_new(to)?)?;
+    } else if !status.file_type().is_socket() {
+        let kind = SFlag::from_bits_truncate(status.mode() & SFlag::S_IFMT.bits());
+        mknod(to, kind, Mode::from_bits_truncate(0o600), status.rdev())?;
+    } else {
+        return Ok(());
     }
     copy_attributes(from, to)
 }
@@ -112,7 +132,8 @@ pub(crate) fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
     let status = fs::symlink_metadata(from)?;
     lchown(to, Some(status.uid()), Some(status.gid()))?;
     if !status.is_symlink() {
-        fs::set_permissions(to, fs::Permissions::from_mode(status.mode() & 0o7777))?;
+        let mode = fs::Permissions::from_mode(status.mode() & 0o7777);
+        fs::set_permissions(through_proc(&open_entry(to)?), mode)?;
     }
     copy_xattrs(from, to)?;
     let times = [

@@ -17,6 +17,7 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 
 use crate::rootfs::{open_in_root, through_proc};
+use crate::tree_removal::remove_tree;
 
 /// A folder that paths resolved below it cannot escape.
 pub(super) struct Root {
@@ -122,7 +123,7 @@ impl Place {
     pub(crate) fn remove(&self) -> io::Result<()> {
         match self.status()? {
             None => Ok(()),
-            Some(status) if is_folder(&status) => std::fs::remove_dir_all(self.through_proc()),
+            Some(status) if is_folder(&status) => remove_tree(self.through_proc()),
             Some(_) => {
                 Ok(unlinkat(&self.folder, self.name.as_os_str(), UnlinkatFlags::NoRemoveDir)?)
             }

@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, lchown};
 use std::path::Path;
 
 use super::whiteout;
+use crate::tree_removal::remove_tree;
 
 /// Moves the files of `layer` into `root`, and carries out its deletions. Follows no links, provided that nothing else
 /// changes the two folders.
@@ -37,7 +38,7 @@ pub(crate) fn merge(layer: &Path, root: &Path) -> io::Result<()> {
 
 fn remove(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
-        Ok(status) if status.is_dir() => fs::remove_dir_all(path),
+        Ok(status) if status.is_dir() => remove_tree(path),
         _ => swarm_base::file::remove(path),
     }
 }

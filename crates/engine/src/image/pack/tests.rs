@@ -1,5 +1,6 @@
 //! Packs folders that look like the upper directory of an overlay.
 
+use std::fs;
 use std::path::Path;
 
 use nix::sys::stat::{SFlag, mknod};
