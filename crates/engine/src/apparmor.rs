@@ -1,13 +1,14 @@
 //! AppArmor: chooses the profile that confines a container, and provides the default profile.
 //!
 //! Mirrors moby. The profile has the same name as Docker's, so `--security-opt apparmor=docker-default` and profiles
-//! that refer to it work here too. It is loaded again if it is missing when a container needs it, since an upgrade of
-//! the host's AppArmor package unloads profiles that it does not know.
+//! that refer to it work here too. Each daemon loads it for its first container, in place of an older version. It
+//! loads it again if it is missing, since an upgrade of the host's AppArmor package unloads profiles that it does not know.
 
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::{Error, Result};
 
@@ -18,6 +19,8 @@ pub(crate) const UNCONFINED: &str = "unconfined";
 const ENABLED: &str = "/sys/module/apparmor/parameters/enabled";
 const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 const PARSER: &str = "/sbin/apparmor_parser";
+/// Without an ABI, the parser may leave out the rules for networks. From 4.0 on, `network` excludes Unix sockets.
+const ABI: (&str, &str) = ("/etc/apparmor.d/abi/3.0", "abi <abi/3.0>,\n");
 
 /// The default profile. Other mechanisms restrict files and capabilities. This profile also forbids mounting, changing
 /// kernel settings in /proc and /sys, and tracing processes that are not in containers.
@@ -28,12 +31,17 @@ profile docker-default flags=(attach_disconnected,mediate_deleted) {
 
   file,
   network,
+  # The seccomp profile forbids these too, but can't see the arguments of socketcall(2) in 32-bit programs.
+  deny network alg,
+  deny network vsock,
   capability,
   umount,
   deny mount,
 
-  # Signals come from the daemon and other unconfined processes of the host, and from containers.
+  # Signals come from the daemon and other unconfined processes of the host, from runtimes, and from containers.
   signal (receive) peer=unconfined,
+  signal (receive) peer=runc,
+  signal (receive) peer=crun,
   signal (send, receive) peer=docker-default,
   ptrace (trace, read, tracedby, readby) peer=docker-default,
 
@@ -69,9 +77,11 @@ pub(crate) fn profile(supported: bool, wanted: Option<&str>, privileged: bool) -
     supported.then(|| wanted.filter(|name| !name.is_empty()).unwrap_or(default).to_owned())
 }
 
-/// Loads the default profile if a container needs it and the kernel does not have it.
+/// Loads the default profile if a container needs it and the kernel may not have this version.
 pub(crate) fn ensure_loaded(profile: &str) -> Result<()> {
-    if profile != DEFAULT || is_loaded(&fs::read_to_string(LOADED).unwrap_or_default()) {
+    static HAS_LOADED: AtomicBool = AtomicBool::new(false);
+    let is_present = || is_loaded(&fs::read_to_string(LOADED).unwrap_or_default());
+    if profile != DEFAULT || (HAS_LOADED.load(Ordering::Relaxed) && is_present()) {
         return Ok(());
     }
     let failed = |why: String| {
@@ -88,13 +98,19 @@ pub(crate) fn ensure_loaded(profile: &str) -> Result<()> {
         .map_err(|error| failed(error.to_string()))?;
     if let Some(mut input) = parser.stdin.take() {
         // If the parser exits early, its stderr says why.
-        let _ = input.write_all(PROFILE.as_bytes());
+        let _ = input.write_all(text().as_bytes());
     }
     let output = parser.wait_with_output().map_err(|error| failed(error.to_string()))?;
     if output.status.success() {
+        HAS_LOADED.store(true, Ordering::Relaxed);
         return Ok(());
     }
     Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+}
+
+/// The default profile for this host's parser.
+fn text() -> String {
+    [if Path::new(ABI.0).exists() { ABI.1 } else { "" }, PROFILE].concat()
 }
 
 /// Searches the kernel's list of profiles, which has lines like `docker-default (enforce)`.
@@ -128,7 +144,7 @@ mod tests {
         }
         let folder = tempfile::tempdir().expect("folder");
         let path = folder.path().join("profile");
-        fs::write(&path, PROFILE).expect("write");
+        fs::write(&path, text()).expect("write");
         let mut parser = Command::new(PARSER);
         let output = parser.args(["--skip-kernel-load", "--skip-cache"]).arg(&path).output();
         let output = output.expect("the parser runs");

@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::Path;
 
 const FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
+const KERNEL_FOLDERS: [&str; 3] = ["dev", "proc", "sys"];
 /// Mostly mount points. Programs recognise Docker containers by the first one.
 const FILES: [&str; 5] =
     [".dockerenv", "dev/console", "etc/hostname", "etc/hosts", "etc/resolv.conf"];
@@ -29,4 +30,16 @@ pub(crate) fn create(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Makes folders of whatever else a root has where the kernel's file systems are mounted, as Docker does. A runtime
+/// would follow a link there on the host. The container must not run.
+pub(crate) fn clear_kernel_folders(root: &Path) -> io::Result<()> {
+    for path in KERNEL_FOLDERS.map(|name| root.join(name)) {
+        if path.symlink_metadata().is_ok_and(|status| !status.is_dir()) {
+            fs::remove_file(&path)?;
+            DirBuilder::new().mode(0o755).create(&path)?;
+        }
+    }
+    Ok(())
 }

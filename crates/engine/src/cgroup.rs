@@ -3,6 +3,7 @@
 //!
 //! libcontainer creates cgroups and sets limits.
 
+mod entrance;
 mod freezer;
 pub(crate) mod realtime;
 
@@ -16,6 +17,7 @@ use oci_spec::runtime::LinuxResources;
 
 use crate::error::{Error, Result};
 use crate::spec::mounts::CGROUP_FOLDER;
+pub(crate) use entrance::Entrance;
 
 /// How long a removal waits for killed processes to exit. One that waits for a dead file server never does.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
@@ -147,20 +149,6 @@ impl CgroupLayout {
         if let Some(freezer) = self.freezer(cgroup).filter(freezer::Freezer::is_set) {
             let _ = freezer.thaw();
         }
-    }
-
-    /// Opens the files through which processes join `cgroup`, in every hierarchy that has it.
-    pub(crate) fn entrances(&self, cgroup: &Path) -> io::Result<Vec<fs::File>> {
-        let mut entrances = Vec::new();
-        for hierarchy in &self.hierarchies {
-            let procs = within(hierarchy, cgroup).join("cgroup.procs");
-            match fs::File::options().write(true).open(procs) {
-                Ok(file) => entrances.push(file),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(entrances)
     }
 
     /// Removes `cgroup` and everything below it from every hierarchy, except what stays in use.

@@ -36,8 +36,9 @@ impl ContainerDefaults {
         ulimits::rlimits(&host).map(drop)
     }
 
-    /// Fills in the defaults that a container keeps from its creation on.
-    pub(crate) fn fill_at_create(&self, host: &mut HostConfig) {
+    /// Fills in the defaults that a container keeps from its creation on. With cgroups of version 1, a privileged container
+    /// stays in the host's cgroup namespace.
+    pub(crate) fn fill_at_create(&self, host: &mut HostConfig, has_cgroup_v2: bool) {
         if host.shm_size.unwrap_or(0) == 0 {
             host.shm_size = self.shm_size.or(host.shm_size);
         }
@@ -46,7 +47,7 @@ impl ContainerDefaults {
         }
         let has_mode =
             !matches!(host.cgroupns_mode, None | Some(HostConfigCgroupnsModeEnum::EMPTY));
-        if !has_mode && host.privileged != Some(true) {
+        if !has_mode && (has_cgroup_v2 || host.privileged != Some(true)) {
             host.cgroupns_mode = self.cgroupns_mode;
         }
     }
@@ -59,7 +60,8 @@ impl ContainerDefaults {
             host.init.get_or_insert(true);
         }
         // The container's own options come later, and so they win.
-        let seccomp = self.seccomp_profile.as_ref().map(|profile| format!("seccomp={profile}"));
+        let profile = self.seccomp_profile.as_ref().filter(|_| host.privileged != Some(true));
+        let seccomp = profile.map(|profile| format!("seccomp={profile}"));
         let options = seccomp
             .into_iter()
             .chain(self.no_new_privileges.then(|| "no-new-privileges".to_owned()));

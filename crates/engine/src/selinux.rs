@@ -100,22 +100,23 @@ impl Labels {
     }
 }
 
-/// Makes the next program of this thread, or of its children, run with the label of a specification, if it has one.
-pub(crate) fn label_next_program(spec: &Spec) -> io::Result<()> {
-    let label = spec.process().as_ref().and_then(|process| process.selinux_label().as_ref());
-    label.map_or(Ok(()), |label| fs::write("/proc/thread-self/attr/exec", label))
-}
-
-fn relabel_tree(path: &Path, label: &str) -> io::Result<()> {
-    let relabel = || -> io::Result<()> {
-        if path.symlink_metadata()?.is_dir() {
-            fs::read_dir(path)?.try_for_each(|entry| relabel_tree(&entry?.path(), label))?;
+fn relabel_tree(top: &Path, label: &str) -> io::Result<()> {
+    let set = |path: &Path| lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty());
+    let mut left = vec![top.to_owned()];
+    while let Some(path) = left.pop() {
+        let mut relabel = || -> io::Result<()> {
+            if path.symlink_metadata()?.is_dir() {
+                fs::read_dir(&path)?.try_for_each(|entry| entry.map(|it| left.push(it.path())))?;
+            }
+            if path == top { Ok(()) } else { Ok(set(&path)?) }
+        };
+        match relabel() {
+            // Another container may remove files meanwhile.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
         }
-        Ok(lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?)
-    };
-    // Another container may remove files meanwhile.
-    relabel()
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    }
+    Ok(set(top)?)
 }
 
 #[cfg(test)]

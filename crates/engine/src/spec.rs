@@ -1,6 +1,6 @@
 //! The OCI runtime specification of a container, built from the API's configuration.
 //!
-//! No side effects: what must be looked up on disk (users, mounts, devices) comes in with [`SpecInput`]. Mirrors moby's
+//! No side effects: what must be looked up for a container (users, mounts, devices) comes in with [`SpecInput`]. Mirrors moby's
 //! `daemon/oci_linux.go` and the defaults of its `oci` package.
 
 mod block_io;
@@ -16,6 +16,7 @@ pub(crate) mod ulimits;
 pub(crate) mod user;
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use bollard_stubs::models::{HostConfig, HostConfigCgroupnsModeEnum};
 use oci_spec::runtime::{
@@ -47,6 +48,7 @@ const MASKED_PATHS: [&str; 10] = [
 ];
 /// Also hidden: the machine's firmware, and power counters that leak secrets through timing.
 const MASKED_SYS_PATHS: [&str; 2] = ["/sys/firmware", "/sys/devices/virtual/powercap"];
+const CPUS: &str = "/sys/devices/system/cpu";
 /// Paths that an unprivileged container may not write.
 const READONLY_PATHS: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
@@ -114,8 +116,21 @@ pub(crate) fn masked_paths(host: &HostConfig) -> Vec<String> {
     match &host.masked_paths {
         Some(paths) => paths.clone(),
         None if is_privileged(host) => Vec::new(),
-        None => strings(&[&MASKED_PATHS[..], &MASKED_SYS_PATHS].concat()),
+        None => {
+            static THERMAL: LazyLock<Vec<String>> =
+                LazyLock::new(|| thermal_counters(Path::new(CPUS)));
+            [strings(&MASKED_PATHS), strings(&MASKED_SYS_PATHS), THERMAL.clone()].concat()
+        }
     }
+}
+
+/// The counters of the processors' thermal events, which tell what other containers do.
+fn thermal_counters(cpus: &Path) -> Vec<String> {
+    let cpus = cpus.read_dir().into_iter().flatten().flatten();
+    let folders = cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.is_dir());
+    let mut paths: Vec<_> = folders.map(|path| path.display().to_string()).collect();
+    paths.sort();
+    paths
 }
 
 /// Paths that the container may not write.
@@ -141,7 +156,7 @@ fn namespaces(input: &SpecInput<'_>) -> Result<Vec<LinuxNamespace>> {
         HostConfigCgroupnsModeEnum::PRIVATE => all.push(namespace(Cgroup, None)?),
         HostConfigCgroupnsModeEnum::HOST => {}
         HostConfigCgroupnsModeEnum::EMPTY => {
-            if input.private_cgroup && !is_privileged(host) {
+            if input.private_cgroup {
                 all.push(namespace(Cgroup, None)?);
             }
         }
@@ -166,4 +181,24 @@ fn namespace(kind: LinuxNamespaceType, path: Option<&Path>) -> Result<LinuxNames
 
 fn strings(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_of_energy_and_heat_are_hidden() {
+        let masked = masked_paths(&HostConfig::default());
+        for path in ["/sys/devices/virtual/powercap", "/proc/interrupts"] {
+            assert!(masked.iter().any(|it| it == path), "{path}");
+        }
+        assert!(masked.ends_with(&thermal_counters(Path::new(CPUS))));
+        let cpus = tempfile::tempdir().expect("a folder");
+        let counters = cpus.path().join("cpu0/thermal_throttle");
+        for folder in [&counters, &cpus.path().join("cpu1")] {
+            std::fs::create_dir_all(folder).expect("a folder");
+        }
+        assert_eq!(thermal_counters(cpus.path()), [counters.display().to_string()]);
+    }
 }

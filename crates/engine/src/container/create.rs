@@ -118,7 +118,7 @@ impl Engine {
     }
 
     pub(super) fn fill_defaults(&self, host: &mut HostConfig) {
-        self.current_config().defaults.fill_at_create(host);
+        self.current_config().defaults.fill_at_create(host, self.inner.cgroups.is_unified());
         let defaults = &self.inner.config.log_defaults;
         let log = host.log_config.get_or_insert_with(HostConfigLogConfig::default);
         let driver = log.typ.get_or_insert_default();

@@ -1,13 +1,15 @@
 //! Finds the real destination of a mount by following links in the image and in earlier mounts.
 //!
 //! Links are followed as a process in the container would follow them. They may lead to a path that does not exist yet,
-//! which Docker creates. The result is a path without links. The runtime looks it up again below the container's root,
-//! so a link that changes in between leads elsewhere in the container, but never out of it.
+//! which Docker creates. The result is a path without links. Where another container could add one before the mount is
+//! made, the shim follows none (`shim::late_mounts`).
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Component, Path, PathBuf};
+
+use nix::sys::statfs::{PROC_SUPER_MAGIC, statfs};
 
 use crate::rootfs::Root;
 
@@ -102,15 +104,23 @@ fn names(path: &Path) -> impl Iterator<Item = OsString> + '_ {
     })
 }
 
-/// Why nothing may be mounted on this destination, in runc's words. A container that replaces parts of `/proc` could
-/// make the runtime believe that its confinement is in force.
-pub(super) fn refusal_in_proc(destination: &Path) -> Option<String> {
-    let is_below = destination != Path::new("/proc") && destination.starts_with("/proc");
-    if !is_below || REPLACEABLE_IN_PROC.iter().any(|path| destination == Path::new(path)) {
-        return None;
-    }
-    let shown = destination.display();
-    Some(format!("\"{shown}\" cannot be mounted because it is inside /proc"))
+/// Why a mount may not have this real destination, in runc's words. A container that replaces `/proc` or a part of it
+/// could make the runtime believe that its confinement is in force. A mount on the root would replace `/dev` too.
+pub(super) fn refusal(destination: &Path, is_procfs: impl FnOnce() -> bool) -> Option<String> {
+    let why = if destination == Path::new("/") {
+        "it is the container's root"
+    } else if destination == Path::new("/proc") {
+        (!is_procfs()).then_some("it is not of type proc")?
+    } else {
+        let is_replaceable = REPLACEABLE_IN_PROC.iter().any(|path| destination == Path::new(path));
+        (destination.starts_with("/proc") && !is_replaceable).then_some("it is inside /proc")?
+    };
+    Some(format!("\"{}\" cannot be mounted because {why}", destination.display()))
+}
+
+/// Whether a path of the host is in a procfs.
+pub(super) fn is_procfs(path: &Path) -> bool {
+    statfs(path).is_ok_and(|status| status.filesystem_type() == PROC_SUPER_MAGIC)
 }
 
 #[cfg(test)]
@@ -150,11 +160,14 @@ mod tests {
 
     #[test]
     fn only_some_files_of_proc_can_be_replaced() {
-        for path in ["/proc", "/proc/meminfo", "/proc/sys/kernel/ns_last_pid", "/processes/x"] {
-            assert_eq!(refusal_in_proc(Path::new(path)), None);
+        for path in ["/proc/meminfo", "/proc/sys/kernel/ns_last_pid", "/processes/x"] {
+            assert_eq!(refusal(Path::new(path), || false), None);
         }
-        for path in ["/proc/self", "/proc/sys", "/proc/meminfo/x"] {
-            assert!(refusal_in_proc(Path::new(path)).is_some(), "{path}");
+        for path in ["/", "/proc/self", "/proc/sys", "/proc/meminfo/x"] {
+            assert!(refusal(Path::new(path), || true).is_some(), "{path}");
         }
+        let on_proc = |source: &str| refusal(Path::new("/proc"), || is_procfs(Path::new(source)));
+        assert_eq!(on_proc("/proc"), None);
+        assert!(on_proc("/").is_some_and(|why| why.ends_with("it is not of type proc")));
     }
 }

@@ -24,7 +24,7 @@ impl Defaults {
     pub(super) fn fill(&self, mut host: HostConfig) -> HostConfig {
         let privileged = spec::is_privileged(&host);
         if matches!(host.cgroupns_mode, None | Some(HostConfigCgroupnsModeEnum::EMPTY)) {
-            host.cgroupns_mode = Some(match self.private_cgroup && !privileged {
+            host.cgroupns_mode = Some(match self.private_cgroup {
                 true => HostConfigCgroupnsModeEnum::PRIVATE,
                 false => HostConfigCgroupnsModeEnum::HOST,
             });
@@ -89,7 +89,7 @@ mod tests {
         assert!(shown.readonly_paths.expect("paths").contains(&"/proc/sys".to_owned()));
 
         let shown = defaults.fill(HostConfig { privileged: Some(true), ..sent });
-        assert_eq!(shown.cgroupns_mode, Some(HostConfigCgroupnsModeEnum::HOST));
+        assert_eq!(shown.cgroupns_mode, Some(HostConfigCgroupnsModeEnum::PRIVATE));
         assert_eq!((shown.masked_paths, shown.readonly_paths), (None, None));
         assert_eq!(shown.security_opt, Some(vec!["label=disable".to_owned()]));
     }

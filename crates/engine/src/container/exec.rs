@@ -373,7 +373,8 @@ fn write_folder(
         stdin_once: true,
         attachers: u32::from(!detach),
         working_dir: Some(working_dir),
-        own_dev: Vec::new(),
+        late_mounts: Vec::new(),
+        start_hooks: Vec::new(),
         loopback: false,
         ..shim
     };

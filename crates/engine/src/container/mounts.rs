@@ -277,7 +277,8 @@ impl Engine {
             let wanted = mount.destination.display().to_string();
             mount.destination =
                 destinations.add(&mount.destination, source).map_err(io_error(&wanted))?;
-            if let Some(why) = destination::refusal_in_proc(&mount.destination) {
+            let is_procfs = || source.is_some_and(destination::is_procfs);
+            if let Some(why) = destination::refusal(&mount.destination, is_procfs) {
                 return Err(Error::invalid(format!(
                     "error mounting to rootfs at \"{wanted}\": {why}"
                 )));

@@ -1,8 +1,10 @@
-//! `--device` with a path outside `/dev`, which libcontainer refuses. As with runc, the node becomes a file of the
-//! container's own layer.
+//! The device nodes that libcontainer can't create.
+//!
+//! It refuses a path outside `/dev`. As with runc, such a node becomes a file of the container's own layer. In a bind, it
+//! would follow a link that another container puts in its way, on the host.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag};
@@ -16,7 +18,7 @@ use crate::rootfs::Root;
 
 /// Takes those devices out of the specification, and creates them in the root of a container that does not run.
 pub(super) fn create(specification: &mut Spec, root: &Root) -> Result<()> {
-    let path_of = |device: &LinuxDevice| Path::new("/").join(inside(device.path()));
+    create_in_binds(specification)?;
     let all = specification.linux_mut().as_mut().and_then(|linux| linux.devices_mut().as_mut());
     let Some(all) = all else { return Ok(()) };
     let outside: Vec<_> = all.extract_if(.., |one| !path_of(one).starts_with("/dev")).collect();
@@ -30,6 +32,34 @@ pub(super) fn create(specification: &mut Spec, root: &Root) -> Result<()> {
         create_node(device, &path, root).map_err(io_error(what))?;
     }
     Ok(())
+}
+
+/// Takes the devices below `/dev` that lie in a bind out of the specification, and creates those that it lacks.
+fn create_in_binds(specification: &mut Spec) -> Result<()> {
+    let binds = specification.mounts().iter().flatten().filter_map(|mount| {
+        let is_bind = mount.typ().as_deref() == Some("bind");
+        let source = mount.source().clone().filter(|source| is_bind && source.is_dir())?;
+        mount.destination().starts_with("/dev").then(|| (mount.destination().clone(), source))
+    });
+    let binds: Vec<_> = binds.collect();
+    let all = specification.linux_mut().as_mut().and_then(|linux| linux.devices_mut().as_mut());
+    let Some(all) = all else { return Ok(()) };
+    for (destination, source) in binds {
+        for device in all.extract_if(.., |one| path_of(one).starts_with(&destination)) {
+            let path = path_of(&device);
+            let below = Path::new("/").join(path.strip_prefix(&destination).unwrap_or(&path));
+            let created = Root::open(&source).and_then(|root| match root.is_file(&below) {
+                true => Ok(()),
+                false => create_node(&device, &below, &root),
+            });
+            created.map_err(io_error(format!("error creating device {}", path.display())))?;
+        }
+    }
+    Ok(())
+}
+
+fn path_of(device: &LinuxDevice) -> PathBuf {
+    Path::new("/").join(inside(device.path()))
 }
 
 fn create_node(device: &LinuxDevice, path: &Path, root: &Root) -> io::Result<()> {

@@ -59,7 +59,7 @@ impl Security {
     ) -> Result<Option<LinuxSeccomp>> {
         match self.seccomp.as_deref() {
             Some("unconfined") => Ok(None),
-            _ if privileged => Ok(None),
+            None if privileged => Ok(None),
             None => seccomp::default_profile(kept).map(Some),
             Some(profile) => seccomp::parse(profile, kept).map(Some),
         }

@@ -22,7 +22,7 @@ use crate::rootfs::Root;
 use crate::shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig};
 use crate::spec::mounts::ResolvedMount;
 use crate::spec::{self, NetworkNamespace, SpecInput, capabilities, devices, user};
-use crate::{apparmor, cdi, record_file, seccomp, timestamp};
+use crate::{apparmor, base_layer, cdi, record_file, seccomp, timestamp};
 
 /// An exit record is smaller than this.
 const EXIT_RECORD_BYTES: usize = 256;
@@ -175,6 +175,7 @@ impl Engine {
     ) -> Result<()> {
         let in_root = |e| io_error("reading the container's root")(e);
         let root = Root::open(rootfs).map_err(in_root)?;
+        base_layer::clear_kernel_folders(rootfs).map_err(in_root)?;
         self.check_memory_files(record, &root)?;
         let host = &record.host;
         let shared = self.share_namespaces(record)?;
@@ -246,7 +247,12 @@ impl Engine {
         })?;
         shared.apply(&mut specification);
         edits.apply(&mut specification);
+        let mut late_mounts = spec::mounts::user_mounts(&own_dev)?;
+        let mut start_hooks = None;
         if runtime.is_none() {
+            let hooks = specification.hooks_mut().as_mut();
+            start_hooks = hooks.and_then(|hooks| hooks.start_container_mut().take());
+            late_mounts.extend(spec::mounts::take_nested(&mut specification));
             super::root_devices::create(&mut specification, &root)?;
         }
         self.grant_realtime(&cgroup, host)?;
@@ -296,7 +302,8 @@ impl Engine {
             },
             ends_with_attachers: attachers == Attachers::Owner,
             working_dir: Some(working_dir.clone()),
-            own_dev: spec::mounts::user_mounts(&own_dev)?,
+            late_mounts,
+            start_hooks: start_hooks.unwrap_or_default(),
             loopback,
             host_executable: Some(self.inner.executable.original().clone()),
         };

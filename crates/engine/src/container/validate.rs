@@ -29,6 +29,7 @@ pub(crate) fn check(
     }
     check_text(config)?;
     check_host_name(config, host)?;
+    check_lines(config, host)?;
     dns_settings::check(host)?;
     health::check(config)?;
     check_limits(host)?;
@@ -127,6 +128,26 @@ fn check_host_name(config: &ContainerConfig, host: &HostConfig) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Checks the names that become parts of lines in `/etc/hosts` and `/etc/hostname`.
+fn check_lines(config: &ContainerConfig, host: &HostConfig) -> Result<()> {
+    let names = [
+        ("hostname", config.hostname.as_slice()),
+        ("domain name", config.domainname.as_slice()),
+        ("add-host", host.extra_hosts.as_deref().unwrap_or_default()),
+        ("link", host.links.as_deref().unwrap_or_default()),
+    ];
+    for (what, texts) in names {
+        // A tab separates names, as a space does.
+        if let Some(text) =
+            texts.iter().find(|it| it.contains(|c: char| c.is_control() && c != '\t'))
+        {
+            let why = "it contains a line end or another control character";
+            return Err(Error::invalid(format!("invalid {what} {text:?}: {why}")));
+        }
+    }
+    Ok(())
 }
 
 fn check_text(config: &ContainerConfig) -> Result<()> {

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use libcontainer::oci_spec::runtime::{Mount, Process, Spec};
+use libcontainer::oci_spec::runtime::{Hook, Mount, Process, Spec};
 use serde::{Deserialize, Serialize};
 
 use crate::executable::HostFile;
@@ -82,9 +82,12 @@ pub struct ShimConfig {
     /// in the specification.
     #[serde(default)]
     pub working_dir: Option<PathBuf>,
-    /// The user's mounts at and below `/dev`, if `/dev` itself is one.
+    /// The mounts that the shim makes itself, which `config.json` lacks.
     #[serde(default)]
-    pub own_dev: Vec<Mount>,
+    pub late_mounts: Vec<Mount>,
+    /// The `startContainer` hooks that the shim runs itself, which `config.json` lacks.
+    #[serde(default)]
+    pub start_hooks: Vec<Hook>,
     /// Whether to bring the loopback interface up.
     pub loopback: bool,
     /// The executable that the monitor runs from: this one, under a name that keeps the file busy.

@@ -1,15 +1,12 @@
 //! The open files that one program passes to the next: the standard streams and nothing else.
 //!
-//! Otherwise, files that a daemon or a library opened without close-on-exec would reach the programs of containers.
+//! Otherwise, files that a daemon or a library has opened would be within the reach of containers.
 #![expect(
     unsafe_code,
     reason = "close_range(2) has no safe wrapper; each block states why it is sound"
 )]
 
-use std::io;
 use std::os::fd::RawFd;
-
-use nix::errno::Errno;
 
 /// The first descriptor after the standard streams.
 const FIRST: RawFd = 3;
@@ -18,25 +15,31 @@ const LAST_LOOKED_AT: RawFd = 1 << 16;
 
 /// Closes every file except the standard streams. Only for a process that has not opened any files itself.
 pub(super) fn close_inherited() {
-    if close_range(0).is_err() {
-        for fd in FIRST..LAST_LOOKED_AT {
+    close_all_but(&[]);
+}
+
+/// Closes every file except the standard streams and `kept`. The caller must not use or drop any other afterwards, so it
+/// must end in an exec or an exit.
+///
+/// Close-on-exec is not enough: until the exec, a path of the container can lead through `/proc/self/fd` into any folder
+/// that is open.
+pub(super) fn close_all_but(kept: &[RawFd]) {
+    let mut kept = kept.to_vec();
+    kept.sort_unstable();
+    let mut first = FIRST;
+    for fd in kept.into_iter().filter(|fd| *fd >= FIRST) {
+        close_range(first, fd - 1);
+        first = fd + 1;
+    }
+    close_range(first, RawFd::MAX);
+}
+
+fn close_range(first: RawFd, last: RawFd) {
+    // SAFETY: the call takes integers. Nothing in this single-threaded process uses a closed descriptor afterwards: see
+    // the callers' documentation.
+    if first <= last && unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) } < 0 {
+        for fd in first..=last.min(LAST_LOOKED_AT) {
             let _ = nix::unistd::close(fd);
         }
     }
-}
-
-/// Makes the next `execve` close every file except the standard streams.
-pub(super) fn keep_from_next_program() {
-    if close_range(libc::CLOSE_RANGE_CLOEXEC).is_err() {
-        for fd in FIRST..LAST_LOOKED_AT {
-            let _ = super::sys::set_cloexec(fd, true);
-        }
-    }
-}
-
-fn close_range(flags: libc::c_uint) -> io::Result<()> {
-    // SAFETY: the call takes integers. Nothing in this single-threaded process uses a closed descriptor afterwards: see
-    // the callers' documentation.
-    let result = unsafe { libc::syscall(libc::SYS_close_range, FIRST, libc::c_uint::MAX, flags) };
-    Errno::result(result).map(drop).map_err(io::Error::from)
 }

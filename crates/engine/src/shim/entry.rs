@@ -4,7 +4,8 @@
 //! container's own.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
+use std::os::fd::RawFd;
 use std::path::Path;
 
 use libcontainer::oci_spec::runtime::Spec;
@@ -14,10 +15,11 @@ use super::bundle::{SECCOMP_FILE, ShimConfig};
 use super::cgroup_view::CgroupView;
 use super::executor::{ContainerExecutor, lower};
 use super::failure::{Failure, internal};
-use super::own_dev::OwnDev;
+use super::late_mounts::LateMounts;
 use super::propagation::Propagation;
-use super::{keyring, runtime, sys};
-use crate::cgroup::CgroupLayout;
+use super::start_hooks::StartHooks;
+use super::{descriptors, keyring, labels, runtime, streams, sys, working_dir};
+use crate::cgroup::{CgroupLayout, Entrance};
 
 /// The namespaces of a container. The mount namespace comes last, since files on the host must be opened before.
 const NAMESPACES: [(&str, CloneFlags); 6] = [
@@ -33,7 +35,7 @@ const NAMESPACES: [(&str, CloneFlags); 6] = [
 pub(super) struct Entry {
     spec: Box<Spec>,
     executor: ContainerExecutor,
-    cgroups: Vec<File>,
+    cgroups: Vec<Entrance>,
 }
 
 impl Entry {
@@ -43,11 +45,12 @@ impl Entry {
         let executor = ContainerExecutor {
             capabilities: config.capabilities,
             filters: runtime::read_filters().map_err(|e| internal(SECCOMP_FILE, e))?,
-            init: false,
+            init: None,
             loopback: false,
             cgroup_view: CgroupView::default(),
             propagation: Propagation::default(),
-            own_dev: OwnDev::default(),
+            late_mounts: LateMounts::default(),
+            start_hooks: StartHooks::default(),
             working_dir: config.working_dir(&spec),
             failure_pipe: -1,
         };
@@ -57,28 +60,31 @@ impl Entry {
             libcontainer::apparmor::apply_profile(profile)
                 .map_err(|e| internal("AppArmor profile", io::Error::other(e)))?;
         }
-        crate::selinux::label_next_program(&spec).map_err(|e| internal("SELinux label", e))?;
+        labels::label_next_program(&spec).map_err(|e| internal("SELinux label", e))?;
         let score = process.and_then(|process| process.oom_score_adj());
         fs::write("/proc/self/oom_score_adj", score.unwrap_or(0).to_string())
             .map_err(|e| internal("OOM score", e))?;
         let cgroup = spec.linux().as_ref().and_then(|linux| linux.cgroups_path().clone());
         let layout = CgroupLayout::detect().map_err(|e| internal("cgroups", e))?;
-        let cgroups = layout.entrances(&cgroup.unwrap_or_default());
+        let cgroups = layout.entrances(&cgroup.unwrap_or_default(), pid);
         let cgroups = cgroups.map_err(|e| internal("cgroups", e))?;
         join(pid, &config.id)?;
         Ok(Self { spec: Box::new(spec), executor, cgroups })
     }
 
-    /// Executes the program in place of this process; returns only on failure. `before` runs after the change of user,
-    /// which resets some attributes of the process.
-    pub(super) fn execute(self, before: impl FnOnce() -> io::Result<()>) -> Failure {
+    /// Executes the program in place of this process, or reports the failure to the pipe. `before` runs after the change
+    /// of user, which resets some attributes of the process.
+    pub(super) fn execute(self, failure_pipe: RawFd, before: impl FnOnce() -> io::Result<()>) -> ! {
         let Self { spec, executor, cgroups } = self;
-        let ready = enter_cgroups(cgroups)
+        let entered = enter_cgroups(cgroups);
+        descriptors::close_all_but(&[failure_pipe]);
+        let ready = entered
+            .and_then(|()| streams::replace_null_input().map_err(|e| internal("streams", e)))
             .and_then(|()| assume(&spec, &executor.working_dir))
             .and_then(|()| before().map_err(|e| internal("process", e)));
         match ready {
-            Ok(()) => executor.execute(&spec),
-            Err(failure) => failure,
+            Ok(()) => ContainerExecutor { failure_pipe, ..executor }.execute(&spec),
+            Err(failure) => failure.report(failure_pipe),
         }
     }
 }
@@ -111,11 +117,8 @@ fn join(pid: i32, id: &str) -> Result<(), Failure> {
 }
 
 /// Enters the container's cgroups in the command's process, so that only it counts against their limits.
-fn enter_cgroups(cgroups: Vec<File>) -> Result<(), Failure> {
-    for mut procs in cgroups {
-        procs.write_all(b"0").map_err(|e| internal("cgroups", e))?;
-    }
-    Ok(())
+fn enter_cgroups(cgroups: Vec<Entrance>) -> Result<(), Failure> {
+    cgroups.into_iter().try_for_each(Entrance::enter).map_err(|e| internal("cgroups", e))
 }
 
 /// Applies the directory, limits and user of the container's own process. Capabilities stay until the executor has
@@ -138,7 +141,7 @@ fn assume(spec: &Spec, working_dir: &Path) -> Result<(), Failure> {
     sys::keep_capabilities().map_err(failed("capabilities"))?;
     nix::unistd::setuid(nix::unistd::Uid::from_raw(user.uid())).map_err(of_nix("user"))?;
     sys::raise_capabilities().map_err(failed("capabilities"))?;
-    std::env::set_current_dir(working_dir).map_err(|error| {
+    working_dir::enter_existing(working_dir).map_err(|error| {
         let (path, why) = (working_dir.display(), lower(&error));
         let message = format!("chdir to cwd (\"{path}\") set in config.json failed: {why}");
         Failure { exit_code: 126, message }

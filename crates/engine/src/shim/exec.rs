@@ -9,7 +9,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{IntoRawFd as _, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
@@ -63,10 +63,8 @@ fn enter(config: &ShimConfig, command: ExecCommand) -> Result<Launched, Failure>
     let (failure_read, failure_write) = pipe()?;
     let Some(helper) = sys::fork().map_err(|e| internal("fork", e))? else {
         drop((ours, pid_read, failure_read));
-        let failure = start_sibling(spec, config, command.pid, theirs, pid_write);
-        let text = format!("{}\n{}", failure.exit_code, failure.message);
-        let _ = File::from(failure_write).write_all(text.as_bytes());
-        std::process::exit(1)
+        let failures = failure_write.into_raw_fd();
+        start_sibling(spec, config, command.pid, theirs, pid_write, failures).report(failures)
     };
     drop((theirs, pid_write, failure_write));
     let mut pid = String::new();
@@ -93,6 +91,7 @@ fn start_sibling(
     container: i32,
     streams: [OwnedFd; 3],
     pid_write: OwnedFd,
+    failure_pipe: RawFd,
 ) -> Failure {
     let entry = match Entry::join(spec, config, container) {
         Ok(entry) => entry,
@@ -107,7 +106,7 @@ fn start_sibling(
         Ok(None) => {
             drop(pid_write);
             match take_streams(&streams, config.tty) {
-                Ok(()) => entry.execute(|| Ok(())),
+                Ok(()) => entry.execute(failure_pipe, || Ok(())),
                 Err(error) => internal("streams", error),
             }
         }

@@ -1,14 +1,16 @@
 //! The last steps inside the container before it executes its own program: capabilities, seccomp, exec.
 //!
 //! libcontainer calls this with all capabilities (its spec names none), because installing a seccomp filter without
-//! `no_new_privileges` requires CAP_SYS_ADMIN. So the order is: install the filter, drop the capabilities, execute the
-//! program. A failure is sent through a pipe that a successful exec closes, so the launcher gets the error of execve
-//! itself.
+//! `no_new_privileges` requires CAP_SYS_ADMIN. So the order is: close the runtime's files, install the filter, drop the
+//! capabilities, look up the program, execute it.
+//!
+//! A failure is sent through a pipe that a successful exec closes, so the launcher gets the error of execve itself.
 
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::fs::Permissions;
-use std::io::{self, Write};
+use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -19,8 +21,11 @@ use libcontainer::workload::{
 
 use super::cgroup_view::CgroupView;
 use super::failure::Failure;
-use super::own_dev::OwnDev;
+use super::labels::{self, Transition};
+use super::late_mounts::LateMounts;
 use super::propagation::Propagation;
+use super::start_hooks::StartHooks;
+use super::sys::CommandLine;
 use super::{descriptors, init, streams, sys, working_dir};
 
 /// The launcher's settings for the steps before exec.
@@ -30,36 +35,27 @@ pub(super) struct ContainerExecutor {
     pub capabilities: u64,
     /// Seccomp filters, each a program for the kernel, installed in order.
     pub filters: Vec<Vec<u8>>,
-    /// Whether to stay as PID 1 and run the program as a child.
-    pub init: bool,
+    /// Set if this process stays as PID 1, under the name of an init, and runs the program as a child.
+    pub init: Option<CommandLine>,
     /// Whether to bring the loopback interface up.
     pub loopback: bool,
     /// The remaining changes to its cgroup mounts.
     pub cgroup_view: CgroupView,
     /// How its binds propagate mounts.
     pub propagation: Propagation,
-    /// The user's mounts at and below `/dev`, if `/dev` itself is one.
-    pub own_dev: OwnDev,
+    /// The mounts that libcontainer does not make.
+    pub late_mounts: LateMounts,
+    /// The hooks to run before the program.
+    pub start_hooks: StartHooks,
     /// The program's working directory.
     pub working_dir: PathBuf,
     /// The descriptor of the pipe for the failure.
-    pub failure_pipe: i32,
+    pub failure_pipe: RawFd,
 }
 
 impl Executor for ContainerExecutor {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
-        let failure = match self.prepare(spec) {
-            Ok(command) if self.init => init::run(&command.args, || self.enter(&command)),
-            Ok(command) => self.enter(&command),
-            Err(failure) => failure,
-        };
-        let mut pipe = std::fs::File::from(sys::adopt_fd(self.failure_pipe));
-        let text = format!("{}\n{}", failure.exit_code, failure.message);
-        if pipe.write_all(text.as_bytes()).is_err() {
-            return Err(ExecutorError::Other(failure.message));
-        }
-        drop(pipe);
-        std::process::exit(failure.exit_code)
+        self.execute(spec)
     }
 
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
@@ -72,8 +68,8 @@ impl Executor for ContainerExecutor {
         }
         self.cgroup_view.apply().map_err(failed("cgroup mounts"))?;
         self.propagation.apply().map_err(failed("mount propagation"))?;
-        self.own_dev.apply().map_err(failed("mounting /dev"))?;
-        crate::selinux::label_next_program(spec).map_err(failed("SELinux label"))?;
+        self.late_mounts.apply().map_err(failed("error mounting"))?;
+        labels::label_next_program(spec).map_err(failed("SELinux label"))?;
         working_dir::enter(&self.working_dir).map_err(failed("working directory"))
     }
 
@@ -105,9 +101,14 @@ struct Command {
 }
 
 impl ContainerExecutor {
-    /// Executes the program of a specification whose other settings are already in effect; returns only on failure.
-    pub(super) fn execute(&self, spec: &Spec) -> Failure {
-        self.prepare(spec).map_or_else(|failure| failure, |command| self.enter(&command))
+    /// Executes the program of a specification whose other settings are already in effect, or reports the failure.
+    pub(super) fn execute(&self, spec: &Spec) -> ! {
+        let failure = match (self.prepare(spec), self.init) {
+            (Ok(command), Some(own)) => init::run(own, &command.args, || self.enter(&command)),
+            (Ok(command), None) => self.enter(&command),
+            (Err(failure), _) => failure,
+        };
+        failure.report(self.failure_pipe)
     }
 
     fn prepare(&self, spec: &Spec) -> Result<Command, Failure> {
@@ -115,6 +116,13 @@ impl ContainerExecutor {
         let args = process.and_then(|p| p.args().clone()).unwrap_or_default();
         let env = process.and_then(|p| p.env().clone()).unwrap_or_default();
         let name = args.first().cloned().unwrap_or_default();
+        let unconfined = |e| system("confining the init", &e);
+        let transition = self.init.map(|_| Transition::open(spec)).transpose();
+        let transition = transition.map_err(unconfined)?.unwrap_or_default();
+        let kept: Vec<RawFd> = transition.descriptors().chain([self.failure_pipe]).collect();
+        descriptors::close_all_but(&kept);
+        // The change of user has reset this to the host's setting for set-user-ID programs.
+        sys::become_undumpable().map_err(|e| system("dumpable", &e))?;
         streams::take_ownership();
         for filter in &self.filters {
             sys::install_seccomp(filter)
@@ -122,6 +130,8 @@ impl ContainerExecutor {
         }
         sys::limit_capabilities(self.capabilities)
             .map_err(|e| system("dropping capabilities", &e))?;
+        transition.apply().map_err(unconfined)?;
+        self.start_hooks.run(&env)?;
         let path = find_executable(&name, &env)?;
         Ok(Command {
             path: c_string(path.to_string_lossy().as_ref())?,
@@ -133,7 +143,6 @@ impl ContainerExecutor {
 
     fn enter(&self, command: &Command) -> Failure {
         sys::reset_signals();
-        descriptors::keep_from_next_program();
         let error = sys::execve(&command.path, &command.args, &command.env);
         let shown = command.path.to_string_lossy();
         match error.raw_os_error() {

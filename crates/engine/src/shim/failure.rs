@@ -1,8 +1,8 @@
 //! Why a container could not be launched, and how the launcher learns it from the executor.
 
 use std::fs::File;
-use std::io::{self, Read};
-use std::os::fd::OwnedFd;
+use std::io::{self, Read, Write as _};
+use std::os::fd::{OwnedFd, RawFd};
 
 /// Why the container's program could not be executed, with Docker's exit code for it.
 pub(super) struct Failure {
@@ -10,6 +10,16 @@ pub(super) struct Failure {
     pub exit_code: i32,
     /// The message of Docker's runtime.
     pub message: String,
+}
+
+impl Failure {
+    /// Sends the failure to the launcher, and ends this process without running destructors.
+    pub(super) fn report(self, pipe: RawFd) -> ! {
+        let text = format!("{}\n{}", self.exit_code, self.message);
+        // If the launcher is gone, nobody needs the report.
+        let _ = File::from(super::sys::adopt_fd(pipe)).write_all(text.as_bytes());
+        std::process::exit(self.exit_code)
+    }
 }
 
 /// Reads the executor's failure from the pipe. An empty pipe means that exec succeeded.

@@ -10,13 +10,18 @@ use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill, sigprocmask};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
+use super::descriptors;
 use super::failure::Failure;
-use super::{descriptors, sys};
+use super::sys::{self, CommandLine};
 
 /// Forks. The child executes the program with `enter`, which returns only on failure. PID 1 never returns from here,
 /// unless the fork fails.
-pub(super) fn run(program: &[CString], enter: impl FnOnce() -> Failure) -> Failure {
-    name_process(program);
+pub(super) fn run(
+    command_line: CommandLine,
+    program: &[CString],
+    enter: impl FnOnce() -> Failure,
+) -> Failure {
+    name_process(command_line, program);
     // Docker's init is a program of its own, so its exec has this effect.
     if !nix::unistd::geteuid().is_root()
         && let Err(error) = sys::clear_capabilities()
@@ -40,12 +45,11 @@ pub(super) fn run(program: &[CString], enter: impl FnOnce() -> Failure) -> Failu
 }
 
 /// Makes PID 1 appear as Docker's init instead of the shim with its host paths. The child's own exec undoes it.
-fn name_process(program: &[CString]) {
+fn name_process(command_line: CommandLine, program: &[CString]) {
     sys::set_name(c"docker-init");
     let arguments: Vec<&CStr> =
         [c"/sbin/docker-init", c"--"].into_iter().chain(program.iter().map(|a| &**a)).collect();
-    // This fails only if the user has replaced /proc, and the container runs anyway.
-    let _ = sys::set_command_line(&arguments);
+    sys::set_command_line(command_line, &arguments);
 }
 
 fn supervise(child: Pid, signals: &SigSet) -> ! {

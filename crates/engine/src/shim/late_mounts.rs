@@ -1,85 +1,155 @@
-//! `-v /dev:/dev`: a container that uses a folder of the host as `/dev` instead of a fresh one.
+//! The mounts that the shim makes itself, once the container is otherwise complete.
 //!
-//! libcontainer adds its own nodes and links to whatever is mounted there, even to the host's `/dev`. So it gets a
-//! fresh one as usual, and the user's mounts replace it once the container is otherwise complete.
+//! - A mount inside a bind or a volume. Another container may put a link in its way, and libcontainer would follow that
+//!   onto `/` or `/proc`. Here no link is followed.
+//! - `-v /dev:/dev` and the mounts below it. libcontainer adds its own nodes and links to whatever is mounted there, even
+//!   to the host's `/dev`. So it gets a fresh one as usual, which the user's then replaces.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Component, Path};
 use std::sync::Arc;
 
-use libcontainer::oci_spec::runtime::Mount;
+use libcontainer::oci_spec::runtime::{Mount, Spec};
+use libcontainer::rootfs::utils::parse_mount;
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, openat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
+use nix::unistd::{Gid, Uid, fchdir, setfsgid, setfsuid};
 
-use super::propagation::{self, Bind};
+use super::{propagation, sys};
 
 const DEV: &str = "/dev";
 const CONSOLE: &str = "/dev/console";
 
-/// The mounts at and below `/dev`, parents before children.
+/// The mounts, parents before children.
 #[derive(Clone, Default)]
-pub(super) struct OwnDev {
-    mounts: Vec<Place>,
+pub(super) struct LateMounts {
+    /// Each with the clone of its source, unless it is a tmpfs.
+    mounts: Vec<(Mount, Option<Arc<OwnedFd>>)>,
     /// Whether to mount the container's terminal as its console.
     tty: bool,
+    /// The SELinux label of a tmpfs.
+    label: Option<String>,
 }
 
-#[derive(Clone)]
-enum Place {
-    Bind { bind: Bind, tree: Arc<OwnedFd> },
-    Tmpfs(Mount),
+/// What to create where a mount point is missing.
+#[derive(Clone, Copy)]
+enum Missing {
+    Folder,
+    File,
+    Nothing,
 }
 
-impl OwnDev {
+impl LateMounts {
     /// Opens the sources, in the host's mount namespace.
-    pub(super) fn open(mounts: &[Mount], tty: bool) -> io::Result<Self> {
-        let mounts = mounts.iter().map(|mount| match mount.source() {
-            Some(source) if mount.typ().as_deref() == Some("bind") => {
-                let options = mount.options().as_deref().unwrap_or_default();
-                let tree = Arc::new(propagation::clone_source(source, options)?);
-                Ok(Place::Bind { bind: Bind::new(mount), tree })
-            }
-            _ => Ok(Place::Tmpfs(mount.clone())),
+    pub(super) fn open(mounts: &[Mount], tty: bool, spec: &Spec) -> io::Result<Self> {
+        let mounts = mounts.iter().map(|mount| {
+            let source = mount.source().as_ref().filter(|_| mount.typ().as_deref() == Some("bind"));
+            let options = mount.options().as_deref().unwrap_or_default();
+            let tree = source.map(|source| propagation::clone_source(source, options));
+            Ok((mount.clone(), tree.transpose()?.map(Arc::new)))
         });
-        Ok(Self { mounts: mounts.collect::<io::Result<_>>()?, tty })
+        let label = spec.linux().as_ref().and_then(|linux| linux.mount_label().clone());
+        Ok(Self { mounts: mounts.collect::<io::Result<_>>()?, tty, label })
     }
 
-    /// Replaces the fresh `/dev`, inside the container and with all capabilities.
+    /// Makes the mounts, inside the container and with all capabilities. Changes the working directory.
     pub(super) fn apply(&self) -> io::Result<()> {
         if self.mounts.is_empty() {
             return Ok(());
         }
-        let console = self.tty.then(|| propagation::clone_mount(Path::new(CONSOLE))).transpose()?;
-        umount2(DEV, MntFlags::MNT_DETACH)?;
-        for place in &self.mounts {
-            match place {
-                Place::Bind { bind, tree } => bind.put(tree)?,
-                Place::Tmpfs(tmpfs) => mount_tmpfs(tmpfs)?,
-            }
+        // This process has the container's user already, but mount points belong to root.
+        let (user, group) = (setfsuid(Uid::from_raw(0)), setfsgid(Gid::from_raw(0)));
+        let mounted = self.mount_all();
+        let _ = (setfsuid(user), setfsgid(group));
+        // A change from root to another user clears the capabilities that concern files.
+        mounted.and(sys::raise_capabilities())
+    }
+
+    fn mount_all(&self) -> io::Result<()> {
+        let mut console = None;
+        if self.mounts.iter().any(|(mount, _)| mount.destination() == Path::new(DEV)) {
+            console = self.tty.then(|| propagation::clone_mount(Path::new(CONSOLE))).transpose()?;
+            umount2(DEV, MntFlags::MNT_DETACH)?;
         }
-        match console {
-            Some(console) if File::open(CONSOLE).is_ok() => {
-                propagation::put(&console, Path::new(CONSOLE))
-            }
-            _ => Ok(()),
+        for (mount, tree) in &self.mounts {
+            let mounted = match tree {
+                Some(tree) => mount_tree(mount, tree),
+                None => mount_tmpfs(mount, self.label.as_deref()),
+            };
+            let destination = mount.destination().display();
+            mounted.map_err(|e| io::Error::new(e.kind(), format!("\"{destination}\": {e}")))?;
         }
+        console.map_or(Ok(()), |terminal| mount_console(&terminal))
     }
 }
 
-fn mount_tmpfs(tmpfs: &Mount) -> io::Result<()> {
-    let mut flags = MsFlags::empty();
-    let mut data = Vec::new();
-    for option in tmpfs.options().iter().flatten() {
-        match option.as_str() {
-            "ro" => flags |= MsFlags::MS_RDONLY,
-            "noexec" => flags |= MsFlags::MS_NOEXEC,
-            "nosuid" => flags |= MsFlags::MS_NOSUID,
-            "nodev" => flags |= MsFlags::MS_NODEV,
-            "rprivate" | "rw" | "exec" | "suid" | "dev" => {}
-            other => data.push(other),
+fn mount_tree(mount: &Mount, tree: &OwnedFd) -> io::Result<()> {
+    let is_folder = fstat(tree)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
+    let missing = if is_folder { Missing::Folder } else { Missing::File };
+    propagation::attach(tree, &mount_point(mount.destination(), missing)?)?;
+    propagation::set_on_tree(tree, mount)
+}
+
+fn mount_tmpfs(tmpfs: &Mount, label: Option<&str>) -> io::Result<()> {
+    let mut options = parse_mount(tmpfs).map_err(io::Error::other)?;
+    options.data.extend(label.map(|label| format!("context=\"{label}\"")));
+    // With one of these flags, the call would only change the propagation of an existing mount.
+    let propagation =
+        MsFlags::MS_PRIVATE | MsFlags::MS_SLAVE | MsFlags::MS_SHARED | MsFlags::MS_UNBINDABLE;
+    let flags = options.flags.bits() & !(propagation | MsFlags::MS_REC).bits();
+    let (flags, data) = (MsFlags::from_bits_retain(flags), options.data.join(","));
+    fchdir(mount_point(tmpfs.destination(), Missing::Folder)?)?;
+    Ok(mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(data.as_str()))?)
+}
+
+/// Mounts the terminal on the console of the user's `/dev`, if that has one.
+fn mount_console(terminal: &OwnedFd) -> io::Result<()> {
+    let Ok(point) = mount_point(Path::new(CONSOLE), Missing::Nothing) else { return Ok(()) };
+    let kind = point.metadata()?.file_type();
+    match kind.is_file() || kind.is_char_device() {
+        true => propagation::attach(terminal, &point),
+        false => Ok(()),
+    }
+}
+
+/// Opens a path that the daemon has found to be free of links.
+fn mount_point(path: &Path, missing: Missing) -> io::Result<File> {
+    let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
+    let mut names = names.map(Component::as_os_str).peekable();
+    let mut place = File::open("/")?;
+    while let Some(name) = names.next() {
+        let missing = match (missing, names.peek()) {
+            (Missing::File, Some(_)) => Missing::Folder,
+            _ => missing,
+        };
+        place = open_entry(&place, name, missing)?;
+        if place.metadata()?.is_symlink() {
+            return Err(io::Error::other(format!("{name:?} has become a symbolic link")));
         }
     }
-    let data = data.join(",");
-    Ok(mount(Some("tmpfs"), tmpfs.destination(), Some("tmpfs"), flags, Some(data.as_str()))?)
+    Ok(place)
+}
+
+fn open_entry(folder: &File, name: &OsStr, missing: Missing) -> io::Result<File> {
+    let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    let open = || openat(folder, name, flags, Mode::empty());
+    let mode = Mode::from_bits_truncate;
+    let created = match (open(), missing) {
+        (Err(Errno::ENOENT), Missing::Folder) => mkdirat(folder, name, mode(0o755)),
+        (Err(Errno::ENOENT), Missing::File) => {
+            mknodat(folder, name, SFlag::S_IFREG, mode(0o644), 0)
+        }
+        (opened, _) => return Ok(opened?.into()),
+    };
+    match created {
+        // Another container may start at the same time.
+        Ok(()) | Err(Errno::EEXIST) => Ok(open()?.into()),
+        Err(error) => Err(error.into()),
+    }
 }

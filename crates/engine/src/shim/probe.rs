@@ -6,8 +6,9 @@
 //! `timeout`; or only `failed <why>`. The command's output goes to standard error. The command is killed when the time
 //! is up, or when this process is killed. If the container has an external runtime, that runtime executes the command.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
+use std::os::fd::{IntoRawFd as _, RawFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -95,10 +96,8 @@ fn spawn(probe: Probe) -> Result<i32, Failure> {
     match sys::fork().map_err(|e| internal("fork", e))? {
         None => {
             drop(read);
-            let failure = become_command(probe);
-            let text = format!("{}\n{}", failure.exit_code, failure.message);
-            let _ = File::from(write).write_all(text.as_bytes());
-            std::process::exit(1)
+            let failures = write.into_raw_fd();
+            become_command(probe, failures).report(failures)
         }
         Some(child) => {
             drop(write);
@@ -111,7 +110,7 @@ fn spawn(probe: Probe) -> Result<i32, Failure> {
 }
 
 /// The child's half; returns only if the program can't be executed, with the reason.
-fn become_command(probe: Probe) -> Failure {
+fn become_command(probe: Probe, failure_pipe: RawFd) -> Failure {
     let streams = nix::unistd::dup2_stdout(io::stderr());
     if let Err(error) = streams.and_then(|()| nix::unistd::setsid().map(drop)) {
         return internal("streams", error.into());
@@ -121,7 +120,7 @@ fn become_command(probe: Probe) -> Failure {
         (Err(failure), _) => failure,
         (Ok(()), Probe::Foreign(arguments)) => execute(&arguments),
         // The change of user resets it.
-        (Ok(()), Probe::Own(entry)) => entry.execute(sys::die_with_parent),
+        (Ok(()), Probe::Own(entry)) => entry.execute(failure_pipe, sys::die_with_parent),
     }
 }
 

@@ -5,6 +5,8 @@
 //! call. Otherwise the binds are unmounted, the last one first, and mounted again one by one with their propagation, as
 //! in runc. A shared bind is mounted from a clone made outside the container, since a slave can't become its master's
 //! peer again. This drops the masks and read-only mounts below its path, which would appear on the host.
+//!
+//! The paths here lie in the container's own root, which no other container can change. `late_mounts` makes the rest.
 
 use std::fs::File;
 use std::io;
@@ -15,14 +17,22 @@ use std::sync::Arc;
 
 use libcontainer::oci_spec::runtime::{Mount, Spec};
 use libcontainer::syscall::linux::{
-    AT_EMPTY_PATH, AT_RECURSIVE, MOUNT_ATTR_RDONLY, MOVE_MOUNT_F_EMPTY_PATH,
-    MOVE_MOUNT_T_EMPTY_PATH, MountAttr,
+    AT_EMPTY_PATH, AT_RECURSIVE, MOUNT_ATTR_NODEV, MOUNT_ATTR_NOEXEC, MOUNT_ATTR_NOSUID,
+    MOUNT_ATTR_RDONLY, MOVE_MOUNT_F_EMPTY_PATH, MOVE_MOUNT_T_EMPTY_PATH, MountAttr,
 };
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::syscall::{Syscall, SyscallError};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 const PRIVATE: MsFlags = MsFlags::MS_PRIVATE.union(MsFlags::MS_REC);
+const UNCHANGED: MountAttr = MountAttr { attr_set: 0, attr_clr: 0, propagation: 0, userns_fd: 0 };
+const RESTRICTIONS: [(&str, u64); 5] = [
+    ("ro", MOUNT_ATTR_RDONLY),
+    ("rro", MOUNT_ATTR_RDONLY),
+    ("nosuid", MOUNT_ATTR_NOSUID),
+    ("nodev", MOUNT_ATTR_NODEV),
+    ("noexec", MOUNT_ATTR_NOEXEC),
+];
 
 /// The propagation of a container's binds, read outside the container and applied inside.
 #[derive(Clone, Default)]
@@ -32,7 +42,7 @@ pub(super) struct Propagation {
 
 /// A mount that specifies its propagation.
 #[derive(Clone)]
-pub(super) struct Bind {
+struct Bind {
     destination: PathBuf,
     propagation: MsFlags,
     /// The source as a peer of the host's mount, if it is to be shared.
@@ -68,13 +78,6 @@ impl Propagation {
 }
 
 impl Bind {
-    /// The bind for a mount that is cloned outside the container.
-    pub(super) fn new(mount: &Mount) -> Self {
-        let options = mount.options().as_deref().unwrap_or_default();
-        let propagation = options.iter().find_map(|option| flags(option)).unwrap_or(PRIVATE);
-        Self { destination: mount.destination().clone(), propagation, shared: None }
-    }
-
     fn of(mount: &Mount) -> io::Result<Option<Self>> {
         let options = mount.options().as_deref().unwrap_or_default();
         let Some(propagation) = options.iter().find_map(|option| flags(option)) else {
@@ -99,18 +102,26 @@ impl Bind {
     }
 
     /// Mounts a tree at the destination with its propagation.
-    pub(super) fn put(&self, tree: &OwnedFd) -> io::Result<()> {
-        put(tree, &self.destination)?;
+    fn put(&self, tree: &OwnedFd) -> io::Result<()> {
+        let mut options = File::options();
+        attach(tree, &options.read(true).custom_flags(libc::O_PATH).open(&self.destination)?)?;
         set(&self.destination, self.propagation)
     }
 }
 
 /// Mounts a detached tree.
-pub(super) fn put(tree: &OwnedFd, destination: &Path) -> io::Result<()> {
-    let place = File::options().read(true).custom_flags(libc::O_PATH).open(destination)?;
+pub(super) fn attach(tree: &OwnedFd, place: &File) -> io::Result<()> {
     let flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
     let moved = create_syscall().move_mount(tree.as_fd(), None, place.as_fd(), None, flags);
     moved.map_err(plain)
+}
+
+/// Gives a tree that has been attached the propagation of its mount's options.
+pub(super) fn set_on_tree(tree: &OwnedFd, mount: &Mount) -> io::Result<()> {
+    let wanted = mount.options().iter().flatten().find_map(|option| flags(option));
+    let wanted = wanted.unwrap_or(PRIVATE);
+    let propagation = wanted.difference(MsFlags::MS_REC).bits();
+    change(tree, MountAttr { propagation, ..UNCHANGED }, wanted.contains(MsFlags::MS_REC))
 }
 
 /// Returns a detached copy of the single mount at a path.
@@ -140,18 +151,17 @@ fn set(path: &Path, propagation: MsFlags) -> io::Result<()> {
 /// Clones a bind's source, with the options that libcontainer sets on its own clone.
 pub(super) fn clone_source(source: &Path, options: &[String]) -> io::Result<OwnedFd> {
     let has = |wanted: &str| options.iter().any(|option| option == wanted);
-    let system = create_syscall();
-    let tree = clone_tree(&*system, source, has("rbind"))?;
-    if has("ro") {
-        let depth = if has("rro") { AT_RECURSIVE } else { 0 };
-        let read_only =
-            MountAttr { attr_set: MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
-        let (flags, size) = (AT_EMPTY_PATH | depth, size_of::<MountAttr>());
-        system
-            .mount_setattr(tree.as_fd(), Path::new(""), flags, &read_only, size)
-            .map_err(plain)?;
+    let tree = clone_tree(&*create_syscall(), source, has("rbind"))?;
+    for (option, attr_set) in RESTRICTIONS.into_iter().filter(|(option, _)| has(option)) {
+        change(&tree, MountAttr { attr_set, ..UNCHANGED }, option == "rro")?;
     }
     Ok(tree)
+}
+
+fn change(tree: &OwnedFd, attributes: MountAttr, below: bool) -> io::Result<()> {
+    let flags = AT_EMPTY_PATH | if below { AT_RECURSIVE } else { 0 };
+    let (system, size) = (create_syscall(), size_of::<MountAttr>());
+    system.mount_setattr(tree.as_fd(), Path::new(""), flags, &attributes, size).map_err(plain)
 }
 
 /// Returns a detached copy of the mount at a path; with `below`, includes the mounts below it.

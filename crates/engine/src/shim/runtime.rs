@@ -14,9 +14,11 @@ use super::bundle::{EXEC_FOLDER, ExecCommand, SECCOMP_FILE, ShimConfig};
 use super::cgroup_view::CgroupView;
 use super::executor::ContainerExecutor;
 use super::failure::{Failure, internal, read_failure};
-use super::own_dev::OwnDev;
+use super::late_mounts::LateMounts;
 use super::propagation::Propagation;
+use super::start_hooks::StartHooks;
 use super::streams::{CONSOLE_SOCKET, Launched, Output, Pipes, Streams, pipe};
+use super::sys::CommandLine;
 use super::{device_filter, trace};
 
 /// The folder in the bundle where the runtime keeps its own state.
@@ -29,14 +31,17 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
     let (failure_read, failure_write) = pipe()?;
     fs::create_dir_all(STATE_DIR).map_err(|e| internal(STATE_DIR, e))?;
     let spec = Spec::load("config.json").map_err(|e| create_failed(&e))?;
+    check_home(&spec)?;
     let executor = ContainerExecutor {
         capabilities: config.capabilities,
         filters: read_filters().map_err(|e| internal(SECCOMP_FILE, e))?,
-        init: config.init,
+        init: config.init.then(CommandLine::find).transpose().map_err(|e| internal("init", e))?,
         loopback: config.loopback,
         cgroup_view: CgroupView::of(&spec),
         propagation: Propagation::of(&spec).map_err(|e| internal("mount propagation", e))?,
-        own_dev: OwnDev::open(&config.own_dev, config.tty).map_err(|e| internal("/dev", e))?,
+        late_mounts: LateMounts::open(&config.late_mounts, config.tty, &spec)
+            .map_err(|e| internal("opening the sources of mounts", e))?,
+        start_hooks: StartHooks::of(config),
         working_dir: config.working_dir(&spec),
         failure_pipe: failure_write.as_raw_fd(),
     };
@@ -77,6 +82,16 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
             let _ = container.delete(true);
             Err(failure)
         }
+    }
+}
+
+/// Without a home, libcontainer asks the C library for it, in the container's root and with all capabilities. That would
+/// run the name service modules of the image.
+fn check_home(spec: &Spec) -> Result<(), Failure> {
+    let variables = spec.process().iter().flat_map(|process| process.env().iter().flatten());
+    match variables.rev().find_map(|variable| variable.strip_prefix("HOME=")) {
+        None | Some("") => Err(internal("config.json", io::Error::other("HOME is not set"))),
+        Some(_) => Ok(()),
     }
 }
 

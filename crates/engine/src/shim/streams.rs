@@ -2,15 +2,18 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
+use std::path::Path;
 
 use libc::{S_IFIFO, S_IFMT};
-use nix::sys::stat::fstat;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::stat::{FileStat, fstat, makedev};
 
 use super::bundle::ShimConfig;
 use super::failure::{Failure, internal};
 use super::sys;
+use crate::rootfs::Root;
 
 /// The socket in the bundle through which a runtime hands over the container's terminal (as `runc --console-socket`).
 pub(super) const CONSOLE_SOCKET: &str = "console.sock";
@@ -103,4 +106,23 @@ pub(super) fn take_ownership() {
 pub(super) fn pipe() -> Result<(OwnedFd, OwnedFd), Failure> {
     let made = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC);
     made.map_err(|e| internal("pipe", e.into()))
+}
+
+/// Replaces the host's `/dev/null` as the input of a process that has joined a container, whose root could change its
+/// mode and owner. If the container has no such device, the input becomes an empty pipe.
+pub(super) fn replace_null_input() -> io::Result<()> {
+    let is_null = |file: BorrowedFd<'_>| {
+        let kind = |status: FileStat| (status.st_mode & S_IFMT, status.st_rdev);
+        fstat(file).map(kind) == Ok((libc::S_IFCHR, makedev(1, 3)))
+    };
+    if !is_null(io::stdin().as_fd()) {
+        return Ok(());
+    }
+    let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
+    let own = Root::open(Path::new("/"))?.open_in(Path::new("/dev/null"), flags);
+    let input = match own.ok().filter(|own| is_null(own.as_fd())) {
+        Some(own) => fcntl(&own, FcntlArg::F_SETFL(OFlag::empty())).map(|_| own)?,
+        None => io::pipe()?.0.into(),
+    };
+    Ok(nix::unistd::dup2_stdin(input)?)
 }

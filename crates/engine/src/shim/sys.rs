@@ -29,10 +29,24 @@ pub(super) fn set_name(name: &CStr) {
     unsafe { libc::prctl(libc::PR_SET_NAME, name.as_ptr(), 0, 0, 0) };
 }
 
+/// Where this process and its forks have their arguments.
+#[derive(Clone, Copy)]
+pub(super) struct CommandLine {
+    start: usize,
+    size: usize,
+}
+
+impl CommandLine {
+    /// Asks the kernel. `/proc` must be the host's.
+    pub(super) fn find() -> io::Result<Self> {
+        let status = std::fs::read_to_string("/proc/self/stat")?;
+        let (start, size) = argument_memory(&status).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(Self { start, size })
+    }
+}
+
 /// Replaces the command line that `ps` shows for this process. What does not fit into its memory is cut off.
-pub(super) fn set_command_line(arguments: &[&CStr]) -> io::Result<()> {
-    let status = std::fs::read_to_string("/proc/self/stat")?;
-    let (start, size) = argument_memory(&status).ok_or(io::ErrorKind::InvalidData)?;
+pub(super) fn set_command_line(CommandLine { start, size }: CommandLine, arguments: &[&CStr]) {
     let mut text: Vec<u8> = arguments.iter().flat_map(|a| a.to_bytes_with_nul()).copied().collect();
     text.resize(size, 0);
     if let Some(last) = text.last_mut() {
@@ -42,7 +56,6 @@ pub(super) fn set_command_line(arguments: &[&CStr]) -> io::Result<()> {
     // SAFETY: the kernel put this process's arguments there, in writable memory of that size. Nothing holds a reference
     // to them, this process has one thread, and later readers still find strings that end with NUL.
     unsafe { std::ptr::copy_nonoverlapping(text.as_ptr(), memory, size) };
-    Ok(())
 }
 
 /// Start and size of a process's arguments in its memory: fields 48 and 49 of proc_pid_stat(5).

@@ -15,3 +15,13 @@ pub(super) fn enter(folder: &Path) -> io::Result<()> {
     let folder = root.open_in(folder, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
     Ok(nix::unistd::fchdir(&folder)?)
 }
+
+/// Enters a folder of a container that runs. As in runc, a link in `/proc` may lead there, but not out of the container.
+pub(super) fn enter_existing(folder: &Path) -> io::Result<()> {
+    std::env::set_current_dir(folder)?;
+    // A folder outside the root has no absolute path.
+    match std::env::current_dir() {
+        Ok(path) if path.is_absolute() => Ok(()),
+        _ => Err(io::Error::other("it is outside the container's root")),
+    }
+}

@@ -3,9 +3,10 @@
 //! `container::mounts` decides where a volume is and whether a bind's source exists. This module only builds the OCI
 //! entries, sorted so that a parent is mounted before its children.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use oci_spec::runtime::{Mount, MountBuilder};
+use oci_spec::runtime::{Mount, MountBuilder, Spec};
 
 use super::built::built;
 use crate::error::Result;
@@ -78,13 +79,18 @@ pub(crate) fn split_own_dev(
     mounts.into_iter().partition(|m| has_own && m.destination.starts_with(dev))
 }
 
-/// Whether the user has mounted something there. A user's own `/dev` or `/sys/fs/cgroup` replaces everything below it
-/// too.
+/// Takes the mounts that lie inside a bind out of a specification.
+pub(crate) fn take_nested(specification: &mut Spec) -> Vec<Mount> {
+    let Some(all) = specification.mounts_mut() else { return Vec::new() };
+    let binds = all.iter().filter(|mount| mount.typ().as_deref() == Some("bind"));
+    let binds: HashSet<PathBuf> = binds.map(|mount| mount.destination().clone()).collect();
+    let is_nested = |path: &Path| path.ancestors().skip(1).any(|parent| binds.contains(parent));
+    all.extract_if(.., |mount| is_nested(mount.destination())).collect()
+}
+
+/// Whether the user has mounted something there or above it.
 fn is_replaced(destination: &Path, user: &[ResolvedMount]) -> bool {
-    user.iter().any(|m| {
-        let is_whole = ["/dev", CGROUP_FOLDER].map(Path::new).contains(&m.destination.as_path());
-        m.destination == destination || (is_whole && destination.starts_with(&m.destination))
-    })
+    user.iter().any(|mount| destination.starts_with(&mount.destination))
 }
 
 fn kernel_mounts(defaults: &DefaultMounts<'_>) -> Result<Vec<Mount>> {

@@ -29,7 +29,7 @@ pub(crate) fn resolve(
 ) -> Result<ProcessUser> {
     let (user, wanted_group) = spec.split_once(':').unwrap_or((spec, ""));
     let entry = find_user(passwd, user);
-    let numeric = user.parse::<i64>().ok();
+    let numeric = number(user);
     let (uid, mut gid, home, name) = match (&entry, numeric) {
         (Some(entry), _) => (entry.uid, entry.gid, entry.home.to_owned(), entry.name),
         (None, _) if user.is_empty() => (0, 0, "/".to_owned(), ""),
@@ -72,7 +72,15 @@ struct UserEntry<'a> {
     home: &'a str,
 }
 
-/// Finds a user by name, or by number if no user has that name. The default is user 0.
+/// The ID that a text stands for, which may be out of range. A number is never a name: an image could give the name
+/// `1000` to root.
+fn number(text: &str) -> Option<i64> {
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then(|| text.parse().unwrap_or(i64::MAX))
+}
+
+/// Finds a user by number or by name. The default is user 0.
 fn find_user<'a>(passwd: &'a str, wanted: &str) -> Option<UserEntry<'a>> {
     let wanted = if wanted.is_empty() { "0" } else { wanted };
     let entries = || {
@@ -84,8 +92,10 @@ fn find_user<'a>(passwd: &'a str, wanted: &str) -> Option<UserEntry<'a>> {
             Some(UserEntry { name, uid, gid, home: fields.nth(1).unwrap_or("/") })
         })
     };
-    let number: Option<i64> = wanted.parse().ok();
-    entries().find(|e| e.name == wanted).or_else(|| entries().find(|e| Some(e.uid) == number))
+    match number(wanted) {
+        Some(uid) => entries().find(|entry| entry.uid == uid),
+        None => entries().find(|entry| entry.name == wanted),
+    }
 }
 
 struct GroupEntry<'a> {
@@ -110,8 +120,8 @@ fn groups(text: &str) -> impl Iterator<Item = GroupEntry<'_>> {
 }
 
 fn find_group(text: &str, wanted: &str) -> Result<i64> {
-    let by_name = groups(text).find(|g| g.name == wanted).map(|g| g.gid);
-    by_name.or_else(|| wanted.parse().ok()).ok_or_else(|| {
+    let by_name = || groups(text).find(|g| g.name == wanted).map(|g| g.gid);
+    number(wanted).or_else(by_name).ok_or_else(|| {
         let why = "no matching entries in group file";
         Error::invalid(format!("unable to find group {wanted}: {why}"))
     })
@@ -124,6 +134,18 @@ mod tests {
     const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nweb:x:33:34:www:/srv:/bin/false\n\
                           odd:x:4294967295:0::/:/bin/sh\n";
     const GROUP: &str = "root:x:0:\nstaff:x:50:web\nweb:x:34:\nodd:x:4294967295:\n";
+
+    #[test]
+    fn a_number_is_never_a_name() {
+        let passwd = "0:x:7:7::/:\n1000:x:0:0::/:\n99999999999999999999:x:0:0::/:\n";
+        let ids = |spec, added: &[String]| {
+            let user = resolve(spec, added, passwd, "1000:x:0:\n1001:x:0:\n");
+            user.ok().map(|user| (user.uid, user.gid, user.additional_gids))
+        };
+        assert_eq!(ids("1000:1000", &["1001".into()]), Some((1000, 1000, vec![1000, 1001])));
+        assert_eq!(ids("", &[]), Some((0, 0, vec![0])));
+        assert_eq!(ids("99999999999999999999", &[]), None);
+    }
 
     #[test]
     fn resolves_users() {

@@ -1,0 +1,59 @@
+//! Puts a process under its container's AppArmor profile and SELinux label.
+//!
+//! The files are opened through a procfs of our own, so no mount or link of a container can take their place.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::{AsRawFd as _, RawFd};
+
+use libcontainer::oci_spec::runtime::Spec;
+use pathrs::flags::OpenFlags;
+use pathrs::procfs::{ProcfsBase, ProcfsHandle};
+
+use crate::apparmor::UNCONFINED;
+
+/// Makes the next program of this thread, or of its children, run with the specification's SELinux label.
+pub(super) fn label_next_program(spec: &Spec) -> io::Result<()> {
+    selinux_label(spec).map_or(Ok(()), |label| attribute("exec")?.write_all(label.as_bytes()))
+}
+
+/// The changes that confine this process itself. Our init needs them, since it executes no program.
+#[derive(Default)]
+pub(super) struct Transition(Vec<(File, String)>);
+
+impl Transition {
+    /// Opens the files, with all capabilities.
+    pub(super) fn open(spec: &Spec) -> io::Result<Self> {
+        let mut writes = Vec::new();
+        let profile = spec.process().as_ref().and_then(|own| own.apparmor_profile().as_deref());
+        if let Some(profile) = profile.filter(|profile| *profile != UNCONFINED) {
+            // Before Linux 5.8, AppArmor has no folder of its own.
+            let file = attribute("apparmor/current").or_else(|_| attribute("current"))?;
+            writes.push((file, format!("changeprofile {profile}")));
+        }
+        if let Some(label) = selinux_label(spec) {
+            writes.push((attribute("current")?, label.to_owned()));
+        }
+        Ok(Self(writes))
+    }
+
+    /// The descriptors that must stay open until [`Transition::apply`].
+    pub(super) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
+        self.0.iter().map(|(file, _)| file.as_raw_fd())
+    }
+
+    pub(super) fn apply(self) -> io::Result<()> {
+        self.0.into_iter().try_for_each(|(mut file, text)| file.write_all(text.as_bytes()))
+    }
+}
+
+fn selinux_label(spec: &Spec) -> Option<&str> {
+    spec.process().as_ref()?.selinux_label().as_deref()
+}
+
+fn attribute(name: &str) -> io::Result<File> {
+    let (path, flags) = (format!("attr/{name}"), OpenFlags::O_WRONLY | OpenFlags::O_CLOEXEC);
+    let file =
+        ProcfsHandle::new().and_then(|own| own.open(ProcfsBase::ProcThreadSelf, path, flags));
+    file.map_err(io::Error::other)
+}
