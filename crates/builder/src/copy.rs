@@ -76,7 +76,7 @@ pub(crate) fn copy(
                 resolve(root, Path::new(&copy.destination)).map_err(at_destination)?;
             if let Some(archive) = archive(&item).filter(|_| source.unpacks) {
                 writer.create_folders(&destination).map_err(at_destination)?;
-                unpack(archive, root, &destination, owner, cancel)?;
+                unpack(archive, &root.join(&destination), owner, cancel)?;
                 continue;
             }
             let target = place(copy, &item, destination.clone(), root, &mut writer)

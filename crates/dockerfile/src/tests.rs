@@ -31,4 +31,14 @@ fn the_credentials_of_a_source_are_not_shown() {
     let titles = plan.nodes.iter().filter_map(|node| node.title.as_deref());
     assert_eq!(titles.filter(|title| title.contains("https://xxxxx@example.com/a@b")).count(), 2);
     assert_eq!(plan.history[0].created_by, "ADD https://xxxxx@example.com/a@b / # buildkit");
+    for (given, shown) in [
+        ("HTTPS://s3cret", "HTTPS://xxxxx"),
+        ("ssh://me:s3cret", "ssh://xxxxx"),
+        ("ssh://git", "ssh://git"),
+    ] {
+        assert_eq!(
+            crate::text::without_credentials(&format!("ADD {given}@a/b /")),
+            format!("ADD {shown}@a/b /")
+        );
+    }
 }

@@ -19,14 +19,15 @@ pub(crate) fn decode(bytes: &[u8], name: &str) -> Result<String> {
     Ok(text.replace(line_end, "\n"))
 }
 
-/// The text without the names and passwords in its HTTP URLs. Tokens are often given as the name.
+/// The text without the passwords in its URLs. Those of HTTP lose a name too, since tokens are often given as one.
 pub(crate) fn without_credentials(text: &str) -> String {
     let mut parts = text.split("://");
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let authority = part.split(['/', ' ', '"']).next().unwrap_or_default();
-        let is_web = shown.ends_with("http") || shown.ends_with("https");
-        match authority.rfind('@').filter(|_| is_web) {
+        let scheme = shown.rsplit(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
+        let is_web = ["http", "https"].iter().any(|web| scheme.eq_ignore_ascii_case(web));
+        match authority.rfind('@').filter(|at| is_web || authority[..*at].contains(':')) {
             Some(at) => shown.extend(["://xxxxx", &part[at..]]),
             None => shown.extend(["://", part]),
         }

@@ -267,6 +267,15 @@ fn bad_archives_leave_nothing_behind() {
         ("wrong layer digest", support::archive::with_wrong_digest()),
         ("second image broken", support::archive::with_second_image_broken()),
         ("wrong OCI blob", support::archive::oci_with_wrong_config()),
+        ("index and manifest in one", support::archive::oci_with_ambiguous_manifest()),
+        (
+            "large manifest",
+            support::archive::with_manifest(&[&b"[]"[..], &[b' '; 5 << 20]].concat()),
+        ),
+        (
+            "a folder that has become a symlink",
+            one(Layer::new().file("out/a", b"").symlink("out", folder).file("out/victim", b"evil")),
+        ),
         ("long names", support::archive::with_long_names()),
         ("one large config for many images", support::archive::with_repeated_config()),
         ("one layer many times", support::archive::with_repeated_layer()),
@@ -291,6 +300,40 @@ fn bad_archives_leave_nothing_behind() {
         assert_eq!(std::fs::read_to_string(&victim).expect("victim"), "safe", "{what}");
         assert_eq!(std::fs::read_dir(outside.path()).expect("read").count(), 1, "{what}");
     }
+}
+
+#[test]
+fn a_hard_link_to_a_symlink_changes_nothing_outside() {
+    let outside = tempfile::NamedTempFile::new().expect("temporary file");
+    let status =
+        || outside.as_file().metadata().map(|it| (it.mode(), it.ctime_nsec())).expect("status");
+    let (before, (_root, store)) = (status(), store());
+    let layer = Layer::new()
+        .symlink("out", outside.path().to_str().expect("UTF-8"))
+        .hard_link("link", "out");
+    load(&store, &docker_archive(&[layer], &["links:1"])).expect("load");
+    assert_eq!(status(), before);
+}
+
+#[test]
+fn an_image_cannot_claim_the_chain_of_another() {
+    let (_root, store) = store();
+    let layers = [Layer::new().file("lower", b"1"), Layer::new().file("upper", b"2")];
+    load(&store, &docker_archive(&layers, &["good:1"])).expect("load");
+    let top = store.resolve("good:1").expect("image").chain_ids().pop().expect("a layer");
+    let error = load(&store, &support::archive::claiming(top)).expect_err("refused");
+    assert!(error.to_string().ends_with("is not the digest of a layer's content"), "{error}");
+}
+
+#[test]
+fn odd_histories_and_repeated_opaque_markers_do_no_harm() {
+    let (_root, store) = store();
+    load(&store, &support::archive::with_empty_steps()).expect("load");
+    assert_eq!(store.history("app:1").expect("a history").len(), 3);
+    let add = |layer: Layer, n| layer.file(&format!("d/{n}"), b"").file("d/.wh..wh..opq", b"");
+    load(&store, &docker_archive(&[(0..5000).fold(Layer::new(), add)], &["many:1"])).expect("load");
+    let folder = store.lower_dirs("many:1").expect("image").remove(0).join("d");
+    assert_eq!(folder.read_dir().expect("read").count(), 5000);
 }
 
 #[test]

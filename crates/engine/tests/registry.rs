@@ -393,6 +393,38 @@ async fn accepts_nested_indexes_and_entries_without_a_platform() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_gives_up_on_endlessly_nested_indexes() {
+    let (mut content, _) = prepared();
+    let mut inner = content.answers["/v2/app/manifests/v1"].body.clone();
+    for _ in 0..200 {
+        inner = index(&[(&inner, None), (b"a sibling", None)]);
+        let path = format!("/v2/app/manifests/{}", Digest::of(&inner));
+        content.answers.insert(path, answer(INDEX, &inner));
+    }
+    content.answers.insert("/v2/app/manifests/v1".to_owned(), answer(INDEX, &inner));
+    let registry = FakeRegistry::start(content);
+    let (host, image) = (host(RegistryConfig::default()), format!("{}/app:v1", registry.address));
+    let error = host.pull(&image, RegistryAuth::Anonymous).await.expect_err("refused");
+    assert!(error.to_string().contains("none of its first 100 entries"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_layer_s_own_url_gets_no_request() {
+    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("listen");
+    let (mut content, _) = prepared();
+    let manifest = &mut content.answers.get_mut("/v2/app/manifests/v1").expect("a manifest").body;
+    let mut changed: serde_json::Value = serde_json::from_slice(manifest).expect("JSON");
+    let url = format!("http://{}/layer", other.local_addr().expect("an address"));
+    changed["layers"][0]["urls"] = serde_json::json!([url]);
+    *manifest = changed.to_string().into_bytes();
+    let registry = FakeRegistry::start(content);
+    let (host, image) = (host(RegistryConfig::default()), format!("{}/app:v1", registry.address));
+    host.pull(&image, basic(LOGIN.1)).await.expect("pull");
+    other.set_nonblocking(true).expect("a mode");
+    assert!(other.accept().is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pull_for_a_platform_finds_its_image_or_warns() {
     let (mut content, _) = prepared();
     let manifest = content.answers["/v2/app/manifests/v1"].body.clone();

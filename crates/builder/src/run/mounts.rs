@@ -135,6 +135,10 @@ impl Mounts {
         let (path, view) = blocking(move || {
             let failed = |error| io_error(format!("mounting {path}"))(error);
             let real = resolve(view.path(), Path::new(&path)).map_err(failed)?;
+            // A mount's source is text. Another name would be another file, which may be a link to the host.
+            if real.to_str().is_none() {
+                return Err(Error::invalid(format!("mounting {path}: {real:?} is not UTF-8")));
+            }
             if !is_writable {
                 return Ok((view.path().join(real), view));
             }

@@ -3,7 +3,10 @@
 //! Git gets none of the machine's configuration or credentials: only the client's SSH agent `default`, and its secret
 //! `GIT_AUTH_TOKEN`.
 
+mod login;
+
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -12,12 +15,15 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use swarm_dockerfile::Patterns;
 use swarm_dockerfile::graph::Git;
+use swarm_engine::build::remove_tree;
 use swarm_engine::build::{blocking, io_error};
 use swarm_engine::image::digest::is_lower_hex;
 use swarm_engine::registry::web::without_password;
 use swarm_engine::{Error, Result};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
+use self::login::Login;
 use crate::cache::record::{Kind, Record};
 use crate::files::Files;
 use crate::job::Job;
@@ -42,10 +48,13 @@ const FIXED: [(&str, &str); 8] = [
     ("GIT_HTTP_LOW_SPEED_TIME", "60"),
 ];
 const INHERITED: [&str; 5] = ["path", "http_proxy", "https_proxy", "no_proxy", "ssl_cert_file"];
+/// Git passes on whatever a server says, and is stopped beyond this.
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 /// Runs `git` for one repository.
 struct Repository<'a> {
     remote: &'a str,
+    options: Vec<String>,
     folder: PathBuf,
     variables: Vec<(&'static str, String)>,
 }
@@ -67,10 +76,10 @@ impl Job {
         let work = self.engine.scratch()?;
         let folder = work.path().join("repository");
         copy::create_root(&folder)?;
-        let mut repository =
-            Repository { remote: &git.remote, folder, variables: self.token(&git.remote).await? };
-        let needs_agent =
-            !git.remote.starts_with("http") && self.client.has_agent("default").await?;
+        let Login { url, options, mut variables } = Login::of(&git.remote);
+        variables.extend(self.token(&url).await?);
+        let mut repository = Repository { remote: &url, options, folder, variables };
+        let needs_agent = !url.starts_with("http") && self.client.has_agent("default").await?;
         let agent = needs_agent
             .then(|| Agent::listen(self.client.clone(), "default", work.path(), "agent"));
         let agent = agent.transpose()?;
@@ -87,11 +96,16 @@ impl Job {
                 "expected checksum to match {expected}, got {commit}"
             )));
         }
-        let key = step::key(&("git", git, &commit))?;
+        let key = step::key(&("verified git", git, &commit))?;
         if let Some(known) = self.cache.find(&key) {
             return Ok(known.into());
         }
         repository.fetch(reference, &commit, !git.skips_submodules).await?;
+        // So far, only the server has said what these IDs stand for.
+        repository.verify("HEAD", &commit).await?;
+        if git.checksum.as_deref().is_some_and(|expected| !commit.starts_with(expected)) {
+            repository.verify(&object, &commit).await?;
+        }
         let (checkout, git_owned, target) = (repository.folder, git.clone(), draft.files());
         blocking(move || keep(&checkout, &git_owned, &target).map(|()| drop(work))).await?;
         let description = format!("git snapshot for {}#{reference}", without_password(&git.remote));
@@ -123,7 +137,7 @@ impl Job {
 impl Repository<'_> {
     /// The commit of a reference, and the object that it names, which differs for an annotated tag.
     async fn find(&self, reference: &str) -> Result<(String, String)> {
-        if [40, 64].contains(&reference.len()) && is_lower_hex(reference) {
+        if is_object_id(reference) {
             return Ok((reference.to_owned(), reference.to_owned()));
         }
         let listed = self
@@ -132,7 +146,7 @@ impl Repository<'_> {
         let object = |name: &str| {
             let mut lines = listed.lines().filter_map(|line| line.split_once('\t'));
             lines
-                .find(|(id, listed)| *listed == name && is_lower_hex(id))
+                .find(|(id, listed)| *listed == name && is_object_id(id))
                 .map(|(id, _)| id.to_owned())
         };
         let found = ["", "refs/", "refs/tags/", "refs/heads/"].iter().find_map(|prefix| {
@@ -162,28 +176,55 @@ impl Repository<'_> {
         Ok(())
     }
 
+    /// Checks that a name leads to the commit in what was fetched.
+    async fn verify(&self, name: &str, commit: &str) -> Result<()> {
+        let found = self.git(&["rev-parse", "--verify", &format!("{name}^{{commit}}")]).await;
+        match found.is_ok_and(|found| found.trim() == commit) {
+            true => Ok(()),
+            false => Err(self.failure(&format!("{name} does not lead to commit {commit}"))),
+        }
+    }
+
+    fn failure(&self, why: &str) -> Error {
+        let shown = without_password(self.remote);
+        let why = why.trim().replace(self.remote, &shown);
+        Error::invalid(format!("failed to fetch remote {shown}: {why}"))
+    }
+
     async fn git(&self, arguments: &[&str]) -> Result<String> {
         let is_inherited =
             |name: &std::ffi::OsStr| INHERITED.iter().any(|it| name.eq_ignore_ascii_case(it));
         let mut command = Command::new("git");
-        command.args(arguments).current_dir(&self.folder).process_group(0);
+        command.args(&self.options).args(arguments).current_dir(&self.folder).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name)));
         command.envs(FIXED).envs(self.variables.iter().cloned());
         // The folders above this one may belong to a repository.
         command.env("GIT_CEILING_DIRECTORIES", self.folder.parent().unwrap_or(&self.folder));
-        let child =
+        let mut child =
             command.spawn().map_err(io_error("a Git source needs the program git on the node"))?;
         let mut group = Group(child.id().and_then(|id| id.try_into().ok()).map(Pid::from_raw));
-        let output = child.wait_with_output().await.map_err(io_error("running git"))?;
+        let ended =
+            tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()), child.wait());
+        let (output, errors, status) = ended.map_err(|error| self.failure(&error.to_string()))?;
         group.0 = None;
-        if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-        }
-        let shown = without_password(self.remote);
-        let why = String::from_utf8_lossy(&output.stderr).replace(self.remote, &shown);
-        Err(Error::invalid(format!("failed to fetch remote {shown}: {}", why.trim())))
+        if status.success() { Ok(output) } else { Err(self.failure(&errors)) }
     }
+}
+
+fn is_object_id(text: &str) -> bool {
+    [40, 64].contains(&text.len()) && is_lower_hex(text)
+}
+
+async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(stream) = stream
+        && stream.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut bytes).await? as u64
+            > OUTPUT_BYTES_MAX
+    {
+        return Err(io::Error::other("git has printed more than 1 MiB"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Moves the wanted part of a checkout to `target`.
@@ -202,7 +243,7 @@ fn keep(checkout: &Path, git: &Git, target: &Path) -> Result<()> {
     });
     found.map_err(|(_, error)| failed(error))?;
     for (path, is_folder) in hidden.into_iter().rev() {
-        if is_folder { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(failed)?;
+        if is_folder { remove_tree(path) } else { fs::remove_file(path) }.map_err(failed)?;
     }
     let folder = checkout.join(resolve(checkout, Path::new(&git.folder)).map_err(failed)?);
     if !status(&folder).map_err(failed)?.is_some_and(|status| status.is_dir()) {

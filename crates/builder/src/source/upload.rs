@@ -44,7 +44,7 @@ fn store(stream: &mut (dyn Read + Send), folder: &Path) -> Result<()> {
     let whole = head.as_slice().chain(stream);
     if is_tar {
         // As with a client's folder, the files belong to root.
-        return unpack(whole, folder, Path::new(""), Some((0, 0)), &CancellationToken::new());
+        return unpack(whole, folder, Some((0, 0)), &CancellationToken::new());
     }
     // One byte more than the limit gets the file refused when it is read.
     let mut limited = whole.take(DOCKERFILE_BYTES_MAX as u64 + 1);

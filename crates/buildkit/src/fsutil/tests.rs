@@ -134,6 +134,27 @@ fn a_bad_list_is_refused_and_changes_nothing_outside() {
 }
 
 #[test]
+fn the_attributes_of_a_link_do_not_reach_its_target() {
+    let (copy, outside) = (tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let before = outside.as_file().metadata().unwrap();
+    let link = Stat {
+        path: "a".into(),
+        mode: 1 << 27 | 0o777,
+        link: outside.path().as_os_str().as_bytes().into(),
+        uid: before.uid(),
+        gid: before.gid(),
+        attributes: [CAPABILITY, "user.a"].map(|name| (name.to_owned(), vec![0; 20])).into(),
+        ..Stat::default()
+    };
+    let packets = [Some(link), None].map(|stat| Packet { stat, ..Packet::default() });
+    let packets = packets.into_iter().chain([Packet::new(Kind::Finish, 0, Vec::new().into())]);
+    receive::receive(copy.path(), packets.map(Ok), drop).unwrap();
+    assert_eq!(copy.path().join("a").read_link().unwrap(), outside.path());
+    let after = outside.as_file().metadata().unwrap();
+    assert_eq!((after.ctime(), after.ctime_nsec()), (before.ctime(), before.ctime_nsec()));
+}
+
+#[test]
 fn a_sender_that_breaks_the_protocol_is_refused() {
     let copy = tempdir().unwrap();
     for (kind, expect) in [

@@ -158,3 +158,16 @@ fn history(command: &CopyCommand) -> String {
     words.push(command.destination.clone());
     words.join(" ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_download_is_one_component() {
+        assert_eq!(file_name("host/..%2F..%2Fmarker"), "marker");
+        for address in ["host/a/..", "host/%2E%2E", "host/"] {
+            assert_eq!(file_name(address), UNNAMED, "{address}");
+        }
+    }
+}

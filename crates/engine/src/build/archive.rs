@@ -20,17 +20,16 @@ pub fn is_archive(content: impl Read + Send) -> bool {
     decompress(content).and_then(|plain| Tarball::new(plain).next()).is_ok_and(|it| it.is_some())
 }
 
-/// Unpacks an archive into `folder` below `root`, which links can't leave. `owner` replaces the archive's owners.
+/// Unpacks an archive into `folder`, which is the root for all links on its members' ways. `owner` replaces the archive's owners.
 pub fn unpack(
     archive: impl Read + Send,
-    root: &Path,
     folder: &Path,
     owner: Option<(u32, u32)>,
     cancel: &CancellationToken,
 ) -> Result<()> {
     let failed = |error| io_error("Error processing tar file")(error);
     let mut plain = Cancellable(cancel.clone(), decompress(archive).map_err(failed)?);
-    extract_below(root, folder, &mut plain, Default::default(), owner)?;
+    extract_below(folder, Path::new("/"), &mut plain, Default::default(), owner)?;
     // The checksum of the compression follows the last member. Padding may follow that.
     match io::copy(&mut plain, &mut io::sink()) {
         Err(error) if error.to_string() != "invalid gzip header" => Err(failed(error)),

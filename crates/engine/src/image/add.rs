@@ -51,14 +51,7 @@ impl ImageStore {
         new: &[NewImage<'_>],
     ) -> Result<()> {
         for (image, (config, _)) in images.iter().zip(new) {
-            if let Some(missing) =
-                image.chain_ids().iter().find(|layer| !state.layers.contains_key(layer))
-            {
-                return Err(Error::system(format!(
-                    "layer {missing} of image {} is not in the store",
-                    image.id
-                )));
-            }
+            check_layers(image, state)?;
             durable::write(&self.scratch(), &self.blob(&image.id), config)
                 .map_err(io("write image config"))?;
         }
@@ -75,4 +68,19 @@ impl ImageStore {
             }
         })
     }
+}
+
+fn check_layers(image: &Image, state: &State) -> Result<()> {
+    for (layer, diff_id) in image.chain_ids().iter().zip(&image.file.rootfs.diff_ids) {
+        let id = &image.id;
+        let missing = || Error::system(format!("layer {layer} of image {id} is not in the store"));
+        // The chain ID of a first layer is its diff ID. So a config could name an upper layer of another image as its
+        // first, and share that image's build cache without having its files.
+        if state.layers.get(layer).ok_or_else(missing)?.diff_id != *diff_id {
+            return Err(Error::invalid(format!(
+                "invalid image {id}: {diff_id} is not the digest of a layer's content"
+            )));
+        }
+    }
+    Ok(())
 }

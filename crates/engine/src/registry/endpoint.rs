@@ -39,9 +39,22 @@ pub(super) struct Endpoint {
     pub(super) verify: bool,
     /// Whether it is a mirror of another registry, which must not get the credentials.
     pub(super) mirror: bool,
+    /// If the addresses of its name make it insecure: those addresses. No other one may be used, or a forged answer of
+    /// the DNS could turn off TLS for any server.
+    pub(super) pinned: Vec<IpAddr>,
 }
 
 impl Endpoint {
+    /// A server with a valid certificate.
+    pub(super) fn secure(host: String) -> Self {
+        Self { host, tls: true, verify: true, mirror: false, pinned: Vec::new() }
+    }
+
+    /// The host without its port.
+    pub(super) fn name(&self) -> &str {
+        host_name(&self.host)
+    }
+
     pub(super) fn scheme(&self) -> &'static str {
         if self.tls { "https" } else { "http" }
     }
@@ -69,48 +82,39 @@ impl RegistryConfig {
                 None => (true, mirror.as_str()),
             };
             let host = host.trim_end_matches('/').to_owned();
-            let verify = !self.is_insecure(&host);
-            endpoints.push(Endpoint { host, tls, verify, mirror: true });
+            endpoints.push(Endpoint { tls, mirror: true, ..self.endpoint(host, resolve) });
         }
-        let host = if is_hub { HUB } else { domain }.to_owned();
-        let insecure = !is_hub && self.is_insecure(&host);
-        endpoints.push(Endpoint {
-            host: host.clone(),
-            tls: true,
-            verify: !insecure,
-            mirror: false,
-        });
-        if insecure {
-            endpoints.push(Endpoint { host, tls: false, verify: false, mirror: false });
-        }
+        let own = match is_hub {
+            true => Endpoint::secure(HUB.to_owned()),
+            false => self.endpoint(domain.to_owned(), resolve),
+        };
+        let plain = (!own.verify).then(|| Endpoint { tls: false, ..own.clone() });
+        endpoints.extend([own].into_iter().chain(plain));
         endpoints
     }
 
-    fn is_insecure(&self, host: &str) -> bool {
-        if self.insecure.iter().any(|listed| listed == host) {
-            return true;
+    /// The endpoint of a host with TLS.
+    fn endpoint(&self, host: String, resolve: impl FnOnce(&str) -> Vec<IpAddr>) -> Endpoint {
+        if self.insecure.contains(&host) {
+            return Endpoint { verify: false, ..Endpoint::secure(host) };
         }
-        let name = host_name(host);
-        let addresses = match name.parse::<IpAddr>() {
+        let name = host_name(&host);
+        let networks: Vec<_> = self.insecure.iter().filter_map(|listed| network(listed)).collect();
+        let mut pinned = match name.parse::<IpAddr>() {
             Ok(address) => vec![address],
             // Resolve a name only if the result can matter, as DNS may take seconds.
-            Err(_)
-                if name == "localhost"
-                    || self.insecure.iter().any(|listed| listed.contains('/')) =>
-            {
-                (name, 0)
-                    .to_socket_addrs()
-                    .map(|found| found.map(|a| a.ip()).collect())
-                    .unwrap_or_default()
-            }
+            Err(_) if name == "localhost" || !networks.is_empty() => resolve(name),
             Err(_) => Vec::new(),
         };
-        let networks = self.insecure.iter().filter_map(|listed| network(listed));
-        let networks: Vec<_> = networks.collect();
-        addresses.iter().any(|ip| {
+        pinned.retain(|ip| {
             ip.is_loopback() || networks.iter().any(|(base, bits)| contains(*base, *bits, *ip))
-        })
+        });
+        Endpoint { verify: pinned.is_empty(), pinned, ..Endpoint::secure(host) }
     }
+}
+
+fn resolve(name: &str) -> Vec<IpAddr> {
+    (name, 0).to_socket_addrs().into_iter().flatten().map(|found| found.ip()).collect()
 }
 
 /// The host without its port.
@@ -154,6 +158,18 @@ mod tests {
             format!("{}://{}{}", e.scheme(), e.host, if e.verify { "" } else { " insecure" })
         };
         assert_eq!(endpoints.iter().map(text).collect::<Vec<_>>(), expect, "{image}");
+    }
+
+    #[test]
+    fn only_the_addresses_that_make_a_name_insecure_are_used() {
+        let config =
+            RegistryConfig { insecure: vec!["10.1.0.0/16".into()], ..RegistryConfig::default() };
+        let [loopback, listed, other] =
+            [[127, 0, 0, 1], [10, 1, 0, 1], [192, 0, 2, 1]].map(IpAddr::from);
+        let endpoint = |answer: &[IpAddr]| config.endpoint("r.example".into(), |_| answer.to_vec());
+        assert_eq!(endpoint(&[other]), Endpoint::secure("r.example".into()));
+        let mixed = endpoint(&[other, loopback, listed]);
+        assert_eq!((mixed.verify, mixed.pinned), (false, vec![loopback, listed]));
     }
 
     #[test]

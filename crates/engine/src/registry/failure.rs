@@ -258,8 +258,7 @@ mod tests {
     #[test]
     fn server_errors_are_temporary() {
         let reference = Reference::parse("r.example/app").expect("valid");
-        let endpoint =
-            Endpoint { host: "r.example".into(), tls: true, verify: true, mirror: false };
+        let endpoint = Endpoint::secure("r.example".into());
         let status = |code| Problem::Status(reqwest::StatusCode::from_u16(code).expect("a status"));
         let refused = Problem::Refused { code: "DENIED".into(), message: "no".into() };
         for (problem, expect) in [

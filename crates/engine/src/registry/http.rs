@@ -100,6 +100,10 @@ pub(super) fn client(endpoint: &Endpoint, certificates: &Path) -> crate::Result<
         .tcp_user_timeout(SENDING_PATIENCE)
         .redirect(Policy::none())
         .user_agent(concat!("swarm/", env!("CARGO_PKG_VERSION")));
+    if !endpoint.pinned.is_empty() {
+        let addresses: Vec<_> = endpoint.pinned.iter().map(|ip| (*ip, 0).into()).collect();
+        builder = builder.resolve_to_addrs(endpoint.name(), &addresses);
+    }
     let exempt = || variable("no_proxy").and_then(|hosts| NoProxy::from_string(&hosts));
     if let Some(proxy) = variable("https_proxy") {
         builder = builder.proxy(Proxy::https(proxy).map_err(failed)?.no_proxy(exempt()));
@@ -205,7 +209,7 @@ mod tests {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a listener");
         let host = silent.local_addr().expect("its address").to_string();
         let url = Url::parse(&format!("http://{host}/v2/")).expect("a URL");
-        let endpoint = Endpoint { host, tls: false, verify: false, mirror: false };
+        let endpoint = Endpoint { tls: false, verify: false, ..Endpoint::secure(host) };
         let tls = trust::config(&endpoint, Path::new("")).expect("settings");
         let client = Client::builder().no_proxy().tls_backend_preconfigured(tls).build();
         let request = Request::new(Method::GET, url);

@@ -77,10 +77,14 @@ pub(super) fn parse(bytes: &[u8]) -> Result<(String, Manifest)> {
     if !ACCEPTED.contains(&media_type.as_str()) {
         return Err(Error::invalid(format!("unsupported media type {media_type}")));
     }
-    let manifest = match (wire.manifests, wire.config, wire.layers) {
-        (Some(manifests), None, _) => Manifest::Index(manifests),
-        (None, Some(config), layers) => {
-            Manifest::Image(ImageManifest { config, layers: layers.unwrap_or_default() })
+    // A document that can be read both ways could show a scanner another image than it gives us.
+    let is_index = [OCI_INDEX, DOCKER_LIST].contains(&media_type.as_str());
+    let manifest = match (wire.manifests, wire.config, wire.layers.unwrap_or_default()) {
+        (Some(manifests), None, layers) if is_index && layers.is_empty() => {
+            Manifest::Index(manifests)
+        }
+        (None, Some(config), layers) if !is_index => {
+            Manifest::Image(ImageManifest { config, layers })
         }
         _ => return Err(Error::system("invalid manifest: it is neither an image's nor an index")),
     };
@@ -188,7 +192,11 @@ mod tests {
             r#"{"schemaVersion":2}"#,
             r#"{"schemaVersion":2,"mediaType":"x","layers":[]}"#,
             r#"{"schemaVersion":2,"config":{"digest":"sha256:../../etc"},"layers":[]}"#,
+            r#"{"schemaVersion":2,"manifests":[],"layers":[BLOB]}"#,
+            r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","manifests":[]}"#,
+            r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","config":BLOB}"#,
         ] {
+            let bad = bad.replace("BLOB", &format!(r#"{{"digest":"{}"}}"#, Digest::of(b"")));
             assert!(parse(bad.as_bytes()).is_err(), "{bad}");
         }
     }

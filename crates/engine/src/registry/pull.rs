@@ -157,15 +157,18 @@ pub(super) async fn select(
         Manifest::Index(entries) => entries,
     };
     // The last entry is tried first. Entries beyond the limit of manifests to read need not be kept.
-    let next = |entries| candidates(entries, platform).into_iter().take(MANIFESTS_MAX).rev();
-    let mut left: Vec<Descriptor> = next(entries).collect();
+    let next = |entries| {
+        let entries = candidates(entries, platform).into_iter().take(MANIFESTS_MAX).rev();
+        // The rest of an entry may have megabytes.
+        entries.map(|entry: Descriptor| (entry.offered().is_some(), entry.digest))
+    };
+    let mut left: Vec<_> = next(entries).collect();
     for _ in 0..MANIFESTS_MAX {
-        let Some(entry) = left.pop() else { return Err(no_match(platform)) };
-        let fetched = session.manifest(Some(&entry.digest)).await;
+        let Some((is_named, digest)) = left.pop() else { return Err(no_match(platform)) };
+        let fetched = session.manifest(Some(&digest)).await;
         match fetched.map_err(|failure| failure.error)?.manifest {
             Manifest::Index(entries) => left.extend(next(entries)),
             Manifest::Image(manifest) => {
-                let is_named = entry.offered().is_some();
                 if is_named || is_for(session, &manifest, platform).await? {
                     return Ok(Selected { manifest, is_named });
                 }

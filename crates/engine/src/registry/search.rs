@@ -65,7 +65,7 @@ impl RegistryClient {
         let (domain, words) = split(term)?;
         let endpoints = match domain.as_str() {
             DEFAULT_DOMAIN => {
-                vec![Endpoint { host: HUB.into(), tls: true, verify: true, mirror: false }]
+                vec![Endpoint::secure(HUB.into())]
             }
             domain => self.config().own_endpoints(domain).await?,
         };

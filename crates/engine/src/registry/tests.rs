@@ -80,7 +80,7 @@ fn answer(reader: &mut BufReader<impl std::io::Read + Write>) -> Option<()> {
 
 /// Requests the manifest, using the files in `certificates`; returns the error, if any.
 async fn ask(address: &str, certificates: &Path) -> Option<String> {
-    let endpoint = Endpoint { host: address.to_owned(), tls: true, verify: true, mirror: false };
+    let endpoint = Endpoint::secure(address.to_owned());
     let image = Reference::parse(&format!("{address}/app:1")).expect("valid");
     let ask: FirstRequest<_> = |session| session.manifest(None).boxed();
     let asked = attempt(endpoint, certificates, &image, &RegistryAuth::Anonymous, ask).await;

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use reqwest::Url;
 use reqwest::header::LAST_MODIFIED;
+use swarm_http::url::masked;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 use tokio::io::AsyncRead;
@@ -37,7 +38,7 @@ pub async fn get(url: &str) -> Result<Download> {
     let (host, is_plain) = (parsed.authority().to_owned(), parsed.scheme() == "http");
     let host = host.rsplit('@').next().unwrap_or_default().to_owned();
     // A redirect from HTTP to HTTPS is verified too, unless the machine trusts no authority at all.
-    let endpoint = Endpoint { host, tls: true, verify: true, mirror: false };
+    let endpoint = Endpoint::secure(host);
     let client = match http::client(&endpoint, Path::new("")) {
         Err(_) if is_plain => http::client(&Endpoint { tls: false, ..endpoint }, Path::new("")),
         client => client,
@@ -65,12 +66,38 @@ pub async fn get(url: &str) -> Result<Download> {
 
 /// A URL as messages may show it.
 pub fn without_password(url: &str) -> String {
-    match Url::parse(url) {
-        Ok(mut parsed) if url.starts_with("http") && !parsed.username().is_empty() => {
-            // Tokens are often given as the user's name.
-            let _ = (parsed.set_username("xxxxx"), parsed.set_password(None));
-            parsed.into()
+    // An invalid URL may have a password with a slash in it.
+    let Ok(mut parsed) = Url::parse(url) else {
+        return if url.contains("://") { masked(url).into() } else { url.to_owned() };
+    };
+    // Tokens are often given as the user's name.
+    let has_token = parsed.scheme().starts_with("http") && !parsed.username().is_empty();
+    if !has_token && parsed.password().is_none() {
+        return url.to_owned();
+    }
+    let _ = (parsed.set_username("xxxxx"), parsed.set_password(None));
+    parsed.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_form_of_credentials_is_shown() {
+        for given in [
+            "https://a:pw",
+            "https://pw",
+            "https://:pw",
+            "HTTPS://a:pw",
+            "ssh://a:pw",
+            "http://a:p/pw",
+        ] {
+            let shown = without_password(&format!("{given}@host/r.git"));
+            assert!(!shown.contains("pw") && shown.ends_with("@host/r.git"), "{shown}");
         }
-        _ => url.to_owned(),
+        for url in ["ssh://git@host/r.git", "git@host:r.git", "https://host/a@b"] {
+            assert_eq!(without_password(url), url);
+        }
     }
 }

@@ -266,6 +266,34 @@ pub(crate) fn oci_with_wrong_config() -> Vec<u8> {
     ])
 }
 
+/// An image whose only diff ID is this digest, and whose layer is another one.
+pub(crate) fn claiming(diff_id: Digest) -> Vec<u8> {
+    single(config(&[diff_id]), Some(Layer::new().tar()))
+}
+
+/// An image with more steps in its history than layers, all without any field.
+pub(crate) fn with_empty_steps() -> Vec<u8> {
+    let tar = Layer::new().file("a", b"1").tar();
+    let mut config: Value = serde_json::from_slice(&config(&[Digest::of(&tar)])).expect("JSON");
+    config["history"] = json!([{}, {}, {}]);
+    single(config.to_string().into_bytes(), Some(tar))
+}
+
+/// A layout with a document that is an index of a valid image, and an image too.
+pub(crate) fn oci_with_ambiguous_manifest() -> Vec<u8> {
+    let mut files = Vec::new();
+    let mut blob = |bytes: Vec<u8>| {
+        let digest = Digest::of(&bytes);
+        files.push((format!("blobs/sha256/{}", digest.hex()), bytes));
+        json!({"digest": digest})
+    };
+    let mut manifest = json!({"schemaVersion": 2, "config": blob(config(&[])), "layers": []});
+    manifest["manifests"] = json!([blob(manifest.to_string().into_bytes())]);
+    let index = json!({"schemaVersion": 2, "manifests": [blob(manifest.to_string().into_bytes())]});
+    files.push(("index.json".to_owned(), index.to_string().into_bytes()));
+    archive(&files)
+}
+
 pub(crate) fn plain(bytes: &[u8]) -> Vec<u8> {
     bytes.to_vec()
 }

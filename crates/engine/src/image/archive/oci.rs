@@ -75,6 +75,10 @@ fn resolve(
         Error::invalid(format!("invalid archive: manifest {}: {e}", entry.digest)).with_source(e)
     })?;
     if let Some(manifests) = manifest.manifests {
+        if manifest.config.is_some() || manifest.layers.is_some_and(|layers| !layers.is_empty()) {
+            let why = "is both an index and an image manifest";
+            return Err(Error::invalid(format!("invalid archive: {} {why}", entry.digest)));
+        }
         // A multi-architecture archive may contain only some of the images in its index.
         let present = manifests
             .iter()
