@@ -1,9 +1,10 @@
 //! Replaces files atomically: a reader, and the next start after a crash, finds the old content or the new one.
+//! Also opens lock files.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// What the name of an unfinished file ends with.
@@ -94,6 +95,17 @@ fn unfinished(path: &Path) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(UNFINISHED);
     name.into()
+}
+
+/// Opens or creates a file to lock. Whoever can read a file can lock it, so only its owner may.
+///
+/// # Errors
+/// If the file can't be opened, or belongs to another user.
+pub fn open_lock(path: &Path) -> io::Result<File> {
+    let file =
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    file.set_permissions(fs::Permissions::from_mode(0o600))?;
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Allows only one daemon per root directory: two would take each other's containers for their own.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
@@ -20,7 +20,7 @@ impl RootLock {
     /// Locks a directory. `flag` is the flag that selects it, for the error message.
     pub(crate) fn take(folder: &Path, flag: &str) -> anyhow::Result<Self> {
         let path = folder.join(FILE);
-        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(&path);
+        let opened = swarm_base::file::open_lock(&path);
         let file = opened.with_context(|| format!("opening {}", path.display()))?;
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => Ok(Self { _lock: lock }),

@@ -8,21 +8,15 @@ use swarm_e2e::{IMAGE, await_running, can_run, file_on};
 
 const SECRET: &str = "known-secret";
 
+fn as_other_user(daemon: &Daemon, script: &str, arguments: &[&Path]) -> String {
+    let mut command = daemon.host().command("setpriv");
+    command.args(["--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script, "sh"]);
+    Output::of(command.args(arguments)).stdout
+}
+
 /// Searches directories as an unprivileged user, for the secret and for setuid programs.
 fn search(daemon: &Daemon, folders: &[&Path]) -> (String, String) {
-    let run = |script: &str| {
-        let mut command = daemon.host().command("setpriv");
-        command.args([
-            "--reuid=65534",
-            "--regid=65534",
-            "--clear-groups",
-            "sh",
-            "-c",
-            script,
-            "sh",
-        ]);
-        Output::of(command.args(folders)).stdout
-    };
+    let run = |script: &str| as_other_user(daemon, script, folders);
     let found = run(&format!("grep -rl {SECRET} \"$@\" 2>/dev/null"));
     (found, run("find \"$@\" -perm -4000 2>/dev/null"))
 }
@@ -64,6 +58,29 @@ fn other_users_can_not_read_secrets_or_run_setuid_programs() {
     std::fs::set_permissions(folders[0], std::os::unix::fs::PermissionsExt::from_mode(0o700))
         .expect("close the data root");
     assert_eq!(daemon.docker(&[&user[..], &["cat", "/data/file"]].concat()).ok(), SECRET);
+}
+
+/// Whoever can open a file can lock it, and so keep the daemon from starting.
+#[test]
+fn other_users_can_not_open_a_lock() {
+    if !can_run() || !require_command("setpriv") {
+        return;
+    }
+    let host = Lab::new().host("node1");
+    make_accessible(host.folder());
+    let mut daemon = Daemon::start_with_umask(host, 0o000, &[]);
+    let locks = ["data", "exec"].map(|root| daemon.host().folder().join(root).join("daemon.lock"));
+    let locks = locks.each_ref().map(|lock| lock.as_path());
+    let opened =
+        |daemon: &Daemon| as_other_user(daemon, "for f; do cat $f && echo open; done", &locks);
+    assert_eq!(opened(&daemon), "");
+    // Earlier versions left the file readable.
+    std::fs::set_permissions(locks[1], std::os::unix::fs::PermissionsExt::from_mode(0o644))
+        .expect("change the permissions");
+    assert_eq!(opened(&daemon), "open");
+    daemon.stop();
+    daemon.restart();
+    assert_eq!(opened(&daemon), "");
 }
 
 /// Makes this directory and those above it readable for everybody.

@@ -1,6 +1,6 @@
 //! Locks that allow one Interlock per file. Two would each treat the other's HAProxy as an orphan and replace it.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
@@ -21,7 +21,7 @@ impl Claim {
     pub(super) fn take(path: &Path) -> Result<Self, HaproxyError> {
         let beside = suffixed(path, ".lock");
         let failed = |source| HaproxyError::Write { path: beside.clone(), source };
-        let opened = OpenOptions::new().write(true).create(true).truncate(false).open(&beside);
+        let opened = swarm_base::file::open_lock(&beside);
         match Flock::lock(opened.map_err(failed)?, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => Ok(Self { _lock: lock }),
             Err((_, Errno::EWOULDBLOCK)) => Err(HaproxyError::Claimed { path: path.to_owned() }),
