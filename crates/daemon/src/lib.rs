@@ -33,6 +33,7 @@ use swarm_cluster_store::ClusterStore;
 use swarm_engine::events::EventBus;
 use swarm_engine::registry::{RegistryConfig, Transfers, set_proxies};
 use swarm_engine::{Engine, EngineConfig, LogDefaults};
+use swarm_network::firewall::forwarding;
 use swarm_network::{Bridge, BridgeConfig};
 use swarm_node::{LocalState, Node, NodeConfig};
 use swarm_proto::v1::TaskPolicy;
@@ -114,6 +115,8 @@ async fn serve(
         .then(|| RootLock::take(&flags.exec_root, "--exec-root"))
         .transpose()?;
     runtimes::install(&flags)?;
+    let (is_router, folder) = (flags.networks.ip_forward_no_drop, flags.exec_root.clone());
+    forwarding::configure(forwarding::Settings { is_router, folder });
     if let Some(score) = flags.oom_score_adjust
         && let Err(error) = std::fs::write("/proc/self/oom_score_adj", score.to_string())
     {

@@ -3,13 +3,15 @@
 //! A packet that one table drops is dropped, whatever our tables say, and a firewall's reload may delete our tables.
 //! [`keep`] makes the other firewalls forward an interface's traffic (`foreign`), and a thread repairs that and our
 //! tables after each reload (`watcher`). Our own tables decide what reaches a container, and the user's rules in the
-//! iptables chain `DOCKER-USER` may drop more (`forward`).
+//! iptables chain `DOCKER-USER` may drop more (`forward`). What is not ours is left to that chain's policy
+//! ([`forwarding`]).
 //!
 //! The state is read from the kernel directly (`ruleset`, `legacy`). A program runs only to change something.
 
 mod firewalld;
 mod foreign;
 mod forward;
+pub mod forwarding;
 mod iptables;
 mod legacy;
 mod ruleset;
@@ -53,14 +55,23 @@ pub fn keep(
     tables: &[(Family, &str)],
     restore: Box<dyn Fn() + Send + Sync>,
 ) -> Guard {
-    let kept = Arc::new(Kept::new(interface, tables, restore));
+    let kept = Arc::new(Kept::new(interface, true, tables, restore));
     watcher::add(kept.clone());
+    // This must precede the creation of the chain below. The watcher repeats it if it fails.
+    let _ = forwarding::restore();
     for firewall in Firewall::ALL {
         if let Err(error) = firewall.admit(std::slice::from_ref(&kept), Occasion::NewInterface) {
             let error: &dyn std::error::Error = &error;
             tracing::warn!(interface, error, "another firewall may drop containers' packets");
         }
     }
+    Guard(kept)
+}
+
+/// Like [`keep`], for a table that belongs to no interface.
+pub fn keep_table(family: Family, table: &str, restore: Box<dyn Fn() + Send + Sync>) -> Guard {
+    let kept = Arc::new(Kept::new(table, false, &[(family, table)], restore));
+    watcher::add(kept.clone());
     Guard(kept)
 }
 

@@ -93,11 +93,16 @@ impl Rules {
             script.rule("publish", &format!("dnat ip to ip daddr . {protocol} dport map @{one}"));
             script.rule("publish", &format!("dnat ip to {protocol} dport map @{any}"));
         }
+        // A neighbour can send to 127.0.0.1 too. Untranslated, the kernel drops its packets. The exception is how
+        // Windows reaches the loopback of WSL.
+        script.rule("prerouting", "ip daddr 127.0.0.0/8 iifname != \"loopback0\" return");
         script.rule("prerouting", "fib daddr type local jump publish");
         script.rule("output", "fib daddr type local jump publish");
         // route_localnet lets the host reach published ports on 127.0.0.1. Containers must not reach the host's
-        // loopback.
-        script.rule("raw", &format!("iifname \"{}\" ip daddr 127.0.0.0/8 drop", self.bridge));
+        // loopback, nor pass for it.
+        for side in ["daddr", "saddr"] {
+            script.rule("raw", &format!("iifname \"{}\" ip {side} 127.0.0.0/8 drop", self.bridge));
+        }
     }
 
     fn elements(&self, protocol: Protocol, on_all_addresses: bool) -> Vec<String> {

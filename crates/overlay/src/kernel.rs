@@ -8,6 +8,7 @@ pub(crate) mod router;
 mod router_setup;
 pub(crate) mod support;
 pub(crate) mod tunnel;
+pub(crate) mod vxlan_filter;
 
 use swarm_network::MacAddress;
 

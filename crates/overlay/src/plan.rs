@@ -5,6 +5,7 @@ pub(crate) mod entry;
 mod ingress;
 mod names;
 pub(crate) mod ruleset;
+pub(crate) mod senders;
 pub(crate) mod sets;
 #[cfg(test)]
 mod tests;
@@ -68,8 +69,13 @@ impl<'a> Plan<'a> {
         (own.is_ipv6() == other.is_ipv6()).then_some(end)
     }
 
+    /// The remote end of the tunnel to a node, if the network has one.
+    pub(crate) fn needed_end(&self, number: NodeNumber) -> Option<IpAddr> {
+        self.needs(number).then(|| self.tunnel_end(number)).flatten()
+    }
+
     fn peer_entries(&self, number: NodeNumber) -> Vec<Entry> {
-        let Some(end) = self.tunnel_end(number).filter(|_| self.needs(number)) else {
+        let Some(end) = self.needed_end(number) else {
             return Vec::new();
         };
         let mut entries = vec![(Key::TunnelEnd(number.mac()), Value::Address(end))];

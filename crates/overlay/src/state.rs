@@ -20,6 +20,7 @@ use crate::kernel::encryption::Encryption;
 use crate::kernel::host::Host;
 use crate::kernel::router::Router;
 use crate::kernel::tunnel::Tunnel;
+use crate::kernel::vxlan_filter::VxlanFilter;
 use crate::local::{self, Locals};
 use crate::plan::Plan;
 use crate::shared::Shared;
@@ -35,6 +36,7 @@ pub(crate) struct State {
     pub(crate) shared: Shared,
     routers: BTreeMap<String, Router>,
     host: Option<Host>,
+    filter: VxlanFilter,
     /// Set by [`State::restore`].
     encryption: Option<Encryption>,
     /// Until the node leaves its swarm, WireGuard keeps running. Peers would lose packets to a session that it forgot.
@@ -65,6 +67,7 @@ impl State {
             shared,
             routers,
             host,
+            filter: VxlanFilter::default(),
             encryption,
             has_left,
             failures,
@@ -168,6 +171,7 @@ impl State {
         if !plan.network.is_retired {
             encrypt(&mut self.encryption, &self.view, &definition)?;
         }
+        self.filter.update(id, &plan, parts)?;
         router.update(&plan, parts)?;
         self.zone_changes.push(plan.zone_change(id, parts));
         if definition.is_ingress {
@@ -193,6 +197,7 @@ impl State {
         let folder = self.folder.join(id);
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
         made.map_err(error::file(&folder))?;
+        self.filter.synchronize(id, &plan, &tunnel)?;
         let mut router = Router::open(self.netns(id), definition.clone(), tunnel)?;
         let synchronized = router.synchronize(&plan);
         self.routers.insert(id.to_owned(), router);
@@ -235,6 +240,7 @@ impl State {
         });
         self.routers.remove(id);
         Router::remove(&netns)?;
+        self.filter.remove(id)?;
         // The next daemon removes a folder that is left.
         let _ = fs::remove_dir_all(self.folder.join(id));
         self.shared.lock().remove(id);

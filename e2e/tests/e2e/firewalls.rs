@@ -31,6 +31,8 @@ impl Site {
     fn new(prepare: &str) -> Self {
         let lab = Lab::new();
         let (host, outside) = (lab.host("ours"), lab.host("outside"));
+        // On a host that forwards already, the daemon sets no policy of its own.
+        shell(&host, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1").ok();
         shell(&host, &format!("set -e; cd {}; {prepare}", host.folder().display())).ok();
         for (host, number) in [(&host, 1), (&outside, 2)] {
             shell(host, &format!("ip address add fd77::{number}/64 dev eth0 nodad")).ok();
@@ -134,6 +136,9 @@ fn our_tables_return_after_nftables_reloads() {
     site.survives("nft flush ruleset");
     assert!(serves(open, "plain", PATIENCE), "an open connection continues");
     site.survives("nft flush table ip bridge-swarm0");
+    let format = "{{.NetworkSettings.Networks.dual.IPAddress}}";
+    let dual = site.daemon.docker(&["inspect", "--type=container", "-f", format, "dual"]).ok();
+    docker(&site.daemon, &format!("exec plain nc -w 1 {dual} 80")).refused();
 
     // A saved ruleset holds our tables with the ports of that time.
     let saved = site.daemon.host().folder().join("nftables.conf").display().to_string();

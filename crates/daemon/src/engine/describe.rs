@@ -71,6 +71,7 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
     warnings.extend(
         engine.overlays().known_support().into_iter().flat_map(|support| support.warnings()),
     );
+    warnings.extend(swarm_network::firewall::forwarding::warnings());
     Ok(SystemInfo {
         containers: Some(total),
         containers_running: Some(running),

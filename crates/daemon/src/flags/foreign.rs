@@ -23,7 +23,7 @@ enum Effect {
 }
 
 /// The flags that may stand without a value: their name, the value that needs no remark, and the effect of the other.
-const SWITCHES: [(&str, bool, Effect); 11] = [
+const SWITCHES: [(&str, bool, Effect); 10] = [
     (
         "allow-direct-routing",
         false,
@@ -33,7 +33,6 @@ const SWITCHES: [(&str, bool, Effect); 11] = [
     ("cri-containerd", false, Ignored(CONTAINERD)),
     ("disable-legacy-registry", true, Ignored("registries of version 1 are never used")),
     ("experimental", false, Ignored("there are no experimental features")),
-    ("ip-forward-no-drop", true, Ignored("the policy for forwarded packets is never changed")),
     ("ip6tables", true, Ignored(FIREWALL)),
     (
         "iptables",

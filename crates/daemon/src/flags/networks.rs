@@ -31,6 +31,9 @@ pub(crate) struct NetworkFlags {
     /// Enable IP forwarding in the kernel
     #[arg(long, value_name = "bool", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     ip_forward: bool,
+    /// Do not set the policy of the FORWARD chain to DROP when enabling IP forwarding
+    #[arg(long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
+    pub(crate) ip_forward_no_drop: bool,
     /// Address pools for this node's networks (base=CIDR,size=BITS)
     #[arg(long = "default-address-pool", value_name = "pool", value_parser = pool)]
     pools: Vec<(IpNet, u8)>,

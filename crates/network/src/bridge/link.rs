@@ -6,6 +6,7 @@ use ipnet::{IpNet, Ipv4Net};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 
+use crate::firewall::forwarding::{self, IpVersion};
 use crate::netlink::{Netlink, link_kind};
 use crate::{Error, MacAddress, Result, subnet, sysctl};
 
@@ -59,10 +60,10 @@ pub(super) fn allow_forwarding(config: &BridgeConfig) -> Result<()> {
         return Ok(());
     }
     if config.ip_forward && config.ipv6.is_some() {
-        sysctl::set("ipv6/conf/all/forwarding", "1")?;
+        forwarding::enable(IpVersion::V6)?;
     }
     if config.ip_forward {
-        sysctl::set("ipv4/ip_forward", "1")?;
+        forwarding::enable(IpVersion::V4)?;
     }
     sysctl::set(&format!("ipv4/conf/{}/route_localnet", config.name), "1")
 }

@@ -56,7 +56,8 @@ impl Firewall {
             Self::Iptables(family) | Self::Legacy(family) => kept.carries(family),
             Self::Firewalld => true,
         };
-        let concerned = kept.iter().filter(is_concerned).filter(|kept| kept.is_active());
+        let concerned =
+            kept.iter().filter(is_concerned).filter(|kept| kept.has_interface && kept.is_active());
         let interfaces: Vec<&str> = concerned.map(|kept| kept.interface.as_str()).collect();
         let (forward, kind) = match self {
             _ if interfaces.is_empty() => return Ok(None),
@@ -84,7 +85,7 @@ impl Firewall {
 }
 
 /// Whether the command `iptables` is of this kind. It is a link to `xtables-nft-multi` or `xtables-legacy-multi`.
-fn is_default(kind: &str) -> bool {
+pub(super) fn is_default(kind: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let program =
         std::env::split_paths(&path).find_map(|folder| folder.join("iptables").canonicalize().ok());
@@ -92,7 +93,7 @@ fn is_default(kind: &str) -> bool {
 }
 
 /// Held from reading a firewall to changing it, so that no rule is added twice or after its removal.
-fn lock_changes() -> MutexGuard<'static, ()> {
+pub(super) fn lock_changes() -> MutexGuard<'static, ()> {
     static CHANGES: Mutex<()> = Mutex::new(());
     CHANGES.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,6 +9,8 @@ use crate::{Result, nft};
 
 const TABLE: &str = "filter";
 const CHAIN: &str = "FORWARD";
+/// How the comments of our rules begin.
+const COMMENT: &str = "swarm bridge";
 /// An interface has one rule for each.
 const DIRECTIONS: [&str; 2] = ["iifname", "oifname"];
 
@@ -33,10 +35,7 @@ pub(super) fn apply(family: Family, repair: &Repair<'_>) -> Result<()> {
     let rules = ruleset.rules(family, TABLE, Some(CHAIN))?;
     let mut script = String::new();
     if !ruleset.has_chain(family, TABLE, CHAIN)? {
-        script += &format!("add table {family} {TABLE}\n");
-        script += &format!(
-            "add chain {family} {TABLE} {CHAIN} {{ type filter hook forward priority 0; }}\n"
-        );
+        script += &declaration(family, "");
     }
     if repair.creates_user_chain {
         script += &format!("add chain {family} {TABLE} {USER_CHAIN}\n");
@@ -65,6 +64,27 @@ pub(super) fn remove(family: Family, interface: &str) -> Result<()> {
     if script.is_empty() { Ok(()) } else { nft::apply(&script) }
 }
 
+/// Whether the chain exists.
+pub(super) fn exists(family: Family) -> Result<bool> {
+    Ruleset::open()?.has_chain(family, TABLE, CHAIN)
+}
+
+pub(super) fn drop_by_default(family: Family) -> Result<()> {
+    nft::apply(&declaration(family, "policy drop;"))
+}
+
+/// Whether a rule is one that [`apply`] adds.
+pub(super) fn is_ours(rule: &Rule) -> bool {
+    is_jump(rule) || rule.contains(COMMENT)
+}
+
+fn declaration(family: Family, policy: &str) -> String {
+    format!(
+        "add table {family} {TABLE}\n\
+         add chain {family} {TABLE} {CHAIN} {{ type filter hook forward priority 0; {policy} }}\n"
+    )
+}
+
 fn deletions<'a>(family: Family, rules: impl Iterator<Item = &'a Rule>) -> String {
     let delete = |handle| format!("delete rule {family} {TABLE} {CHAIN} handle {handle}\n");
     rules.filter_map(Rule::handle).map(delete).collect()
@@ -80,5 +100,5 @@ fn ours<'a>(rules: &'a [Rule], interface: &str) -> impl Iterator<Item = &'a Rule
 }
 
 fn comment(interface: &str) -> String {
-    format!("swarm bridge {interface}")
+    format!("{COMMENT} {interface}")
 }

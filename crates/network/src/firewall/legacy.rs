@@ -46,6 +46,10 @@ pub(super) fn remove(family: Family, interface: &str) -> Result<()> {
     if script.is_empty() { Ok(()) } else { change(family, &script) }
 }
 
+pub(super) fn drop_by_default(family: Family) -> Result<()> {
+    change(family, "-P FORWARD DROP\n")
+}
+
 fn accept_rule(action: &str, direction: Direction, interface: &str) -> String {
     let flag = if direction == Direction::In { "-i" } else { "-o" };
     format!("{action} FORWARD {flag} {interface} -j ACCEPT\n")

@@ -16,6 +16,7 @@ const GET_RULE: u16 = 0xa07;
 const TABLE: u16 = 1;
 const TABLE_HANDLE: u16 = 4;
 const CHAIN_NAME: u16 = 3;
+const CHAIN_HOOK_NUMBER: [u16; 2] = [4, 1];
 const CHAIN_POLICY: u16 = 5;
 const RULE_CHAIN: u16 = 2;
 const RULE_HANDLE: u16 = 3;
@@ -56,6 +57,14 @@ impl Ruleset {
     pub(super) fn policy_drops(&self, family: Family, table: &str, chain: &str) -> Result<bool> {
         let found = self.chain(family, table, chain)?;
         Ok(found.is_some_and(|chain| value(&chain, &[CHAIN_POLICY]) == Some(DROP)))
+    }
+
+    /// The table and the name of each chain that sees forwarded packets.
+    pub(super) fn forward_chains(&self, family: Family) -> Result<Vec<(String, String)>> {
+        let chains = self.get(GET_CHAIN, NLM_F_DUMP, family, &[])?;
+        let hook = libc::NF_INET_FORWARD.to_be_bytes();
+        let chains = chains.iter().filter(|chain| value(chain, &CHAIN_HOOK_NUMBER) == Some(&hook));
+        Ok(chains.map(|chain| (text(chain, TABLE), text(chain, CHAIN_NAME))).collect())
     }
 
     fn chain(&self, family: Family, table: &str, chain: &str) -> Result<Option<Vec<u8>>> {
@@ -105,8 +114,12 @@ impl Rule {
     }
 
     pub(super) fn chain(&self) -> String {
-        let name = value(&self.0, &[RULE_CHAIN]).unwrap_or_default();
-        String::from_utf8_lossy(name.strip_suffix(b"\0").unwrap_or(name)).into_owned()
+        text(&self.0, RULE_CHAIN)
+    }
+
+    /// Whether a name or a comment in the rule contains this text.
+    pub(super) fn contains(&self, text: &str) -> bool {
+        self.0.windows(text.len()).any(|part| part == text.as_bytes())
     }
 
     /// Whether an interface's name or a comment in the rule ends with this text. `nft` and iptables store comments in
@@ -154,6 +167,11 @@ fn payload(family: Family, names: &[(u16, &str)]) -> Vec<u8> {
     };
     let name = |(kind, name): &(u16, &str)| attribute(*kind, &[name.as_bytes(), &[0]].concat());
     nfnetlink::payload(family as u8, &names.iter().map(name).collect::<Vec<_>>())
+}
+
+fn text(bytes: &[u8], kind: u16) -> String {
+    let name = value(bytes, &[kind]).unwrap_or_default();
+    String::from_utf8_lossy(name.strip_suffix(b"\0").unwrap_or(name)).into_owned()
 }
 
 fn number(bytes: &[u8], kind: u16) -> Option<u64> {

@@ -9,7 +9,9 @@ use super::watcher::Backoff;
 use crate::Result;
 
 pub(super) struct Kept {
+    /// The table's name if there is no interface.
     pub(super) interface: String,
+    pub(super) has_interface: bool,
     tables: Vec<(Family, String)>,
     restore: Box<dyn Fn() + Send + Sync>,
     is_active: AtomicBool,
@@ -27,11 +29,13 @@ struct State {
 impl Kept {
     pub(super) fn new(
         interface: &str,
+        has_interface: bool,
         tables: &[(Family, &str)],
         restore: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
         let kept = Self {
             interface: interface.to_owned(),
+            has_interface,
             tables: tables.iter().map(|(family, name)| (*family, (*name).to_owned())).collect(),
             restore,
             is_active: AtomicBool::new(true),

@@ -15,6 +15,7 @@ use nix::sys::socket::{MsgFlags, recv};
 use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
 
 use super::foreign::{Firewall, Occasion};
+use super::forwarding;
 use super::ruleset::Ruleset;
 use super::tables::Kept;
 
@@ -70,7 +71,7 @@ fn watch(notifications: Option<&Socket>) {
         };
         let compares_all = has_changed || has_new || !is_settled;
         // The tables come first: they filter what the accept rules let through.
-        is_settled = !compares_all || repair_tables(&kept);
+        is_settled = !compares_all || (forwarding::restore().is_ok() & repair_tables(&kept));
         for (firewall, backoff) in &mut firewalls {
             if compares_all || matches!(firewall, Firewall::Legacy(_)) {
                 is_settled &= repair_firewall(*firewall, backoff, &kept);

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use socket2::{Domain, Socket, Type};
 use swarm_base::log::causes;
+use swarm_network::firewall::forwarding::{self, IpVersion};
 use swarm_network::firewall::{self, Family, Guard};
 use swarm_network::netlink::{MAIN_TABLE, Netlink, NewLink, Route, delete_link_promptly};
 use swarm_network::nft::elements::Elements;
@@ -91,7 +92,7 @@ impl Host {
     /// Removes whatever exists of the host's side.
     pub(crate) fn remove(host: Option<Self>) -> Result<()> {
         let ports = host.map(|host| lock(&host.rules).ports.clone()).unwrap_or_default();
-        nft::apply(&ruleset::no_host())?;
+        nft::apply(&ruleset::removal(HOST_TABLE))?;
         firewall::remove(HostLink::NAME)?;
         delete_link_promptly(HostLink::NAME)?;
         Ok(conntrack::forget_udp(&udp_numbers(&entries(&ports)), true)?)
@@ -228,13 +229,13 @@ fn add_address(netlink: &mut Netlink, link: u32, address: ipnet::IpNet) -> Resul
 
 fn configure(has_ipv6: bool) -> Result<()> {
     let name = HostLink::NAME;
-    sysctl::set("ipv4/ip_forward", "1")?;
+    forwarding::enable(IpVersion::V4)?;
     sysctl::set(&format!("ipv4/conf/{name}/route_localnet"), "1")?;
     sysctl::set_if_present(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
     if has_ipv6 {
         sysctl::set(&format!("ipv6/conf/{name}/accept_dad"), "0")?;
         sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
-        sysctl::set("ipv6/conf/all/forwarding", "1")?;
+        forwarding::enable(IpVersion::V6)?;
     }
     Ok(())
 }

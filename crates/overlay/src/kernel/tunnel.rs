@@ -29,6 +29,8 @@ pub(crate) struct Tunnel {
     pub(crate) port: u16,
     /// The source of outer packets.
     pub(crate) local: IpAddr,
+    /// The interface of the data path.
+    pub(crate) interface: Option<String>,
     /// The namespace of its socket; none for the host's.
     pub(crate) netns: Option<PathBuf>,
     /// The MTU of containers.
@@ -36,10 +38,11 @@ pub(crate) struct Tunnel {
 }
 
 /// The way from this node to the others.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Underlay {
     /// Unspecified if the host does not have the data path's address, such as behind a NAT.
     local: IpAddr,
+    interface: Option<String>,
     mtu: u32,
 }
 
@@ -56,7 +59,8 @@ impl Tunnel {
         let mtu =
             underlay.payload_bytes(definition.mtu).saturating_sub(encryption_bytes + VXLAN_BYTES);
         let mtu = mtu.max(if definition.has_ipv6() { MTU_MIN_V6 } else { MTU_MIN });
-        Ok(Self { own: view.own, vni: definition.vni, port: view.vxlan_port, local, netns, mtu })
+        let (port, interface) = (view.vxlan_port, underlay.interface);
+        Ok(Self { own: view.own, vni: definition.vni, port, local, interface, netns, mtu })
     }
 
     /// A text that differs whenever the device must be created anew.
@@ -81,15 +85,16 @@ impl Underlay {
                 (Ipv6Addr::UNSPECIFIED.into(), source_towards(address).and_then(interface))
             }
         };
-        let link = match interface.filter(|found| found.interface != "lo") {
-            Some(found) => Netlink::open()?.link_by_name(&found.interface)?,
+        let interface = interface.map(|found| found.interface.clone()).filter(|name| name != "lo");
+        let link = match &interface {
+            Some(name) => Netlink::open()?.link_by_name(name)?,
             None => None,
         };
-        Ok(Self { local, mtu: link.as_ref().and_then(link_mtu).unwrap_or(ETHERNET_MTU) })
+        Ok(Self { local, interface, mtu: link.as_ref().and_then(link_mtu).unwrap_or(ETHERNET_MTU) })
     }
 
     /// The room in a UDP packet. As in Docker, a user's MTU describes the underlay.
-    pub(super) fn payload_bytes(self, chosen_mtu: Option<u32>) -> u32 {
+    pub(super) fn payload_bytes(&self, chosen_mtu: Option<u32>) -> u32 {
         let headers = if self.local.is_ipv6() { UDP_BYTES_V6 } else { UDP_BYTES };
         chosen_mtu.unwrap_or(self.mtu).min(u16::MAX.into()).saturating_sub(headers)
     }

@@ -4,11 +4,13 @@
 //! into a router that is in use.
 
 use std::fmt::Write as _;
+use std::net::IpAddr;
 
 use super::balancing::INDEX_BITS_MAX;
+use super::senders::Scope;
 use super::sets::{
-    BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS, SIZES,
-    Set, TABLE, TARGETS, ZONES,
+    BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS,
+    SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -83,8 +85,11 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     for chain in ["prerouting", "output"] {
         script.rule(chain, &format!("{TRANSPORT} {PORT} @ports fib daddr type local jump publish"));
     }
-    // route_localnet lets the host reach published ports on 127.0.0.1. Tasks must not reach the host's loopback.
-    script.rule("raw", &format!("iifname \"{link}\" ip daddr 127.0.0.0/8 drop"));
+    // route_localnet lets the host reach published ports on 127.0.0.1. Tasks must not reach the host's loopback,
+    // nor pass for it.
+    for side in ["daddr", "saddr"] {
+        script.rule("raw", &format!("iifname \"{link}\" ip {side} 127.0.0.0/8 drop"));
+    }
     script.rule("postrouting", &format!("oifname \"{link}\" ip saddr 127.0.0.0/8 masquerade"));
     // The kernel can't forward packets for these addresses. A client that is refused on ::1 tries 127.0.0.1.
     script.rule("publish", "ip6 daddr { ::1, fe80::/10 } return");
@@ -96,9 +101,43 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     script.text
 }
 
-/// Removes the rules of [`host`], if they exist.
-pub(crate) fn no_host() -> String {
-    format!("add table inet {HOST_TABLE}\ndelete table inet {HOST_TABLE}\n")
+/// The rules that keep strangers and containers out of the tunnels, with these addresses of other nodes.
+pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> String {
+    let Scope { port, vnis, local, interface } = scope;
+    let set = SENDERS.of(local.is_ipv6());
+    let mut script = Script::new(VXLAN_TABLE, [SENDERS.of(false), SENDERS.of(true)]);
+    let ((ip, _), name) = (family(local.is_ipv6()), set.name().name);
+    let _ = writeln!(script.text, "flush set inet {VXLAN_TABLE} {name}");
+    for sender in senders {
+        script.add("element", &format!("{name} {{ {sender} }}"));
+    }
+    script.hook("input", "filter hook input priority 0", "accept");
+    script.hook("forward", "filter hook forward priority 0", "accept");
+    script.add("chain", "source");
+    // The port may carry tunnels of other programs too. The identifier follows the UDP header and four bytes.
+    let vnis = vnis.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+    let ours = format!("udp dport {port} @th,96,24 {{ {vnis} }}");
+    if !local.is_unspecified() {
+        // Containers of other nodes are stopped only on their way to this address.
+        script.rule("input", &format!("{ours} {ip} daddr != {local} drop"));
+    }
+    script.rule("input", &format!("{ours} goto source"));
+    // A container's packet would get this node's address, which the others trust.
+    script.rule("forward", &format!("udp dport {port} {ip} daddr @{name} goto source"));
+    // A container can forge a node's address. The data path's own interface may be a bridge with asymmetric routes.
+    let not_own = interface.as_ref().map_or(String::new(), |own| format!("iifname != \"{own}\""));
+    script.rule(
+        "source",
+        &format!("{not_own} meta iifkind \"bridge\" fib saddr . iif oif missing drop"),
+    );
+    script.rule("source", &format!("{ip} saddr @{name} accept"));
+    script.rule("source", "drop");
+    script.text
+}
+
+/// Removes a table of the host, if it exists.
+pub(crate) fn removal(table: &str) -> String {
+    format!("add table inet {table}\ndelete table inet {table}\n")
 }
 
 /// A family's keyword, and how the names of its sets end.

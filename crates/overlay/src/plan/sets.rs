@@ -9,8 +9,9 @@ use super::entry::{Entry, Key, Value};
 
 /// The name of the tables in a router.
 pub(crate) const TABLE: &str = "swarm";
-/// The name of the table in the host's namespace.
+/// The names of the tables in the host's namespace.
 pub(crate) const HOST_TABLE: &str = "swarm-ingress";
+pub(crate) const VXLAN_TABLE: &str = "swarm-vxlan";
 
 /// For each virtual IP: the number of bits that an index of its backends has.
 pub(crate) const SIZES: Shape = Shape::new(["sizes4", "sizes6"], &[Type::Address], &[Type::Mark]);
@@ -50,6 +51,9 @@ pub(crate) const NODES: Set =
 pub(crate) const PORTS: Set =
     Shape { table: HOST_TABLE, ..Shape::new(["ports"; 2], &[Type::Protocol, Type::Port], &[]) }
         .of(false);
+/// In the host's namespace: the nodes that may send VXLAN.
+pub(crate) const SENDERS: Shape =
+    Shape { table: VXLAN_TABLE, ..Shape::new(["senders4", "senders6"], &[Type::Address], &[]) };
 
 /// A pair of sets, for IPv4 and IPv6.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

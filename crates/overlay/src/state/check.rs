@@ -83,6 +83,7 @@ impl State {
             Err(error) => return Err(error),
         }
         checked.differences.extend(unreachable(&plan));
+        checked.differences.extend(self.filter.compare(&plan)?);
         if definition.is_ingress {
             checked.differences.extend(Host::compare(router, &plan.ports())?);
         } else {

@@ -1,0 +1,142 @@
+//! Turns on IP forwarding without making the host a router for its neighbours.
+//!
+//! As in Docker, whoever turns it on sets the policy of the iptables chain FORWARD to DROP. In a table of our own, that
+//! drop would overrule the accept rules that VPNs, libvirt and users put there. A host that forwards already is left as
+//! it is.
+
+use std::fmt;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use super::foreign::{is_default, lock_changes};
+use super::ruleset::Ruleset;
+use super::{Family, iptables, legacy};
+use crate::{Result, sysctl};
+
+/// Like the kernel's setting, this holds for the whole process.
+static SETTINGS: OnceLock<Settings> = OnceLock::new();
+
+/// What the daemon's flags say.
+#[derive(Debug)]
+pub struct Settings {
+    /// `--ip-forward-no-drop`: the host is meant to be a router.
+    pub is_router: bool,
+    /// A folder that lasts until the next boot, for the notes that this daemon has turned forwarding on.
+    pub folder: PathBuf,
+}
+
+/// The kernel forwards each version separately.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IpVersion {
+    /// IPv4.
+    V4,
+    /// IPv6.
+    V6,
+}
+
+/// Call this once, before any network is opened.
+pub fn configure(settings: Settings) {
+    SETTINGS.get_or_init(|| settings);
+}
+
+/// Turns forwarding on. The policy comes first, so that no packet and no crash falls in between.
+pub fn enable(version: IpVersion) -> Result<()> {
+    if !version.is_forwarded()
+        && !is_router()
+        && let Err(error) = drop_by_default(version)
+    {
+        let error: &dyn std::error::Error = &error;
+        tracing::warn!(error, "this host forwards {version} between all of its networks");
+    }
+    sysctl::set(version.setting(), "1")
+}
+
+/// The warnings of `docker info`, for each version that the host forwards without any filter.
+pub fn warnings() -> Vec<String> {
+    let is_open = |version: &IpVersion| {
+        !is_router() && version.is_forwarded() && !is_filtered(version.family()).unwrap_or(true)
+    };
+    let warning = |version| {
+        let program = if version == IpVersion::V4 { "iptables" } else { "ip6tables" };
+        format!(
+            "WARNING: this host forwards {version} without any filter, so its neighbours can reach its other \
+             networks. Run \"{program} -P FORWARD DROP\", or use --ip-forward-no-drop if it is meant to be a router."
+        )
+    };
+    IpVersion::ALL.into_iter().filter(is_open).map(warning).collect()
+}
+
+/// Sets the policy again if `nft flush ruleset` has removed its chain. A policy that someone has changed stays.
+pub(super) fn restore() -> Result<()> {
+    for version in IpVersion::ALL {
+        let is_ours = !is_router() && version.note().is_some_and(|note| note.exists());
+        if is_ours && !is_default("legacy") && !iptables::exists(version.family())? {
+            drop_by_default(version)?;
+        }
+    }
+    Ok(())
+}
+
+fn drop_by_default(version: IpVersion) -> Result<()> {
+    let _changing = lock_changes();
+    if let Some(note) = version.note() {
+        // Without the note, the policy still holds until the next flush.
+        let _ = fs::write(note, "");
+    }
+    match is_default("legacy") {
+        true => legacy::drop_by_default(version.family()),
+        false => iptables::drop_by_default(version.family()),
+    }
+}
+
+/// Whether anything but our own rules decides on forwarded packets.
+fn is_filtered(family: Family) -> Result<bool> {
+    for found in [iptables::read(family, Vec::new())?, legacy::read(family, Vec::new())?] {
+        if found.drops || found.user_rules.is_some_and(|rules| rules > 0) {
+            return Ok(true);
+        }
+    }
+    let ruleset = Ruleset::open()?;
+    for family in [family, Family::Inet] {
+        let is_ours = |table: &str| table.starts_with("bridge-") || table.starts_with("swarm-");
+        for (table, chain) in ruleset.forward_chains(family)?.iter().filter(|(it, _)| !is_ours(it))
+        {
+            let rules = ruleset.rules(family, table, Some(chain))?;
+            if ruleset.policy_drops(family, table, chain)? || !rules.iter().all(iptables::is_ours) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn is_router() -> bool {
+    SETTINGS.get().is_some_and(|settings| settings.is_router)
+}
+
+impl IpVersion {
+    const ALL: [Self; 2] = [Self::V4, Self::V6];
+
+    fn family(self) -> Family {
+        if self == Self::V4 { Family::Ip } else { Family::Ip6 }
+    }
+
+    fn setting(self) -> &'static str {
+        if self == Self::V4 { "ipv4/ip_forward" } else { "ipv6/conf/all/forwarding" }
+    }
+
+    fn is_forwarded(self) -> bool {
+        sysctl::has(self.setting(), "1")
+    }
+
+    fn note(self) -> Option<PathBuf> {
+        Some(SETTINGS.get()?.folder.join(format!("forwards-{}", self.family())))
+    }
+}
+
+impl fmt::Display for IpVersion {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(if *self == Self::V4 { "IPv4" } else { "IPv6" })
+    }
+}
