@@ -3,6 +3,9 @@
 check:
     ./dev check
 
+audit:
+    ./dev audit
+
 test *arguments:
     ./dev test {{arguments}}
 

@@ -48,3 +48,34 @@ pub fn bootstrap_log(peers: &[Peer]) -> (Vec<Entry>, HardState) {
 fn bootstrap_entry(index: u64, peer: &Peer) -> Entry {
     MemberChange::Added { id: peer.id, context: peer.context.clone() }.entry(index, 1)
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::encoding::bytes;
+    use raft::eraftpb::{ConfChange, ConfChangeV2};
+
+    use super::*;
+
+    /// RUSTSEC-2024-0437: version 3 of `protobuf` skips nested groups by recursion. Version 2 refuses the second level.
+    #[test]
+    fn nested_groups_are_refused_wherever_a_peer_can_put_them() {
+        // Each byte begins a group with the unknown field number 15.
+        let groups = vec![15 << 3 | 3; 1 << 20];
+        let inside = |fields: &[u32]| {
+            fields.iter().rev().fold(groups.clone(), |content, field| {
+                let mut outer = Vec::new();
+                bytes::encode(*field, &content, &mut outer);
+                outer
+            })
+        };
+        // The message, an entry, a snapshot, its metadata, and their members.
+        for fields in [&[][..], &[7], &[9], &[9, 2], &[9, 2, 1]] {
+            assert!(decode(&inside(fields)).is_err(), "{fields:?}");
+        }
+        // A leader reads these from proposed entries.
+        assert!(ConfChange::parse_from_bytes(&groups).is_err());
+        for fields in [&[][..], &[2]] {
+            assert!(ConfChangeV2::parse_from_bytes(&inside(fields)).is_err(), "{fields:?}");
+        }
+    }
+}
