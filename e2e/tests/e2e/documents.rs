@@ -85,6 +85,15 @@ fn links_and_anchors_resolve() {
 }
 
 #[test]
+fn the_tests_of_advisories_exist() {
+    let named =
+        find(r"`([a-z0-9]+(?:_[a-z0-9]+){2,})`", &read(repository().join("docs/advisories.md")));
+    let tests = find_in_code(r"\bfn (\w+)\(\)", &["crates", "e2e"]);
+    let missing: Vec<_> = named.iter().filter(|name| !tests.contains(*name)).collect();
+    assert!(!named.is_empty() && missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
 fn the_index_has_every_page_of_the_guide() {
     let index = read("docs/guide/README.md");
     for page in files(&repository().join("docs/guide"), "md") {

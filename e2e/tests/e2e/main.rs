@@ -29,6 +29,7 @@ mod events;
 mod excuses;
 mod exec;
 mod firewalls;
+mod guards;
 mod guide;
 mod health;
 mod hold;

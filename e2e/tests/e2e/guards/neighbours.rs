@@ -1,0 +1,379 @@
+//! Packets that other machines and containers must not get through the host.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use swarm_e2e::{PATIENCE, assert_networks_agree, can_run, load_image};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, Lab, require_command, wait_until};
+
+use crate::networks::{docker, shell};
+use crate::probe::{self, IMAGE, Place};
+
+/// How long a datagram that must be dropped gets to arrive, after one that must arrive has.
+const SILENCE: Duration = Duration::from_millis(300);
+
+/// A socket that receives the tests' datagrams.
+struct Listener(UdpSocket);
+
+impl Listener {
+    fn new(place: &Place, port: u16) -> Self {
+        let socket = place.enter(|| UdpSocket::bind(("::", port))).expect("bind");
+        socket.set_read_timeout(Some(SILENCE)).expect("a timeout");
+        Self(socket)
+    }
+
+    /// Whether a datagram that `send` causes arrives. It sends several, since the first may wait for a neighbour's address.
+    fn hears(&self, send: impl Fn()) -> bool {
+        self.0.set_nonblocking(true).expect("a mode");
+        while self.0.recv(&mut [0; 64]).is_ok() {}
+        self.0.set_nonblocking(false).expect("a mode");
+        (0..2).any(|_| {
+            send();
+            self.0.recv(&mut [0; 64]).is_ok()
+        })
+    }
+
+    #[track_caller]
+    fn awaits(&self, what: &str, send: impl Fn()) {
+        wait_until(PATIENCE, what, || self.hears(&send).then_some(()));
+    }
+}
+
+/// Sends a datagram, from an address that the sender need not have.
+fn send(place: &Place, from: Option<IpAddr>, to: SocketAddr, payload: &[u8]) {
+    let domain = socket2::Domain::for_address(to);
+    let socket = place.enter(|| socket2::Socket::new(domain, socket2::Type::DGRAM, None));
+    let socket = socket.expect("a socket");
+    if let Some(from) = from {
+        socket.set_ip_transparent_v4(true).expect("a foreign address");
+        socket.bind(&SocketAddr::new(from, 0).into()).expect("bind");
+    }
+    socket.send_to(payload, &to.into()).expect("send");
+}
+
+fn address(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+/// A host between the lab's network and a second one, with a neighbour on each.
+struct TwoNetworks {
+    daemon: Daemon,
+    neighbour: Place,
+    behind: Listener,
+    _hosts: [Host; 2],
+}
+
+impl TwoNetworks {
+    /// `prepare` runs on the daemon's host before the daemon starts.
+    fn new(prepare: &str, flags: &[&str]) -> Option<Self> {
+        let lab = (can_run() && require_command("iptables-legacy")).then(Lab::new)?;
+        let [behind, neighbour, host] = ["behind", "neighbour", "ours"].map(|name| lab.host(name));
+        // The hosts that start later have the namespaces of the earlier ones among their mounts.
+        let second =
+            format!("ip link add eth1 type veth peer name eth1 netns {}", behind.netns().display());
+        let up = |n| {
+            format!(
+                "ip addr add 10.78.0.{n}/24 dev eth1; ip addr add fd78::{n}/64 dev eth1 nodad; ip link set eth1 up"
+            )
+        };
+        shell(
+            &host,
+            &format!(
+                "set -e; {second}; {}; ip addr add fd77::1/64 dev eth0 nodad; {prepare}",
+                up(1)
+            ),
+        )
+        .ok();
+        shell(
+            &behind,
+            &format!(
+                "set -e; ip link set eth0 down; {}; ip route add default via 10.78.0.1",
+                up(3)
+            ),
+        )
+        .ok();
+        let routes = "ip addr add fd77::2/64 dev eth0 nodad; ip route add fd78::/64 via fd77::1";
+        shell(
+            &neighbour,
+            &format!("set -e; {routes}; ip route add 10.78.0.0/24 via {}", host.address()),
+        )
+        .ok();
+        let daemon = Daemon::start(host, flags);
+        docker(&daemon, "network create --ipv6 --subnet fd00:1::/64 dual").ok();
+        let (from, listener) = (Place::host(&neighbour), Listener::new(&Place::host(&behind), 9));
+        Some(Self { daemon, neighbour: from, behind: listener, _hosts: [neighbour, behind] })
+    }
+
+    #[track_caller]
+    fn assert_routes(&self, is_router: bool) {
+        for to in ["10.78.0.3:9", "[fd78::3]:9"].map(address) {
+            self.behind.awaits("the host's own", || {
+                send(&Place::host(self.daemon.host()), None, to, b"x")
+            });
+            let through = || send(&self.neighbour, None, to, b"x");
+            match is_router {
+                true => self.behind.awaits("a forwarded datagram", through),
+                false => assert!(!self.behind.hears(through), "the host forwards to {to}"),
+            }
+        }
+    }
+
+    fn warnings(&self) -> usize {
+        let warnings = self.daemon.docker(&["info", "--format", "{{.Warnings}}"]).ok();
+        warnings.matches("without any filter").count()
+    }
+
+    fn sh(&self, script: &str) -> String {
+        shell(self.daemon.host(), script).ok()
+    }
+}
+
+#[test]
+fn the_host_does_not_become_a_router() {
+    let Some(mut site) = TwoNetworks::new("true", &[]) else { return };
+    site.assert_routes(false);
+    assert_eq!(site.warnings(), 0);
+    load_image(&site.daemon);
+    docker(
+        &site.daemon,
+        &format!("run -d --name inner --network dual {} sleep 1000", swarm_e2e::IMAGE),
+    )
+    .ok();
+    let inner = Place::container(&site.daemon, "inner");
+
+    site.daemon.kill();
+    site.sh("nft flush ruleset");
+    site.daemon.restart();
+    assert_eq!(site.warnings(), 0);
+    site.assert_routes(false);
+    site.sh("nft flush ruleset");
+    for to in ["10.78.0.3:9", "[fd78::3]:9"].map(address) {
+        wait_until(PATIENCE, "the policies", || {
+            (site.sh("iptables -S; ip6tables -S").matches("FORWARD DROP").count() == 2)
+                .then_some(())
+        });
+        site.behind.awaits("a container's datagram", || send(&inner, None, to, b"x"));
+    }
+    site.assert_routes(false);
+
+    // The user's own rules come first, and so does the user's policy.
+    site.sh("iptables -A FORWARD -i eth0 -j ACCEPT; ip6tables -P FORWARD ACCEPT");
+    site.assert_routes(true);
+    assert_eq!(site.warnings(), 1);
+}
+
+#[test]
+fn the_policy_is_set_in_iptables_legacy_where_that_is_the_default() {
+    let legacy =
+        "folder=$(mktemp -d); for program in /usr/sbin/*tables*; do cp -a $program $folder; done
+                  for name in iptables ip6tables; do ln -sf xtables-legacy-multi $folder/$name; done
+                  mount -t overlay overlay -o lowerdir=$folder:/usr/sbin /usr/sbin";
+    let Some(site) = TwoNetworks::new(legacy, &[]) else { return };
+    site.assert_routes(false);
+    assert!(site.sh("iptables-legacy -S FORWARD").contains("-P FORWARD DROP"));
+    assert_eq!(site.warnings(), 0);
+}
+
+#[test]
+fn a_router_stays_one() {
+    let forward = "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1";
+    let Some(site) = TwoNetworks::new(forward, &[]) else { return };
+    site.assert_routes(true);
+    assert_eq!(site.warnings(), 2);
+    site.sh(
+        "nft 'add table inet own; add chain inet own f { type filter hook forward priority 0; }'",
+    );
+    assert_eq!(site.warnings(), 2);
+    site.sh("nft add rule inet own f iifname eth1 drop");
+    assert_eq!(site.warnings(), 0);
+
+    let Some(site) = TwoNetworks::new("true", &["--ip-forward-no-drop"]) else { return };
+    site.assert_routes(true);
+    assert_eq!(site.warnings(), 0);
+}
+
+#[test]
+fn a_port_on_loopback_is_closed_to_neighbours() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let (daemon, neighbour) = (&cluster[0], cluster.lab().host("neighbour"));
+    cluster.load(&probe::image_tar());
+    let ports = "-p 127.0.0.1:8001:80 -p 127.0.0.1:8001:80/udp -p 8002:80 -p 8002:80/udp";
+    docker(daemon, &format!("run -d --name web {ports} {IMAGE} probe --tcp 80 --udp 80")).ok();
+    let route = format!("ip route add 127.0.0.1 via {}", daemon.host().address());
+    shell(
+        &neighbour,
+        &format!("ip addr flush dev lo; sysctl -qw net.ipv4.conf.all.route_localnet=1; {route}"),
+    )
+    .ok();
+    let (own, other) = (Place::host(daemon.host()), Place::host(&neighbour).with_timeout(SILENCE));
+    for change in ["true", "nft flush ruleset"] {
+        shell(daemon.host(), change).ok();
+        own.await_answer((Ipv4Addr::LOCALHOST, 8001));
+        other.await_answer((daemon.host().address(), 8002));
+        for to in [8001, 8002].map(|port| (Ipv4Addr::LOCALHOST, port)) {
+            assert!(other.ask(to).is_err(), "{to:?} after {change}");
+            assert!(
+                other.udp(to).and_then(|socket| socket.ask(1)).is_err(),
+                "{to:?} after {change}"
+            );
+        }
+    }
+
+    let (listener, container) = (Listener::new(&own, 9), Place::container(daemon, "web"));
+    let to = SocketAddr::from((daemon.host().address(), 9));
+    listener.awaits("a container's datagram", || send(&container, None, to, b"x"));
+    shell(
+        daemon.host(),
+        "sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.swarm0.rp_filter=0",
+    )
+    .ok();
+    container
+        .enter(|| std::fs::write("/proc/sys/net/ipv4/conf/all/route_localnet", "1"))
+        .expect("set");
+    assert!(!listener.hears(|| send(&container, Some([127, 0, 0, 2].into()), to, b"x")));
+}
+
+#[test]
+fn containers_do_not_become_the_host_s_ipv6_router() {
+    if !can_run() {
+        return;
+    }
+    let host = Lab::new().host("node");
+    shell(&host, "sysctl -qw net.ipv6.conf.default.accept_ra=2").ok();
+    let daemon = Daemon::start(host, &[]);
+    load_image(&daemon);
+    docker(&daemon, &format!("swarm init --advertise-addr {}", daemon.host().address())).ok();
+    docker(&daemon, "network create bridged").ok();
+    docker(&daemon, "network create -d overlay --attachable overlay").ok();
+    docker(&daemon, "network create -d macvlan -o parent=eth0 macvlan").ok();
+    for network in ["bridged", "overlay", "macvlan"] {
+        let run =
+            format!("run --rm --network {network} {} cat /proc/net/if_inet6", swarm_e2e::IMAGE);
+        assert!(!docker(&daemon, &run).ok().contains("eth"), "{network} has IPv6");
+    }
+    let settings =
+        "cd /proc/sys/net/ipv6/conf; cat swarm0/accept_ra br-*/accept_ra *gwbridge/accept_ra";
+    assert_eq!(shell(daemon.host(), settings).ok(), "0\n0\n0");
+}
+
+/// A VXLAN packet with a datagram to port 9, for the router of node 1.
+fn vxlan(vni: u32, router: [u8; 6], to: Ipv4Addr) -> Vec<u8> {
+    let from = Ipv4Addr::from_bits(to.to_bits() + 100);
+    let mut ip =
+        [&[0x45, 0, 0, 29, 0, 0, 0, 0, 64, 17, 0, 0][..], &from.octets(), &to.octets()].concat();
+    let sum: u32 = ip.chunks(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1])).sum();
+    ip[10..12].copy_from_slice(&(!((sum & 0xffff) + (sum >> 16))).to_be_bytes()[2..]);
+    let ethernet = [&router[..], &[2, 0, 0, 0, 0, 9, 8, 0]].concat();
+    [&[8, 0, 0, 0][..], &(vni << 8).to_be_bytes(), &ethernet, &ip, &[0, 9, 0, 9, 0, 9, 0, 0, b'x']]
+        .concat()
+}
+
+/// A container on node 1 and one on node 2, on a new overlay network. Returns a listener in the first, and a packet for it.
+fn overlay_with_listener(cluster: &Cluster, name: &str, flags: &str) -> (Listener, Vec<u8>) {
+    let manager = &cluster[0];
+    let id =
+        docker(manager, &format!("network create -d overlay --attachable {flags} {name}")).ok();
+    for node in &cluster.daemons()[..2] {
+        docker(node, &format!("run -d --name {name} --network {name} {IMAGE} probe --tcp 80")).ok();
+    }
+    let format = format!("{{{{.NetworkSettings.Networks.{name}.IPAddress}}}}");
+    let to: Ipv4Addr = manager
+        .docker(&["inspect", "-f", &format, "--type=container", name])
+        .ok()
+        .parse()
+        .expect("an address");
+    Place::container(&cluster[1], name).await_answer((to, 80));
+    let script = format!(
+        "nsenter --net=$(find {}/exec -path '*{id}/netns') ip -d -j link show type vxlan",
+        manager.host().folder().display()
+    );
+    let links: serde_json::Value =
+        serde_json::from_str(&shell(manager.host(), &script).ok()).expect("JSON");
+    let vni = links[0]["linkinfo"]["info_data"]["id"].as_u64().and_then(|id| id.try_into().ok());
+    let router = hex::decode(links[0]["address"].as_str().expect("an address").replace(':', ""));
+    let router = router.expect("hexadecimal").try_into().expect("six bytes");
+    (
+        Listener::new(&Place::container(manager, name), 9),
+        vxlan(vni.expect("an identifier"), router, to),
+    )
+}
+
+#[test]
+fn only_the_nodes_of_a_network_may_send_vxlan() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 2);
+    let (target, peer, stranger) = (&cluster[0], &cluster[1], cluster.lab().host("stranger"));
+    let (listener, packet) = overlay_with_listener(&cluster, "plain", "");
+    let (encrypted, encrypted_packet) =
+        overlay_with_listener(&cluster, "secret", "--opt encrypted");
+    shell(target.host(), "ip addr add 10.77.0.101/24 dev eth0").ok();
+    docker(target, "network create --internal --subnet 172.30.0.0/24 closed").ok();
+    let container = |node: &Daemon, flags: &str| {
+        shell(node.host(), "sysctl -qw net.ipv4.conf.all.rp_filter=0").ok();
+        Place::container(
+            node,
+            &docker(node, &format!("run -d {flags} {IMAGE} probe --tcp 80")).ok(),
+        )
+    };
+    let (of_peer, node) =
+        (Some(peer.host().address().into()), SocketAddr::from((target.host().address(), 4789)));
+    let (beside_target, beside_peer) = (container(target, ""), container(peer, ""));
+    let attempts = [
+        ("a neighbour", &Place::host(&stranger), None, node),
+        (
+            "an internal network",
+            &container(target, "--network closed"),
+            None,
+            address("172.30.0.1:4789"),
+        ),
+        ("a container of the node", &beside_target, None, node),
+        ("such a container in the peer's name", &beside_target, of_peer, node),
+        ("a container of the peer", &beside_peer, None, node),
+        ("such a container, to another address", &beside_peer, None, address("10.77.0.101:4789")),
+        ("a container of a node without networks", &container(&cluster[2], ""), None, node),
+    ];
+    let from_peer = |packet| send(&Place::host(peer.host()), None, node, packet);
+    for change in ["true", "nft flush ruleset"] {
+        for node in [target, peer] {
+            shell(node.host(), change).ok();
+            wait_until(PATIENCE, "the filter", || {
+                shell(node.host(), "nft list table inet swarm-vxlan").success().then_some(())
+            });
+        }
+        listener.awaits("the peer's packet", || from_peer(&packet));
+        for (who, place, from, to) in attempts {
+            assert!(!listener.hears(|| send(place, from, to, &packet)), "{who} after {change}");
+        }
+        assert!(!encrypted.hears(|| from_peer(&encrypted_packet)), "plain text after {change}");
+    }
+    assert_networks_agree(target);
+
+    // Tunnels of other programs on the same port stay open.
+    let tunnel = |host: &Host, other: &Host, n| {
+        let device = format!("own type vxlan id 77 dstport 4789 remote {}", other.address());
+        shell(
+            host,
+            &format!(
+                "ip link add {device} && ip addr add 10.79.0.{n}/24 dev own && ip link set own up"
+            ),
+        )
+        .ok();
+    };
+    tunnel(target.host(), &stranger, 1);
+    tunnel(&stranger, target.host(), 2);
+    Listener::new(&Place::host(target.host()), 9).awaits("another tunnel's datagram", || {
+        send(&Place::host(&stranger), None, address("10.79.0.1:9"), b"x")
+    });
+
+    for name in ["plain", "secret"] {
+        docker(target, &format!("rm -f {name}")).ok();
+    }
+    wait_until(PATIENCE, "the filter to go", || {
+        (!shell(target.host(), "nft list tables").ok().contains("swarm-vxlan")).then_some(())
+    });
+}
