@@ -3,8 +3,9 @@
 //! The daemon holds a lock on its file, which ends with the process, however the process ends. A PID alone might belong
 //! to another process by now.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::Write as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
@@ -24,28 +25,48 @@ impl PidFile {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         }
-        let opened =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
-        let file = opened.with_context(|| format!("opening {}", path.display()))?;
-        let mut lock = match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-            Ok(lock) => lock,
-            Err((_, Errno::EWOULDBLOCK)) => {
-                let pid = fs::read_to_string(path).unwrap_or_default();
-                bail!(
-                    "process with PID {} is still running (PID file {}): stop it, or choose another file with --pidfile",
-                    pid.trim(),
-                    path.display()
-                );
-            }
-            Err((_, error)) => {
-                return Err(error).with_context(|| format!("locking {}", path.display()));
-            }
+        let mut lock = try_lock(path)?;
+        if lock.is_none() && !is_held_by_its_writer(path) {
+            fs::remove_file(path).with_context(|| format!("removing {}", path.display()))?;
+            lock = try_lock(path)?;
+        }
+        let Some(mut lock) = lock else {
+            bail!(
+                "process with PID {} is still running (PID file {}): stop it, or choose another file with --pidfile",
+                fs::read_to_string(path).unwrap_or_default().trim(),
+                path.display()
+            );
         };
+        lock.set_permissions(Permissions::from_mode(0o644))?;
         lock.set_len(0)?;
         lock.write_all(std::process::id().to_string().as_bytes())
             .with_context(|| format!("writing {}", path.display()))?;
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
+}
+
+/// None if another process has the lock. A new file is unreadable, so that no other user can lock it first.
+fn try_lock(path: &Path) -> anyhow::Result<Option<Flock<fs::File>>> {
+    let opened = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path);
+    let file = opened.with_context(|| format!("opening {}", path.display()))?;
+    match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+        Ok(lock) => Ok(Some(lock)),
+        Err((_, Errno::EWOULDBLOCK)) => Ok(None),
+        Err((_, error)) => Err(error).with_context(|| format!("locking {}", path.display())),
+    }
+}
+
+/// Whether the process that the file names has it open for writing. Any user can lock the file of a daemon that was
+/// killed, but only for reading.
+fn is_held_by_its_writer(path: &Path) -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    let pid = fs::read_to_string(path).unwrap_or_default().trim().parse::<u32>().unwrap_or(0);
+    let own = identity(path);
+    fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten().any(|descriptor| {
+        // The link's mode says how the file was opened.
+        descriptor.metadata().is_ok_and(|link| link.mode() & 0o200 != 0)
+            && identity(&descriptor.path()) == own
+    })
 }
 
 impl Drop for PidFile {
@@ -72,5 +93,16 @@ mod tests {
         let next = PidFile::create(&path).expect("nobody holds it");
         assert_eq!(fs::read_to_string(&path).expect("written"), std::process::id().to_string());
         drop(next);
+    }
+
+    #[test]
+    fn the_lock_of_a_reader_does_not_count() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("pid");
+        fs::write(&path, std::process::id().to_string()).expect("what a killed daemon leaves");
+        let reader = fs::File::open(&path).expect("open");
+        let _held = Flock::lock(reader, FlockArg::LockExclusiveNonblock).expect("free");
+        let _created = PidFile::create(&path).expect("no daemon holds it");
+        assert_eq!(path.metadata().expect("written").mode() & 0o777, 0o644);
     }
 }

@@ -2,10 +2,13 @@
 //!
 //! It lies below the image, so the image's own files win. It belongs to no container, so it never shows up as a change.
 
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::Path;
+
+use crate::image::tarball::inside;
+use crate::rootfs::Root;
 
 const FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
 const KERNEL_FOLDERS: [&str; 3] = ["dev", "proc", "sys"];
@@ -32,13 +35,23 @@ pub(crate) fn create(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes folders of whatever else a root has where the kernel's file systems are mounted, as Docker does. A runtime
-/// would follow a link there on the host. The container must not run.
-pub(crate) fn clear_kernel_folders(root: &Path) -> io::Result<()> {
-    for path in KERNEL_FOLDERS.map(|name| root.join(name)) {
-        if path.symlink_metadata().is_ok_and(|status| !status.is_dir()) {
+/// Removes what a root has in the way of the mounts of every container, as Docker does. A runtime would follow a link at
+/// `/dev` on the host. Links in `/etc` stay unless they lead into the kernel's file systems. The container must not run.
+pub(crate) fn clear_mount_points(rootfs: &Path) -> io::Result<()> {
+    for name in KERNEL_FOLDERS.into_iter().chain(["etc"]) {
+        let path = rootfs.join(name);
+        let is_in_way = |kind: Metadata| !(kind.is_dir() || (name == "etc" && kind.is_symlink()));
+        if path.symlink_metadata().is_ok_and(is_in_way) {
             fs::remove_file(&path)?;
             DirBuilder::new().mode(0o755).create(&path)?;
+        }
+    }
+    let root = Root::open(rootfs)?;
+    for path in FILES.iter().filter(|name| name.starts_with("etc/")).map(Path::new) {
+        let target =
+            root.read_link(path).ok().flatten().map(|it| inside(&Path::new("etc").join(it)));
+        if target.is_some_and(|target| KERNEL_FOLDERS.iter().any(|name| target.starts_with(name))) {
+            root.remove_file(path)?;
         }
     }
     Ok(())

@@ -25,6 +25,7 @@ mod entry;
 mod exec;
 mod executor;
 mod failure;
+pub(crate) mod home;
 mod init;
 mod json_log;
 mod keyring;

@@ -19,7 +19,7 @@ use super::{Container, Record, Status, log_attributes, log_config};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result, io as io_error};
 use crate::rootfs::Root;
-use crate::shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig};
+use crate::shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig, home};
 use crate::spec::mounts::ResolvedMount;
 use crate::spec::{self, NetworkNamespace, SpecInput, capabilities, devices, user};
 use crate::{apparmor, base_layer, cdi, record_file, seccomp, timestamp};
@@ -175,7 +175,7 @@ impl Engine {
     ) -> Result<()> {
         let in_root = |e| io_error("reading the container's root")(e);
         let root = Root::open(rootfs).map_err(in_root)?;
-        base_layer::clear_kernel_folders(rootfs).map_err(in_root)?;
+        base_layer::clear_mount_points(rootfs).map_err(in_root)?;
         self.check_memory_files(record, &root)?;
         let host = &record.host;
         let shared = self.share_namespaces(record)?;
@@ -252,6 +252,7 @@ impl Engine {
         if runtime.is_none() {
             let hooks = specification.hooks_mut().as_mut();
             start_hooks = hooks.and_then(|hooks| hooks.start_container_mut().take());
+            home::add_stand_in(&mut specification);
             late_mounts.extend(spec::mounts::take_nested(&mut specification));
             super::root_devices::create(&mut specification, &root)?;
         }

@@ -26,7 +26,7 @@ use super::late_mounts::LateMounts;
 use super::propagation::Propagation;
 use super::start_hooks::StartHooks;
 use super::sys::CommandLine;
-use super::{descriptors, init, streams, sys, working_dir};
+use super::{descriptors, home, init, streams, sys, working_dir};
 
 /// The launcher's settings for the steps before exec.
 #[derive(Clone)]
@@ -114,7 +114,8 @@ impl ContainerExecutor {
     fn prepare(&self, spec: &Spec) -> Result<Command, Failure> {
         let process = spec.process().as_ref();
         let args = process.and_then(|p| p.args().clone()).unwrap_or_default();
-        let env = process.and_then(|p| p.env().clone()).unwrap_or_default();
+        let mut env = process.and_then(|p| p.env().clone()).unwrap_or_default();
+        home::remove_stand_in(&mut env);
         let name = args.first().cloned().unwrap_or_default();
         let unconfined = |e| system("confining the init", &e);
         let transition = self.init.map(|_| Transition::open(spec)).transpose();

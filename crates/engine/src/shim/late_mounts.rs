@@ -82,8 +82,10 @@ impl LateMounts {
                 Some(tree) => mount_tree(mount, tree),
                 None => mount_tmpfs(mount, self.label.as_deref()),
             };
-            let destination = mount.destination().display();
-            mounted.map_err(|e| io::Error::new(e.kind(), format!("\"{destination}\": {e}")))?;
+            let (source, destination) =
+                (mount.source().clone().unwrap_or_default(), mount.destination());
+            let failed = |error| format!("{source:?} to rootfs at {destination:?}: {error}");
+            mounted.map_err(|error| io::Error::other(failed(error)))?;
         }
         console.map_or(Ok(()), |terminal| mount_console(&terminal))
     }
@@ -92,7 +94,12 @@ impl LateMounts {
 fn mount_tree(mount: &Mount, tree: &OwnedFd) -> io::Result<()> {
     let is_folder = fstat(tree)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
     let missing = if is_folder { Missing::Folder } else { Missing::File };
-    propagation::attach(tree, &mount_point(mount.destination(), missing)?)?;
+    let point = mount_point(mount.destination(), missing)?;
+    if point.metadata()?.is_dir() != is_folder {
+        let hint = "Are you trying to mount a directory onto a file (or vice-versa)?";
+        return Err(io::Error::other(format!("not a directory: {hint}")));
+    }
+    propagation::attach(tree, &point)?;
     propagation::set_on_tree(tree, mount)
 }
 
@@ -105,7 +112,11 @@ fn mount_tmpfs(tmpfs: &Mount, label: Option<&str>) -> io::Result<()> {
     let flags = options.flags.bits() & !(propagation | MsFlags::MS_REC).bits();
     let (flags, data) = (MsFlags::from_bits_retain(flags), options.data.join(","));
     fchdir(mount_point(tmpfs.destination(), Missing::Folder)?)?;
-    Ok(mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(data.as_str()))?)
+    mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(data.as_str()))
+        .map_err(|error| io::Error::other(format!("data: {data}: {}", error.desc())))?;
+    // Below a shared mount it has become shared. The working directory is still the folder that it covers.
+    fchdir(mount_point(tmpfs.destination(), Missing::Nothing)?)?;
+    Ok(mount(None::<&str>, ".", None::<&str>, MsFlags::MS_PRIVATE, None::<&str>)?)
 }
 
 /// Mounts the terminal on the console of the user's `/dev`, if that has one.

@@ -65,7 +65,7 @@ fn pid_file() -> String {
 /// What to execute, and how.
 enum Probe {
     /// By this process, inside the namespaces that it has joined.
-    Own(Entry),
+    Own(Box<Entry>),
     /// By the container's runtime, from the current directory.
     Foreign(Vec<String>),
 }
@@ -84,7 +84,7 @@ fn prepare(bundle: &Path, pid: i32, command: Vec<String>) -> Result<Probe, Failu
     if let Some(process) = spec.process_mut() {
         process.set_args(Some(command));
     }
-    Entry::join(spec, &config, pid).map(Probe::Own)
+    Entry::join(spec, &config, pid).map(|entry| Probe::Own(Box::new(entry)))
 }
 
 /// Forks the command's process and waits until its program runs or has failed to start.

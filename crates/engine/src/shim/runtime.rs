@@ -19,7 +19,7 @@ use super::propagation::Propagation;
 use super::start_hooks::StartHooks;
 use super::streams::{CONSOLE_SOCKET, Launched, Output, Pipes, Streams, pipe};
 use super::sys::CommandLine;
-use super::{device_filter, trace};
+use super::{device_filter, home, trace};
 
 /// The folder in the bundle where the runtime keeps its own state.
 const STATE_DIR: &str = "state";
@@ -31,7 +31,9 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
     let (failure_read, failure_write) = pipe()?;
     fs::create_dir_all(STATE_DIR).map_err(|e| internal(STATE_DIR, e))?;
     let spec = Spec::load("config.json").map_err(|e| create_failed(&e))?;
-    check_home(&spec)?;
+    if !home::is_known(&spec) {
+        return Err(internal("config.json", io::Error::other("HOME is not set")));
+    }
     let executor = ContainerExecutor {
         capabilities: config.capabilities,
         filters: read_filters().map_err(|e| internal(SECCOMP_FILE, e))?,
@@ -82,16 +84,6 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
             let _ = container.delete(true);
             Err(failure)
         }
-    }
-}
-
-/// Without a home, libcontainer asks the C library for it, in the container's root and with all capabilities. That would
-/// run the name service modules of the image.
-fn check_home(spec: &Spec) -> Result<(), Failure> {
-    let variables = spec.process().iter().flat_map(|process| process.env().iter().flatten());
-    match variables.rev().find_map(|variable| variable.strip_prefix("HOME=")) {
-        None | Some("") => Err(internal("config.json", io::Error::other("HOME is not set"))),
-        Some(_) => Ok(()),
     }
 }
 

@@ -83,8 +83,6 @@ pub(crate) fn environment(config: &ContainerConfig, home: &str) -> Vec<String> {
             env.push(variable.clone());
         }
     }
-    // As in runc, an empty home counts as none.
-    env.retain(|existing| existing != "HOME=");
     if !env.iter().any(|existing| existing.starts_with("HOME=")) {
         env.push(format!("HOME={home}"));
     }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use super::foreign::{is_default, lock_changes};
-use super::ruleset::Ruleset;
+use super::ruleset::{Rule, Ruleset};
 use super::{Family, iptables, legacy};
 use crate::{Result, sysctl};
 
@@ -40,14 +40,19 @@ pub fn configure(settings: Settings) {
     SETTINGS.get_or_init(|| settings);
 }
 
-/// Turns forwarding on. The policy comes first, so that no packet and no crash falls in between.
+/// Turns forwarding on. The policy comes first, so that no packet and no crash falls in between. If it can't be
+/// set, forwarding stays off.
 pub fn enable(version: IpVersion) -> Result<()> {
     if !version.is_forwarded()
         && !is_router()
         && let Err(error) = drop_by_default(version)
     {
         let error: &dyn std::error::Error = &error;
-        tracing::warn!(error, "this host forwards {version} between all of its networks");
+        tracing::warn!(
+            error,
+            "{version} forwarding stays off, since it can't be filtered; --ip-forward-no-drop turns it on"
+        );
+        return Ok(());
     }
     sysctl::set(version.setting(), "1")
 }
@@ -90,20 +95,24 @@ fn drop_by_default(version: IpVersion) -> Result<()> {
     }
 }
 
-/// Whether anything but our own rules decides on forwarded packets.
+/// Whether anything but our own rules may drop forwarded packets.
 fn is_filtered(family: Family) -> Result<bool> {
-    for found in [iptables::read(family, Vec::new())?, legacy::read(family, Vec::new())?] {
-        if found.drops || found.user_rules.is_some_and(|rules| rules > 0) {
-            return Ok(true);
-        }
+    // Many versions of dockerd leave one rule in the user's chain, which only returns.
+    let legacy = legacy::read(family, Vec::new())?;
+    if legacy.drops || legacy.user_rules.is_some_and(|rules| rules > 1) {
+        return Ok(true);
     }
     let ruleset = Ruleset::open()?;
+    if iptables::user_rules(&ruleset, family)?.iter().any(Rule::may_drop) {
+        return Ok(true);
+    }
+    let filters = |rule: &Rule| rule.may_drop() && !iptables::is_jump(rule);
     for family in [family, Family::Inet] {
         let is_ours = |table: &str| table.starts_with("bridge-") || table.starts_with("swarm-");
         for (table, chain) in ruleset.forward_chains(family)?.iter().filter(|(it, _)| !is_ours(it))
         {
             let rules = ruleset.rules(family, table, Some(chain))?;
-            if ruleset.policy_drops(family, table, chain)? || !rules.iter().all(iptables::is_ours) {
+            if ruleset.policy_drops(family, table, chain)? || rules.iter().any(filters) {
                 return Ok(true);
             }
         }

@@ -9,8 +9,6 @@ use crate::{Result, nft};
 
 const TABLE: &str = "filter";
 const CHAIN: &str = "FORWARD";
-/// How the comments of our rules begin.
-const COMMENT: &str = "swarm bridge";
 /// An interface has one rule for each.
 const DIRECTIONS: [&str; 2] = ["iifname", "oifname"];
 
@@ -20,7 +18,7 @@ pub(super) fn read(family: Family, mut interfaces: Vec<&str>) -> Result<Forward<
     let drops =
         ruleset.policy_drops(family, TABLE, CHAIN)? || rules.last().is_some_and(Rule::drops_all);
     let user_rules = match ruleset.has_chain(family, TABLE, USER_CHAIN)? {
-        true => Some(ruleset.rules(family, TABLE, Some(USER_CHAIN))?.len()),
+        true => Some(user_rules(&ruleset, family)?.len()),
         false => None,
     };
     let before_jump = rules.split(is_jump).next().unwrap_or_default();
@@ -64,6 +62,10 @@ pub(super) fn remove(family: Family, interface: &str) -> Result<()> {
     if script.is_empty() { Ok(()) } else { nft::apply(&script) }
 }
 
+pub(super) fn user_rules(ruleset: &Ruleset, family: Family) -> Result<Vec<Rule>> {
+    ruleset.rules(family, TABLE, Some(USER_CHAIN))
+}
+
 /// Whether the chain exists.
 pub(super) fn exists(family: Family) -> Result<bool> {
     Ruleset::open()?.has_chain(family, TABLE, CHAIN)
@@ -71,11 +73,6 @@ pub(super) fn exists(family: Family) -> Result<bool> {
 
 pub(super) fn drop_by_default(family: Family) -> Result<()> {
     nft::apply(&declaration(family, "policy drop;"))
-}
-
-/// Whether a rule is one that [`apply`] adds.
-pub(super) fn is_ours(rule: &Rule) -> bool {
-    is_jump(rule) || rule.contains(COMMENT)
 }
 
 fn declaration(family: Family, policy: &str) -> String {
@@ -90,7 +87,7 @@ fn deletions<'a>(family: Family, rules: impl Iterator<Item = &'a Rule>) -> Strin
     rules.filter_map(Rule::handle).map(delete).collect()
 }
 
-fn is_jump(rule: &Rule) -> bool {
+pub(super) fn is_jump(rule: &Rule) -> bool {
     rule.always_jumps_to(USER_CHAIN)
 }
 
@@ -100,5 +97,5 @@ fn ours<'a>(rules: &'a [Rule], interface: &str) -> impl Iterator<Item = &'a Rule
 }
 
 fn comment(interface: &str) -> String {
-    format!("{COMMENT} {interface}")
+    format!("swarm bridge {interface}")
 }

@@ -118,20 +118,30 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     let vnis = vnis.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     let ours = format!("udp dport {port} @th,96,24 {{ {vnis} }}");
     if !local.is_unspecified() {
-        // Containers of other nodes are stopped only on their way to this address.
-        script.rule("input", &format!("{ours} {ip} daddr != {local} drop"));
+        // Nodes send to no other address.
+        script.rule("input", &format!("{ours} {ip} daddr != {local} counter drop"));
     }
     script.rule("input", &format!("{ours} goto source"));
-    // A container's packet would get this node's address, which the others trust.
-    script.rule("forward", &format!("udp dport {port} {ip} daddr @{name} goto source"));
+    for side in ["daddr", "saddr"] {
+        script.rule("forward", &format!("udp dport {port} {ip} {side} @{name} goto source"));
+    }
+    // A container's packet must not leave with this node's address, which the others trust. A node behind a NAT has
+    // addresses that we don't know, so the destination says nothing.
+    script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
+    let as_node =
+        if local.is_unspecified() { String::new() } else { format!("{ip} saddr {local}") };
+    for kind in ["bridge", "veth"] {
+        let forwarded = format!("meta iifkind \"{kind}\" ct status snat ct direction original");
+        script.rule("masqueraded", &format!("udp dport {port} {forwarded} {as_node} counter drop"));
+    }
     // A container can forge a node's address. The data path's own interface may be a bridge with asymmetric routes.
     let not_own = interface.as_ref().map_or(String::new(), |own| format!("iifname != \"{own}\""));
     script.rule(
         "source",
-        &format!("{not_own} meta iifkind \"bridge\" fib saddr . iif oif missing drop"),
+        &format!("{not_own} meta iifkind \"bridge\" fib saddr . iif oif missing counter drop"),
     );
     script.rule("source", &format!("{ip} saddr @{name} accept"));
-    script.rule("source", "drop");
+    script.rule("source", "counter drop");
     script.text
 }
 

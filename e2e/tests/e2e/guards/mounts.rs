@@ -26,6 +26,8 @@ fn links_at_the_mount_points_of_every_container_change_nothing_on_the_host() {
             "files",
             "for name in hosts hostname resolv.conf; do ln -sf $OUTSIDE/$name etc/$name; done",
         ),
+        ("kernel", "ln -sf /dev/null etc/resolv.conf; ln -sf ../proc/version etc/hosts"),
+        ("plain", "rm -r dev proc sys etc; touch dev proc sys etc"),
     ] {
         site.image(image, &format!("mkdir -p .$OUTSIDE; {script}"), &[]);
         for way in STARTS {
@@ -107,6 +109,9 @@ fn mounts_inside_a_volume_work() {
         site.docker(&format!("run --rm -v outer:/a:ro -v inner:/a/new {IMAGE} true")),
         "/a/new",
     );
+    let file = format!("{}/marker:/a/b", site.outside.display());
+    let mismatch = site.docker(&format!("run --rm -v outer:/a -v {file} {IMAGE} true"));
+    assert_refused(mismatch, "marker\" to rootfs at \"/a/b\": not a directory");
     site.sh("mkdir devices; ln -s $OUTSIDE devices/link");
     let device = |path: &str| {
         let flags = format!("-v {}:/dev/x --device /dev/zero:{path}", site.path("devices"));

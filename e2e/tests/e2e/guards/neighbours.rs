@@ -71,6 +71,8 @@ impl TwoNetworks {
         // The hosts that start later have the namespaces of the earlier ones among their mounts.
         let second =
             format!("ip link add eth1 type veth peer name eth1 netns {}", behind.netns().display());
+        // A new namespace takes this setting from the machine.
+        shell(&host, "sysctl -qw net.ipv4.ip_forward=0").ok();
         let up = |n| {
             format!(
                 "ip addr add 10.78.0.{n}/24 dev eth1; ip addr add fd78::{n}/64 dev eth1 nodad; ip link set eth1 up"
@@ -175,6 +177,17 @@ fn the_policy_is_set_in_iptables_legacy_where_that_is_the_default() {
 }
 
 #[test]
+fn forwarding_stays_off_if_it_cannot_be_filtered() {
+    let Some(host) = can_run().then(|| Lab::new().host("node")) else { return };
+    shell(&host, "sysctl -qw net.ipv4.ip_forward=0 && mount --bind /bin/false $(command -v nft)")
+        .ok();
+    let daemon = Daemon::start(host, &[]);
+    docker(&daemon, "info").ok();
+    assert_eq!(shell(daemon.host(), "sysctl -n net.ipv4.ip_forward").ok(), "0");
+    assert!(daemon.log().contains("IPv4 forwarding stays off"));
+}
+
+#[test]
 fn a_router_stays_one() {
     let forward = "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1";
     let Some(site) = TwoNetworks::new(forward, &[]) else { return };
@@ -183,7 +196,10 @@ fn a_router_stays_one() {
     site.sh(
         "nft 'add table inet own; add chain inet own f { type filter hook forward priority 0; }'",
     );
+    site.sh("iptables -A DOCKER-USER -j RETURN; iptables -A FORWARD -i tun9 -j ACCEPT");
     assert_eq!(site.warnings(), 2);
+    site.sh("iptables -I DOCKER-USER -i eth1 -j DROP");
+    assert_eq!(site.warnings(), 1);
     site.sh("nft add rule inet own f iifname eth1 drop");
     assert_eq!(site.warnings(), 0);
 
@@ -337,6 +353,13 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
         ("such a container, to another address", &beside_peer, None, address("10.77.0.101:4789")),
         ("a container of a node without networks", &container(&cluster[2], ""), None, node),
     ];
+    // The peer can't know all addresses of a node behind a NAT.
+    let elsewhere = SocketAddr::from((stranger.address(), 4789));
+    let behind_nat = Listener::new(&Place::host(&stranger), 4789);
+    behind_nat
+        .awaits("the peer's own", || send(&Place::host(peer.host()), None, elsewhere, &packet));
+    assert!(!behind_nat.hears(|| send(&beside_peer, None, elsewhere, &packet)));
+    drop(behind_nat);
     let from_peer = |packet| send(&Place::host(peer.host()), None, node, packet);
     for change in ["true", "nft flush ruleset"] {
         for node in [target, peer] {

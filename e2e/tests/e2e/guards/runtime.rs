@@ -56,8 +56,9 @@ fn an_empty_home_makes_the_runtime_load_nothing_from_the_image() {
     let Some(site) = site() else { return };
     site.image("homeless", "mkfifo etc/nsswitch.conf", &["ENV HOME="]);
     for way in ways::all() {
-        let output = site.enter(way, "homeless", &["/bin/sh", "-c", "echo home=$HOME"]);
-        assert!(output.contains("home=/root"), "{way:?}: {output}");
+        let output =
+            site.enter(way, "homeless", &["/bin/sh", "-c", "echo home is [$(env | grep ^HOME)]"]);
+        assert!(output.contains("home is [HOME=]"), "{way:?}: {output}");
     }
 }
 
