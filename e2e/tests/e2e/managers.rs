@@ -165,11 +165,10 @@ fn roles_change_on_running_nodes() {
     wait_until(PATIENCE, "the old leader to be a worker", || {
         nodes(&cluster[1]).contains(&"node1: Ready".to_owned()).then_some(())
     });
-    let output = wait_until(PATIENCE, "its manager to stop", || {
-        let output = cluster[0].docker(&["node", "ls"]);
-        (!output.success()).then_some(output.stderr)
+    // A request that meets the manager while it stops gets another error.
+    await_output(&cluster[0], &["node", "ls"], |output| {
+        output.contains("This node is not a swarm manager.")
     });
-    assert!(output.contains("This node is not a swarm manager."), "{output}");
     wait_until(PATIENCE, "its certificate to be renewed", || {
         // Each step of a demotion changes the node. A command in between fails and must be repeated.
         cluster[1].docker(&["node", "update", "--role", "manager", "node1"]).success().then_some(())
