@@ -6,9 +6,9 @@
 mod compile;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
-mod kernel_version;
 mod profile;
 mod program;
+mod table;
 
 pub(crate) use compile::{compile, warm_up};
 pub(crate) use profile::{default_profile, parse};

@@ -6,14 +6,14 @@
 
 use std::collections::HashMap;
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::str::FromStr;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use nix::errno::Errno;
-use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSyscall};
+use oci_spec::runtime::{LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSyscall};
 
 use super::profile::{NATIVE, default_profile};
 use super::program::{self, INSTRUCTIONS_MAX, Instruction};
+use super::table::{ARM_PRIVATE_NUMBERS, Table};
 use crate::error::{Error, Result};
 use crate::spec::capabilities::CapabilitySet;
 
@@ -86,40 +86,6 @@ pub(super) fn program(profile: &LinuxSeccomp) -> Result<Vec<Instruction>> {
     Ok(program)
 }
 
-/// The system calls of one architecture.
-struct Table {
-    /// `AUDIT_ARCH_…` of `linux/audit.h`.
-    kernel_name: u32,
-    number: fn(&str) -> Option<u32>,
-}
-
-impl Table {
-    /// Returns `None` if the architecture, such as x32, has no programs of its own on this machine.
-    fn of(architecture: Arch) -> Option<Self> {
-        let (kernel_name, number): (u32, fn(&str) -> Option<u32>) = match architecture {
-            Arch::ScmpArchNative => return Self::of(NATIVE),
-            Arch::ScmpArchX86_64 => (0xc000_003e, |name| {
-                syscalls::x86_64::Sysno::from_str(name)
-                    .ok()
-                    .and_then(|n| u32::try_from(n.id()).ok())
-            }),
-            Arch::ScmpArchX86 => (0x4000_0003, |name| {
-                syscalls::x86::Sysno::from_str(name).ok().and_then(|n| u32::try_from(n.id()).ok())
-            }),
-            Arch::ScmpArchAarch64 => (0xc000_00b7, |name| {
-                syscalls::aarch64::Sysno::from_str(name)
-                    .ok()
-                    .and_then(|n| u32::try_from(n.id()).ok())
-            }),
-            Arch::ScmpArchArm => (0x4000_0028, |name| {
-                syscalls::arm::Sysno::from_str(name).ok().and_then(|n| u32::try_from(n.id()).ok())
-            }),
-            _ => return None,
-        };
-        Some(Self { kernel_name, number })
-    }
-}
-
 /// The rules for one system call.
 #[derive(Debug, Default)]
 struct Decision<'a> {
@@ -135,7 +101,9 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
         check_arguments(rule)?;
         // Skip system calls that this architecture does not have.
         for number in rule.names().iter().filter_map(|name| (table.number)(name)) {
-            newest = newest.max(number);
+            if number < ARM_PRIVATE_NUMBERS {
+                newest = newest.max(number);
+            }
             if answer != default {
                 decide(decisions.entry(number).or_default(), rule, answer);
             }
@@ -143,10 +111,6 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
     }
     let mut block = vec![program::load_number()];
     block.extend(program::if_number_above(X32_NUMBERS - 1, vec![program::answer(NOT_IMPLEMENTED)]));
-    // Defaults that trace, log or allow apply to new system calls too.
-    if ![ALLOW, LOG].contains(&default) && default & 0xffff_0000 != TRACE && newest > 0 {
-        block.extend(program::if_number_above(newest, vec![program::answer(NOT_IMPLEMENTED)]));
-    }
     let mut decisions = decisions.into_iter().peekable();
     while let Some((number, decision)) = decisions.next() {
         if let Some(answer) = decision.always {
@@ -168,6 +132,10 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
         }
         answers.push(program::answer(default));
         block.extend(program::if_number(number, answers));
+    }
+    // Defaults that trace, log or allow apply to new system calls too.
+    if ![ALLOW, LOG].contains(&default) && default & 0xffff_0000 != TRACE && newest > 0 {
+        block.extend(program::if_number_above(newest, vec![program::answer(NOT_IMPLEMENTED)]));
     }
     block.push(program::answer(default));
     Ok(block)
@@ -300,6 +268,24 @@ mod tests {
             r#"{ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_AARCH64"] }"#,
         );
         assert_eq!(answer(&foreign, X86_64, 0, 0), ALLOW);
+    }
+
+    #[test]
+    fn programs_for_arm_can_start() {
+        const AARCH64: u32 = 0xc000_00b7;
+        const ARM: u32 = 0x4000_0028;
+        let profile = of_user(
+            r#"{ "defaultAction": "SCMP_ACT_ERRNO", "architectures": ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
+                 "syscalls": [{ "names": ["newfstatat", "set_tls", "statx"], "action": "SCMP_ACT_ALLOW" }] }"#,
+        );
+        for (what, architecture, number, expect) in [
+            ("newfstatat", AARCH64, 79, ALLOW),
+            ("set_tls", ARM, 0xf0005, ALLOW),
+            ("mount", ARM, 21, REFUSED),
+            ("a call of the future", ARM, 9999, NOT_IMPLEMENTED),
+        ] {
+            assert_eq!(answer(&profile, architecture, number, 0), expect, "{what}");
+        }
     }
 
     #[test]
