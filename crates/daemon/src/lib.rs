@@ -74,6 +74,7 @@ pub fn run(flags: Flags, arguments: &[String]) -> anyhow::Result<()> {
     if !nix::unistd::geteuid().is_root() {
         bail!("swarm daemon needs to be started with root privileges");
     }
+    swarm_engine::check_kernel()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(serve(flags, command_line, arguments, level))
 }

@@ -63,21 +63,13 @@ pub(super) struct Submounts {
 }
 
 /// How a bind's options treat the mounts below its source.
-///
-/// # Errors
-/// The options require read-only mounts below the bind, and the kernel does not support them.
-pub(super) fn submounts(record: &Record, target: &Path) -> Result<Submounts> {
+pub(super) fn submounts(record: &Record, target: &Path) -> Submounts {
     let options = mount_at(record, target).and_then(|mount| mount.bind_options.clone());
     let options: MountBindOptions = options.unwrap_or_default();
-    let supported = has_recursive_attributes();
-    if options.read_only_force_recursive == Some(true) && !supported {
-        let why = "recursively read-only mounts are not supported: they need kernel 5.12 or newer";
-        return Err(Error::invalid(why));
-    }
-    Ok(Submounts {
+    Submounts {
         included: options.non_recursive != Some(true),
-        read_only: options.read_only_non_recursive != Some(true) && supported,
-    })
+        read_only: options.read_only_non_recursive != Some(true),
+    }
 }
 
 /// The options of a tmpfs in the format of mount(8).
@@ -112,17 +104,6 @@ pub(super) fn mount_at<'a>(record: &'a Record, target: &Path) -> Option<&'a Moun
         let clean = super::mounts::destination(mount.target.as_deref().unwrap_or_default());
         clean.is_ok_and(|clean| Path::new(&clean) == target)
     })
-}
-
-/// mount_setattr(2) came with Linux 5.12.
-fn has_recursive_attributes() -> bool {
-    std::fs::read_to_string("/proc/sys/kernel/osrelease").is_ok_and(|text| is_at_least_5_12(&text))
-}
-
-fn is_at_least_5_12(release: &str) -> bool {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
-    let version = (numbers.next(), numbers.next());
-    matches!(version, (Some(Ok(major)), Some(Ok(minor))) if (major, minor) >= (5, 12))
 }
 
 #[cfg(test)]
@@ -176,15 +157,6 @@ mod tests {
             ),
         ] {
             assert_eq!(refusal(mount.clone()), expect, "{mount}");
-        }
-    }
-
-    #[test]
-    fn compares_kernel_versions() {
-        for (release, expect) in
-            [("5.12.0", true), ("6.1-x", true), ("5.4.0-1", false), ("4.19", false), ("x", false)]
-        {
-            assert_eq!(is_at_least_5_12(release), expect, "{release}");
         }
     }
 }

@@ -255,7 +255,7 @@ impl Engine {
                 }
             };
             let propagation = point.propagation.clone().filter(|p| !p.is_empty());
-            let submounts = mount_options::submounts(record, &target)?;
+            let submounts = mount_options::submounts(record, &target);
             resolved.push(ResolvedMount {
                 destination: target,
                 source,

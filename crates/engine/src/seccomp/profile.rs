@@ -10,11 +10,11 @@ use oci_spec::runtime::{
 use serde::Deserialize;
 use swarm_http::json;
 
-use super::kernel_version::KernelVersion;
 use crate::error::{Error, Result};
+use crate::kernel::KernelVersion;
 use crate::spec::capabilities::CapabilitySet;
 
-const DEFAULT: &str = include_str!("default.json");
+pub(super) const DEFAULT: &str = include_str!("default.json");
 /// Go's name for this machine's architecture.
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 /// libseccomp's name for it.

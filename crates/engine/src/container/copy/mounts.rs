@@ -57,7 +57,7 @@ impl Engine {
                     self.fill_volume(name, &into, &root, &destination)?;
                 }
             }
-            let submounts = mount_options::submounts(record, &destination)?;
+            let submounts = mount_options::submounts(record, &destination);
             mounts.push(Mount {
                 source,
                 subpath: subpath.map(Path::to_owned),
