@@ -1,10 +1,13 @@
 //! The content of a container's `/etc/resolv.conf`: the host's, without what a container can't use, and with the user's
 //! own settings.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Docker's fallback for a host without a name server that a container can reach.
 const FALLBACK_SERVERS: [&str; 2] = ["8.8.8.8", "8.8.4.4"];
+
+/// The addresses of systemd-resolved.
+const SYSTEMD_STUBS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
 /// The values of `--dns`, `--dns-search` and `--dns-option`. The host's apply if they are empty.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +43,19 @@ pub fn embedded_text(host: &str, overrides: &Overrides<'_>, server: IpAddr) -> S
 /// All name servers in the host's file.
 pub fn host_servers(host: &str) -> Vec<IpAddr> {
     nameservers(host, true).iter().filter_map(|server| server.parse().ok()).collect()
+}
+
+/// The file that lists the real name servers, if the host's file names only a local resolver.
+pub fn upstream_file(host: &str) -> Option<&'static str> {
+    let servers = host_servers(host);
+    if servers.is_empty() || !servers.iter().all(IpAddr::is_loopback) {
+        None
+    } else if SYSTEMD_STUBS.iter().any(|stub| servers.contains(&IpAddr::V4(*stub))) {
+        Some("/run/systemd/resolve/resolv.conf")
+    } else {
+        // NetworkManager writes this file when it runs dnsmasq.
+        Some("/run/NetworkManager/no-stub-resolv.conf")
+    }
 }
 
 fn options(host: &str, overrides: &Overrides<'_>) -> Vec<String> {
@@ -115,6 +131,18 @@ fn directives(host: &str) -> impl Iterator<Item = (&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_local_resolver_leads_to_its_upstream_file() {
+        for (host, expect) in [
+            ("nameserver 127.0.0.53\noptions edns0\n", Some("/run/systemd/resolve/resolv.conf")),
+            ("nameserver 127.0.1.1\n", Some("/run/NetworkManager/no-stub-resolv.conf")),
+            ("nameserver 127.0.0.53\nnameserver 10.0.0.1\n", None),
+            ("", None),
+        ] {
+            assert_eq!(upstream_file(host), expect, "{host}");
+        }
+    }
 
     fn strings(words: &[&str]) -> Vec<String> {
         words.iter().map(ToString::to_string).collect()

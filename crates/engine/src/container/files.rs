@@ -60,7 +60,7 @@ impl Engine {
     /// Completes a container's first connection to a user-defined network, if a killed daemon left the files behind.
     pub(super) fn repair_files(&self, container: &Container, record: &Record) {
         let outdated = resolv::text(
-            &host_resolv_conf(&self.inner.config),
+            &upstream_resolv_conf(&self.inner.config),
             &overrides(record, &self.inner.config),
             false,
         );
@@ -90,11 +90,14 @@ impl Engine {
     }
 
     fn resolv_conf(&self, record: &Record) -> String {
-        let (host, overrides) =
-            (host_resolv_conf(&self.inner.config), overrides(record, &self.inner.config));
-        match record.sandbox.has_resolver {
-            true => resolv::embedded_text(&host, &overrides, swarm_dns::ADDRESS),
-            false => resolv::text(&host, &overrides, record.network_mode() == HOST),
+        let config = &self.inner.config;
+        let overrides = overrides(record, config);
+        if record.sandbox.has_resolver {
+            resolv::embedded_text(&host_resolv_conf(config), &overrides, swarm_dns::ADDRESS)
+        } else if record.network_mode() == HOST {
+            resolv::text(&host_resolv_conf(config), &overrides, true)
+        } else {
+            resolv::text(&upstream_resolv_conf(config), &overrides, false)
         }
     }
 }
@@ -130,6 +133,12 @@ pub(super) fn overrides<'a>(record: &'a Record, engine: &'a EngineConfig) -> res
 
 pub(super) fn host_resolv_conf(engine: &EngineConfig) -> String {
     fs::read_to_string(&engine.resolv_conf).unwrap_or_default()
+}
+
+/// The host's settings for a container that can't reach a resolver on the host's loopback address.
+fn upstream_resolv_conf(engine: &EngineConfig) -> String {
+    let host = host_resolv_conf(engine);
+    resolv::upstream_file(&host).and_then(|path| fs::read_to_string(path).ok()).unwrap_or(host)
 }
 
 /// In the order of the interfaces. Other containers can't use an address on the gateway bridge or on the ingress network.
