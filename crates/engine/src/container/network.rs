@@ -16,4 +16,4 @@ mod plan;
 mod port_requests;
 mod resolver;
 mod restore;
-mod settings;
+pub(super) mod settings;

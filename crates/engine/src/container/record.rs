@@ -12,6 +12,7 @@ use swarm_network::Attachment;
 
 use super::health::{Health, HealthStatus};
 use super::id::ContainerId;
+use super::network::settings::requested;
 use super::sandbox::Sandbox;
 use crate::error::{Error, Result, io as io_error};
 use crate::network::BRIDGE;
@@ -160,7 +161,13 @@ impl Record {
         if !std::mem::replace(&mut record.lists_networks, true) {
             let settings = record.networks.drain().map(|(_, settings)| settings);
             let settings = settings.max_by_key(|settings| settings.mac_address.clone());
-            record.networks.insert(record.network_mode().to_owned(), settings.unwrap_or_default());
+            record
+                .networks
+                .insert(record.network_mode().to_owned(), requested(settings.unwrap_or_default()));
+        }
+        // The first release stored what the client sent. An ID here means an overlay network, and clients send an empty one.
+        for settings in record.networks.values_mut() {
+            settings.network_id.take_if(|id| id.is_empty());
         }
         if let Some(attachment) = record.attachment.take() {
             record.sandbox.attachments.insert(BRIDGE.to_owned(), attachment);

@@ -78,7 +78,7 @@ pub(super) fn interface(settings: &EndpointSettings) -> Option<&String> {
 }
 
 /// Keeps what a client may ask for. Clients that copy a container also send the state of its endpoint.
-pub(super) fn requested(settings: EndpointSettings) -> EndpointSettings {
+pub(crate) fn requested(settings: EndpointSettings) -> EndpointSettings {
     let EndpointSettings {
         ipam_config, links, mac_address, aliases, driver_opts, gw_priority, ..
     } = settings;
