@@ -6,13 +6,14 @@ use std::path::Path;
 use bollard_stubs::models::{IpamConfig, NetworkCreateRequest};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_network::netlink::Netlink;
-use swarm_network::{BridgeConfig, free_subnet};
+use swarm_network::{Bridge, BridgeConfig, free_subnet};
 
 use super::addressing::{self, Subnet};
 use super::config_only;
 use super::definition::{BRIDGE, Definition, HOST, VERSION, is_predefined};
 use super::lan_options::{IPVLAN, MACVLAN};
 use super::options::ENABLE_IPV6;
+use super::overlay::GATEWAY_INTERFACE;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::timestamp;
@@ -79,7 +80,12 @@ impl Engine {
             self.complete_subnets(&mut definition)?;
         }
         if definition.driver == BRIDGE {
-            let interface = definition.bridge_config(&store.defaults)?.name;
+            let config = definition.bridge_config(&store.defaults)?;
+            let interface = config.name.clone();
+            if interface == GATEWAY_INTERFACE && !self.has_interface(&interface) {
+                // It stays until the next boot if the data root that knew it was erased.
+                Bridge::remove(config).await?;
+            }
             if Netlink::open()?.link_by_name(&interface)?.is_some() {
                 return Err(Error::forbidden(format!(
                     "cannot create network {}: the interface {interface} already exists",
@@ -89,6 +95,13 @@ impl Engine {
         }
         store.add(definition).await?.publish(&self.inner.events, "create", None);
         Ok(())
+    }
+
+    fn has_interface(&self, name: &str) -> bool {
+        let store = &self.inner.networks;
+        let networks = store.all();
+        let mut configs = networks.iter().map(|own| own.definition.bridge_config(&store.defaults));
+        configs.any(|config| config.is_ok_and(|config| config.name == name))
     }
 
     /// Checks that the subnets are free, and chooses those that are missing.

@@ -20,7 +20,7 @@ use crate::error::{ErrorClass, Result};
 use crate::timestamp;
 
 /// The interface of [`GATEWAY_BRIDGE`]. It has a name of our own, since a dockerd on the same host may have such a bridge.
-const GATEWAY_INTERFACE: &str = "swarm_gwbridge";
+pub(super) const GATEWAY_INTERFACE: &str = "swarm_gwbridge";
 
 impl Engine {
     /// This node's part of overlay networks.
