@@ -1,11 +1,13 @@
 //! The cgroup hierarchies of this host (v1, v2 or both). The engine reads OOM counters in them, and kills and removes
 //! what an ended container leaves behind.
 //!
-//! libcontainer creates cgroups and sets limits.
+//! libcontainer creates cgroups and sets most limits.
 
+mod block_io;
 mod entrance;
 mod freezer;
 pub(crate) mod realtime;
+mod support;
 
 use std::fs;
 use std::io;
@@ -17,7 +19,9 @@ use oci_spec::runtime::LinuxResources;
 
 use crate::error::{Error, Result};
 use crate::spec::mounts::CGROUP_FOLDER;
+pub use block_io::BlockIoLimits;
 pub(crate) use entrance::Entrance;
+pub use support::LimitSupport;
 
 /// How long a removal waits for killed processes to exit. One that waits for a dead file server never does.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
@@ -65,11 +69,6 @@ impl CgroupLayout {
         self.hierarchies.iter().all(|h| h.unified)
     }
 
-    /// Docker's name for the version: "1" unless only v2 is mounted.
-    pub(crate) fn version(&self) -> &'static str {
-        if self.is_unified() { "2" } else { "1" }
-    }
-
     /// The file that counts OOM kills of `cgroup`.
     pub(crate) fn oom_counter(&self, cgroup: &Path) -> Option<PathBuf> {
         if let Some(memory) = self.v1("memory") {
@@ -85,21 +84,6 @@ impl CgroupLayout {
             return None;
         }
         self.hierarchies.iter().find(|h| h.unified).map(|unified| within(unified, cgroup))
-    }
-
-    /// Whether the kernel can limit swap. If it can't, a limit would make the container fail.
-    pub(crate) fn limits_swap(&self) -> bool {
-        match self.v1("memory") {
-            Some(memory) => memory.mount.join("memory.memsw.limit_in_bytes").exists(),
-            None => Path::new("/proc/swaps").exists(),
-        }
-    }
-
-    /// Whether cgroups have weights for block devices. v1 has them only with certain I/O schedulers.
-    pub(crate) fn weighs_block_io(&self) -> bool {
-        self.v1("blkio").map_or(self.is_unified(), |blkio| {
-            ["blkio.weight", "blkio.bfq.weight"].iter().any(|file| blkio.mount.join(file).exists())
-        })
     }
 
     /// The directories of `cgroup` in the hierarchies where a service manager tracks processes.
@@ -132,14 +116,11 @@ impl CgroupLayout {
         views
     }
 
-    /// Kills every process left in `cgroup`.
+    /// Kills every process left in `cgroup` and below it.
     pub(crate) fn kill(&self, cgroup: &Path) {
         for hierarchy in &self.hierarchies {
-            let procs = within(hierarchy, cgroup).join("cgroup.procs");
-            for line in fs::read_to_string(procs).unwrap_or_default().lines() {
-                if let Ok(pid) = line.parse::<i32>()
-                    && pid > 1
-                {
+            for pid in processes_in_tree(within(hierarchy, cgroup)) {
+                if pid > 1 {
                     let pid = nix::unistd::Pid::from_raw(pid);
                     let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
                 }
@@ -166,11 +147,9 @@ impl CgroupLayout {
         self.v1(controller).or_else(unified).map(|hierarchy| within(hierarchy, cgroup))
     }
 
-    /// The processes in `cgroup`.
+    /// The processes in `cgroup` and below it.
     pub(crate) fn processes(&self, cgroup: &Path) -> Vec<i32> {
-        let procs = self.directory("pids", cgroup).map(|folder| folder.join("cgroup.procs"));
-        let procs = procs.and_then(|procs| fs::read_to_string(procs).ok()).unwrap_or_default();
-        procs.lines().filter_map(|pid| pid.parse().ok()).collect()
+        self.directory("pids", cgroup).map(processes_in_tree).unwrap_or_default()
     }
 
     fn v1(&self, controller: &str) -> Option<&Hierarchy> {
@@ -200,6 +179,22 @@ fn within(hierarchy: &Hierarchy, cgroup: &Path) -> PathBuf {
     hierarchy.mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
 }
 
+/// A container that runs systemd or another engine moves its processes into cgroups below its own.
+fn processes_in_tree(top: PathBuf) -> Vec<i32> {
+    let mut processes = Vec::new();
+    let mut left = vec![top];
+    while let Some(directory) = left.pop() {
+        let listed = fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
+        processes.extend(listed.lines().filter_map(|pid| pid.parse::<i32>().ok()));
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                left.push(entry.path());
+            }
+        }
+    }
+    processes
+}
+
 fn remove_tree(folder: &Path, deadline: Instant) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     for entry in entries.flatten() {
@@ -227,7 +222,7 @@ mod tests {
         let expected = "/sys/fs/cgroup/memory/swarm/c1/memory.oom_control";
         assert_eq!(counter, Some(PathBuf::from(expected)));
         assert_eq!(layout.tracking(Path::new("/swarm/shims")).len(), 2);
-        assert_eq!(layout.version(), "1");
+        assert!(!layout.is_unified());
         assert!(layout.device_program_target(Path::new("/swarm/c1")).is_some());
         let views = layout.views(Path::new("/swarm/c1"));
         let view = |name: &str| {
@@ -239,7 +234,7 @@ mod tests {
         let layout = CgroupLayout::parse(unified);
         let counter = layout.oom_counter(Path::new("/swarm/c1"));
         assert_eq!(counter, Some(PathBuf::from("/sys/fs/cgroup/swarm/c1/memory.events")));
-        assert_eq!(layout.version(), "2");
+        assert!(layout.is_unified());
         assert!(layout.views(Path::new("/c")).is_empty());
         assert!(layout.unmanaged(Path::new("/c")).is_empty());
     }

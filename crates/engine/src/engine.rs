@@ -10,7 +10,7 @@ use nix::sys::statfs;
 use swarm_network::Bridge;
 
 use crate::apparmor;
-use crate::cgroup::CgroupLayout;
+use crate::cgroup::{CgroupLayout, LimitSupport};
 use crate::config::EngineConfig;
 use crate::container::exec_instance::Execs;
 use crate::container::{Container, ContainerId, Leases, Registry};
@@ -45,6 +45,7 @@ pub(crate) struct Inner {
     /// Set once the running containers are known.
     pub(crate) dns: OnceLock<swarm_dns::Supervisor>,
     pub(crate) cgroups: CgroupLayout,
+    pub(crate) limit_support: LimitSupport,
     pub(crate) containers: Mutex<Registry>,
     pub(crate) execs: Execs,
 }
@@ -174,9 +175,9 @@ impl Engine {
         }
     }
 
-    /// The cgroup version, `1` or `2`, as `docker info` shows it.
-    pub fn cgroup_version(&self) -> &'static str {
-        self.inner.cgroups.version()
+    /// The limits that containers can have on this machine.
+    pub fn limit_support(&self) -> LimitSupport {
+        self.inner.limit_support
     }
 }
 

@@ -20,6 +20,7 @@ mod executable;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod image;
+mod kernel;
 mod log_driver;
 pub mod network;
 mod open;
@@ -37,6 +38,7 @@ mod transfer;
 mod tree_removal;
 pub mod volume;
 
+pub use cgroup::LimitSupport;
 pub use cgroup::realtime::Realtime;
 pub use config::{EngineConfig, LogDefaults};
 pub use container::ContainerId;
@@ -56,6 +58,7 @@ pub use container::wait::WaitCondition;
 pub use defaults::ContainerDefaults;
 pub use engine::Engine;
 pub use error::{Error, ErrorClass, Result};
+pub use kernel::check_kernel;
 pub use log_driver::LOG_DRIVERS;
 pub use swarm_syntax::parse_size;
 pub use swarm_syntax::timestamp;

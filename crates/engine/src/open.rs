@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use swarm_network::Bridge;
 use swarm_overlay::Overlays;
 
-use crate::cgroup::CgroupLayout;
+use crate::cgroup::{CgroupLayout, LimitSupport};
 use crate::config::EngineConfig;
 use crate::engine::{Engine, Inner};
 use crate::error::{Result, io as io_error};
@@ -62,6 +62,7 @@ impl Engine {
             overlays,
             leases: Default::default(),
             dns: OnceLock::new(),
+            limit_support: LimitSupport::detect(&cgroups),
             cgroups,
             containers,
             execs,

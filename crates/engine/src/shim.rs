@@ -56,6 +56,7 @@ pub(crate) use proxy::hand_over;
 pub use sys::forget_code;
 pub(crate) use {bundle::LOGGER_FAILURE_FILE, sys::utc_offset};
 
+pub use crate::cgroup::BlockIoLimits;
 pub use crate::executable::HostFile;
 
 /// The umask of containers' processes, which is Docker's.

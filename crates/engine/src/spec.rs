@@ -96,7 +96,7 @@ fn linux(input: &SpecInput<'_>) -> Result<Linux> {
         .resources(resources::resources(
             input.host,
             devices::rules(input.host, input.devices)?,
-            input.limits_swap,
+            &input.limit_support,
         )?)
         .devices(devices::nodes(input.devices)?)
         .sysctl(sysctls::sysctls(input.host, &input.network, input.maps_all_groups))
@@ -156,7 +156,8 @@ fn namespaces(input: &SpecInput<'_>) -> Result<Vec<LinuxNamespace>> {
         HostConfigCgroupnsModeEnum::PRIVATE => all.push(namespace(Cgroup, None)?),
         HostConfigCgroupnsModeEnum::HOST => {}
         HostConfigCgroupnsModeEnum::EMPTY => {
-            if input.private_cgroup {
+            // This is Docker's default where only version 2 is mounted.
+            if input.limit_support.is_unified {
                 all.push(namespace(Cgroup, None)?);
             }
         }

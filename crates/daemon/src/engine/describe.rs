@@ -68,6 +68,8 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
     };
     let device = |name| DeviceInfo { source: Some("cdi".to_owned()), id: Some(name) };
     let (devices, mut warnings) = engine.cdi_devices();
+    let limits = engine.limit_support();
+    warnings.extend(limits.warnings());
     warnings.extend(
         engine.overlays().known_support().into_iter().flat_map(|support| support.warnings()),
     );
@@ -100,9 +102,10 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
             driver => driver.to_owned(),
         }),
         cgroup_driver: Some(SystemInfoCgroupDriverEnum::CGROUPFS),
-        cgroup_version: Some(match engine.cgroup_version() {
-            "2" => SystemInfoCgroupVersionEnum::_2,
-            _ => SystemInfoCgroupVersionEnum::_1,
+        cgroup_version: Some(if limits.is_unified {
+            SystemInfoCgroupVersionEnum::_2
+        } else {
+            SystemInfoCgroupVersionEnum::_1
         }),
         index_server_address: Some("https://index.docker.io/v1/".to_owned()),
         registry_config: Some(registry_config(registry)),
@@ -112,7 +115,14 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
             config.default_runtime.clone().unwrap_or_else(|| DEFAULT_RUNTIME.to_owned()),
         ),
         live_restore_enabled: Some(true),
-        oom_kill_disable: Some(engine.cgroup_version() == "1"),
+        memory_limit: Some(limits.memory),
+        swap_limit: Some(limits.swap),
+        oom_kill_disable: Some(limits.memory_tuning),
+        cpu_cfs_period: Some(limits.cpu_quota),
+        cpu_cfs_quota: Some(limits.cpu_quota),
+        cpu_shares: Some(limits.cpu_shares),
+        cpu_set: Some(limits.cpuset),
+        pids_limit: Some(limits.pids),
         security_options: Some(engine.security_options()),
         ..machine()
     })
@@ -138,13 +148,6 @@ fn machine() -> SystemInfo {
         architecture: Some(std::env::consts::ARCH.to_owned()),
         ncpu: Some(processors as i64),
         mem_total: Some(memory_bytes()),
-        memory_limit: Some(true),
-        swap_limit: Some(true),
-        cpu_cfs_period: Some(true),
-        cpu_cfs_quota: Some(true),
-        cpu_shares: Some(true),
-        cpu_set: Some(true),
-        pids_limit: Some(true),
         ipv4_forwarding: Some(line("/proc/sys/net/ipv4/ip_forward") == "1"),
         ..Default::default()
     }

@@ -12,7 +12,7 @@ use bollard_stubs::models::{
     ImageConfig,
 };
 
-use super::{Container, ContainerId, Record, health, names, validate};
+use super::{Container, ContainerId, Record, health, names, unsupported_limits, validate};
 use crate::engine::Engine;
 use crate::error::{Result, io as io_error};
 use crate::image::Platform;
@@ -49,7 +49,7 @@ impl Engine {
         self.check_log_plugin(&host).await?;
         self.resolve_namespace_owners(&mut host)?;
         let selinux = self.choose_labels(&host)?;
-        warnings.extend(super::block_io::discard_unsupported(&mut host, &self.inner.cgroups));
+        warnings.extend(unsupported_limits::discard(&mut host, &self.limit_support())?);
         if platform.is_none() {
             warnings.extend(platform_warning(&image.platform(), &Platform::host()));
         }

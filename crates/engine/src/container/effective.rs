@@ -17,7 +17,7 @@ impl Defaults {
     pub(super) fn of(engine: &Engine) -> Self {
         Self {
             private_cgroup: engine.inner.cgroups.is_unified(),
-            limits_swap: engine.inner.cgroups.limits_swap(),
+            limits_swap: engine.limit_support().swap,
         }
     }
 

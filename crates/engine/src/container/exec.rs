@@ -366,6 +366,7 @@ fn write_folder(
         oom_path: None,
         container_cgroups: Vec::new(),
         device_cgroup: None,
+        block_io: None,
         capabilities: kept.0,
         init: false,
         tty,

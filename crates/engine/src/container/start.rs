@@ -15,7 +15,7 @@ use super::memory_files::MemoryFile;
 use super::sandbox::Sandbox;
 use super::security::Security;
 use super::shim_client::{ShimClient, launch};
-use super::{Container, Record, Status, log_attributes, log_config};
+use super::{Container, Record, Status, log_attributes, log_config, unsupported_limits};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result, io as io_error};
 use crate::rootfs::Root;
@@ -177,7 +177,10 @@ impl Engine {
         let root = Root::open(rootfs).map_err(in_root)?;
         base_layer::clear_mount_points(rootfs).map_err(in_root)?;
         self.check_memory_files(record, &root)?;
-        let host = &record.host;
+        // The container may have been created during a boot with more controllers.
+        let mut host = record.host.clone();
+        unsupported_limits::discard(&mut host, &self.limit_support())?;
+        let host = &host;
         let shared = self.share_namespaces(record)?;
         let requests = host.device_requests.as_deref().unwrap_or_default();
         let edits = cdi::resolve(&self.inner.config.cdi_spec_dirs, requests)?;
@@ -232,8 +235,7 @@ impl Engine {
             rootfs,
             cgroup: cgroup.clone(),
             cgroup_views: &cgroup_views,
-            private_cgroup: self.inner.cgroups.is_unified(),
-            limits_swap: self.inner.cgroups.limits_swap(),
+            limit_support: self.limit_support(),
             network,
             maps_all_groups: spec::sysctls::maps_all_groups(),
             mounts: &mounts,
@@ -249,7 +251,12 @@ impl Engine {
         edits.apply(&mut specification);
         let mut late_mounts = spec::mounts::user_mounts(&own_dev)?;
         let mut start_hooks = None;
+        let mut block_io = None;
         if runtime.is_none() {
+            let linux = specification.linux_mut().as_mut();
+            if let Some(resources) = linux.and_then(|linux| linux.resources_mut().as_mut()) {
+                block_io = self.inner.cgroups.take_block_io(&cgroup, resources);
+            }
             let hooks = specification.hooks_mut().as_mut();
             start_hooks = hooks.and_then(|hooks| hooks.start_container_mut().take());
             home::add_stand_in(&mut specification);
@@ -259,7 +266,12 @@ impl Engine {
         self.grant_realtime(&cgroup, host)?;
         if let Some(labels) = &record.selinux {
             self.relabel_mounts(container, record, labels)?;
-            labels.apply(&mut specification);
+            labels.label_process(&mut specification);
+            if runtime.is_none() {
+                labels.label_each_mount(&mut specification);
+            } else {
+                labels.label_all_mounts(&mut specification);
+            }
         }
         let rotation = log_config::rotation(host.log_config.as_ref())?;
         let (json_log, rotation) = (rotation.is_some(), rotation.unwrap_or_default());
@@ -292,6 +304,7 @@ impl Engine {
             container_cgroups: self.inner.cgroups.unmanaged(&cgroup),
             shim_cgroups: self.inner.cgroups.tracking(&self.inner.config.cgroup("shims")),
             device_cgroup: self.inner.cgroups.device_program_target(&cgroup),
+            block_io: block_io.map(Box::new),
             capabilities: kept.0,
             init: host.init.unwrap_or(false),
             tty: record.config.tty.unwrap_or(false),
@@ -304,6 +317,7 @@ impl Engine {
             ends_with_attachers: attachers == Attachers::Owner,
             working_dir: Some(working_dir.clone()),
             late_mounts,
+            mount_label: record.selinux.as_ref().map(|labels| labels.mount.clone()),
             start_hooks: start_hooks.unwrap_or_default(),
             loopback,
             host_executable: Some(self.inner.executable.original().clone()),

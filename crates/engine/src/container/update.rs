@@ -7,7 +7,7 @@ use std::fs;
 
 use bollard_stubs::models::{ContainerUpdateBody, HostConfig, RestartPolicyNameEnum};
 
-use super::{Container, Status, block_io, validate};
+use super::{Container, Status, unsupported_limits, validate};
 use crate::engine::Engine;
 use crate::error::{Error, Result, io as io_error};
 use crate::spec::resources;
@@ -31,9 +31,9 @@ impl Engine {
             )));
         }
         validate::check_memory_minimum(body.memory.unwrap_or(0))?;
-        let mut host =
-            merge(&record.host, body, self.inner.cgroups.limits_swap()).map_err(failed)?;
-        let warnings = block_io::discard_unsupported(&mut host, &self.inner.cgroups);
+        let support = self.limit_support();
+        let mut host = merge(&record.host, body, support.swap).map_err(failed)?;
+        let warnings = unsupported_limits::discard(&mut host, &support)?;
         validate::check_limits(&host)?;
         if record.is_running() {
             self.update_running(&container, &record.host, host).map_err(failed)?;
@@ -86,9 +86,15 @@ impl Engine {
         to: &HostConfig,
     ) -> Result<()> {
         self.grant_realtime(&container.cgroup, to)?;
-        let cgroups = &self.inner.cgroups;
-        let resources = resources::change(from, to, cgroups.limits_swap())?;
-        crate::cgroup::limit(&container.cgroup, &resources, to.oom_kill_disable == Some(true))
+        let support = self.limit_support();
+        // The record may be from a boot with more controllers.
+        let mut from = from.clone();
+        unsupported_limits::discard(&mut from, &support)?;
+        let mut resources = resources::change(&from, to, &support)?;
+        let block_io = self.inner.cgroups.take_block_io(&container.cgroup, &mut resources);
+        crate::cgroup::limit(&container.cgroup, &resources, to.oom_kill_disable == Some(true))?;
+        let applied = block_io.map_or(Ok(()), |limits| limits.apply());
+        applied.map_err(io_error("limiting block I/O"))
     }
 }
 

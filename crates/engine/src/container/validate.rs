@@ -8,7 +8,7 @@ use bollard_stubs::models::{
 };
 
 use super::security::Security;
-use super::{block_io, cpuset, dns_settings, health, log_config, signal};
+use super::{cpuset, dns_settings, health, log_config, signal};
 use crate::Realtime;
 use crate::config::EngineConfig;
 use crate::error::{Error, Result};
@@ -67,7 +67,7 @@ pub(super) fn check_limits(host: &HostConfig) -> Result<()> {
     check_memory(host)?;
     check_cpu(host)?;
     cpuset::check(host)?;
-    block_io::check(host)?;
+    check_block_io(host)?;
     if let Some(realtime) = Realtime::of(host) {
         realtime.check(Realtime::is_supported())?;
     }
@@ -229,6 +229,15 @@ fn check_cpu(host: &HostConfig) -> Result<()> {
     let quota = host.cpu_quota.unwrap_or(0);
     if quota > 0 && quota < 1000 {
         return Err(Error::invalid("CPU cfs quota can not be less than 1ms (i.e. 1000)"));
+    }
+    Ok(())
+}
+
+fn check_block_io(host: &HostConfig) -> Result<()> {
+    let of_devices = host.blkio_weight_device.iter().flatten().filter_map(|device| device.weight);
+    let mut weights = of_devices.chain(host.blkio_weight.map(usize::from));
+    if weights.any(|weight| weight != 0 && !(10..=1000).contains(&weight)) {
+        return Err(Error::invalid("Range of blkio weight is from 10 to 1000"));
     }
     Ok(())
 }

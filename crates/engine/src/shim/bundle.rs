@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use libcontainer::oci_spec::runtime::{Hook, Mount, Process, Spec};
 use serde::{Deserialize, Serialize};
 
+use crate::cgroup::BlockIoLimits;
 use crate::executable::HostFile;
 use crate::log_driver::Forwarding;
 
@@ -60,6 +61,9 @@ pub struct ShimConfig {
     /// The container's cgroup (a directory) if cgroup v2, which has no devices controller, needs a program instead.
     #[serde(default)]
     pub device_cgroup: Option<PathBuf>,
+    /// The limits that the shim sets itself, which `config.json` lacks.
+    #[serde(default)]
+    pub block_io: Option<Box<BlockIoLimits>>,
     /// Capabilities that the container keeps, as bits.
     pub capabilities: u64,
     /// Whether to run our tiny init as PID 1.
@@ -85,6 +89,9 @@ pub struct ShimConfig {
     /// The mounts that the shim makes itself, which `config.json` lacks.
     #[serde(default)]
     pub late_mounts: Vec<Mount>,
+    /// The SELinux label of the file systems that are made for the container.
+    #[serde(default)]
+    pub mount_label: Option<String>,
     /// The `startContainer` hooks that the shim runs itself, which `config.json` lacks.
     #[serde(default)]
     pub start_hooks: Vec<Hook>,

@@ -50,6 +50,7 @@ impl Entry {
             cgroup_view: CgroupView::default(),
             propagation: Propagation::default(),
             late_mounts: LateMounts::default(),
+            mount_label: None,
             start_hooks: StartHooks::default(),
             working_dir: config.working_dir(&spec),
             failure_pipe: -1,

@@ -45,6 +45,8 @@ pub(super) struct ContainerExecutor {
     pub propagation: Propagation,
     /// The mounts that libcontainer does not make.
     pub late_mounts: LateMounts,
+    /// The SELinux label of its file systems.
+    pub mount_label: Option<String>,
     /// The hooks to run before the program.
     pub start_hooks: StartHooks,
     /// The program's working directory.
@@ -68,6 +70,9 @@ impl Executor for ContainerExecutor {
         }
         self.cgroup_view.apply().map_err(failed("cgroup mounts"))?;
         self.propagation.apply().map_err(failed("mount propagation"))?;
+        if let Some(label) = &self.mount_label {
+            labels::label_message_queues(spec, label).map_err(failed("SELinux label"))?;
+        }
         self.late_mounts.apply().map_err(failed("error mounting"))?;
         labels::label_next_program(spec).map_err(failed("SELinux label"))?;
         working_dir::enter(&self.working_dir).map_err(failed("working directory"))

@@ -9,12 +9,24 @@ use std::os::fd::{AsRawFd as _, RawFd};
 use libcontainer::oci_spec::runtime::Spec;
 use pathrs::flags::OpenFlags;
 use pathrs::procfs::{ProcfsBase, ProcfsHandle};
+use rustix::fs::{XattrFlags, lsetxattr};
 
 use crate::apparmor::UNCONFINED;
+use crate::selinux::ATTRIBUTE;
 
 /// Makes the next program of this thread, or of its children, run with the specification's SELinux label.
 pub(super) fn label_next_program(spec: &Spec) -> io::Result<()> {
     selinux_label(spec).map_or(Ok(()), |label| attribute("exec")?.write_all(label.as_bytes()))
+}
+
+/// Labels `/dev/mqueue`. The kernel mounts that file system with the IPC namespace, so no option can label it.
+pub(super) fn label_message_queues(spec: &Spec, label: &str) -> io::Result<()> {
+    for mount in spec.mounts().iter().flatten() {
+        if mount.typ().as_deref() == Some("mqueue") {
+            lsetxattr(mount.destination(), ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?;
+        }
+    }
+    Ok(())
 }
 
 /// The changes that confine this process itself. Our init needs them, since it executes no program.

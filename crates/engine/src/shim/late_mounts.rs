@@ -13,7 +13,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Component, Path};
 use std::sync::Arc;
 
-use libcontainer::oci_spec::runtime::{Mount, Spec};
+use libcontainer::oci_spec::runtime::Mount;
 use libcontainer::rootfs::utils::parse_mount;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat};
@@ -21,6 +21,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat};
 use nix::unistd::{Gid, Uid, fchdir, setfsgid, setfsuid};
 
+use super::bundle::ShimConfig;
 use super::{propagation, sys};
 
 const DEV: &str = "/dev";
@@ -47,15 +48,15 @@ enum Missing {
 
 impl LateMounts {
     /// Opens the sources, in the host's mount namespace.
-    pub(super) fn open(mounts: &[Mount], tty: bool, spec: &Spec) -> io::Result<Self> {
-        let mounts = mounts.iter().map(|mount| {
+    pub(super) fn open(config: &ShimConfig) -> io::Result<Self> {
+        let mounts = config.late_mounts.iter().map(|mount| {
             let source = mount.source().as_ref().filter(|_| mount.typ().as_deref() == Some("bind"));
             let options = mount.options().as_deref().unwrap_or_default();
             let tree = source.map(|source| propagation::clone_source(source, options));
             Ok((mount.clone(), tree.transpose()?.map(Arc::new)))
         });
-        let label = spec.linux().as_ref().and_then(|linux| linux.mount_label().clone());
-        Ok(Self { mounts: mounts.collect::<io::Result<_>>()?, tty, label })
+        let mounts = mounts.collect::<io::Result<_>>()?;
+        Ok(Self { mounts, tty: config.tty, label: config.mount_label.clone() })
     }
 
     /// Makes the mounts, inside the container and with all capabilities. Changes the working directory.

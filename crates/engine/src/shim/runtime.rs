@@ -41,8 +41,9 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         loopback: config.loopback,
         cgroup_view: CgroupView::of(&spec),
         propagation: Propagation::of(&spec).map_err(|e| internal("mount propagation", e))?,
-        late_mounts: LateMounts::open(&config.late_mounts, config.tty, &spec)
+        late_mounts: LateMounts::open(config)
             .map_err(|e| internal("opening the sources of mounts", e))?,
+        mount_label: config.mount_label.clone(),
         start_hooks: StartHooks::of(config),
         working_dir: config.working_dir(&spec),
         failure_pipe: failure_write.as_raw_fd(),
@@ -73,7 +74,7 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         exit_code: 128,
         message: "the container has no process".to_owned(),
     })?;
-    if let Err(failure) = restrict_devices(config, &spec) {
+    if let Err(failure) = restrict_devices(config, &spec).and_then(|()| limit_block_io(config)) {
         let _ = container.delete(true);
         return Err(failure);
     }
@@ -94,6 +95,11 @@ fn restrict_devices(config: &ShimConfig, spec: &Spec) -> Result<(), Failure> {
     let rules = resources.and_then(|resources| resources.devices().as_ref());
     device_filter::apply(cgroup, rules.map_or(&[], Vec::as_slice))
         .map_err(|e| internal("restricting devices", e))
+}
+
+fn limit_block_io(config: &ShimConfig) -> Result<(), Failure> {
+    let Some(limits) = &config.block_io else { return Ok(()) };
+    limits.apply().map_err(|e| internal("limiting block I/O", e))
 }
 
 /// Creates and starts the container in the current directory with an OCI runtime's command line.
@@ -239,5 +245,5 @@ fn create_failed(error: &dyn std::error::Error) -> Failure {
         message.push_str(": ");
         message.push_str(&detail);
     }
-    Failure { exit_code: 128, message }
+    Failure { exit_code: 128, message: trace::without_dumps(&message) }
 }

@@ -28,6 +28,34 @@ pub(super) fn first_error() -> Option<String> {
     text.lines().next().map(str::to_owned)
 }
 
+/// Shortens the structures that libcontainer dumps into its messages, such as `Mount { destination: "/a", … }`, to
+/// their first text.
+pub(super) fn without_dumps(message: &str) -> String {
+    let mut shortened = String::new();
+    let mut rest = message;
+    while let Some((before, after)) = rest.split_once(" { ")
+        && let Some(length) = length_of_fields(after)
+    {
+        shortened.push_str(before.trim_end_matches(|c: char| c.is_ascii_alphanumeric()));
+        shortened.push_str(after[..length].split('"').nth(1).unwrap_or("…"));
+        rest = &after[length + 1..];
+    }
+    shortened + rest
+}
+
+/// The position of the brace that closes a structure.
+fn length_of_fields(text: &str) -> Option<usize> {
+    let mut depth = 0_usize;
+    for (position, brace) in text.match_indices(['{', '}']) {
+        match (brace, depth) {
+            ("}", 0) => return Some(position),
+            ("}", _) => depth -= 1,
+            _ => depth += 1,
+        }
+    }
+    None
+}
+
 struct ErrorFile {
     file: File,
 }
@@ -64,5 +92,24 @@ impl Visit for Line {
             "message" => write!(self.0, "{space}{value:?}"),
             name => write!(self.0, "{space}{name}={value:?}"),
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dumps_are_shortened() {
+        for (message, expect) in [
+            (
+                r#"failed to mount Mount { destination: "/dev/a", id: Id { n: 1 } }: EINVAL"#,
+                "failed to mount /dev/a: EINVAL",
+            ),
+            ("limits Cpu { shares: 2 } and Pids { limit: 1 }", "limits … and …"),
+            ("a path with { in it", "a path with { in it"),
+        ] {
+            assert_eq!(without_dumps(message), expect);
+        }
     }
 }

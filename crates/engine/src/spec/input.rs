@@ -9,6 +9,7 @@ use super::capabilities::CapabilitySet;
 use super::devices::ResolvedDevice;
 use super::mounts::ResolvedMount;
 use super::user::ProcessUser;
+use crate::cgroup::LimitSupport;
 
 /// What a specification is built from.
 pub(crate) struct SpecInput<'a> {
@@ -22,10 +23,8 @@ pub(crate) struct SpecInput<'a> {
     /// The container's cgroup in each hierarchy of version 1, by the name that it gets in the container. Empty if the
     /// runtime mounts the cgroups itself.
     pub(crate) cgroup_views: &'a [(String, PathBuf)],
-    /// Whether the container sees its own cgroup as the root (Docker's default where only v2 is mounted).
-    pub(crate) private_cgroup: bool,
-    /// Whether the kernel can limit swap.
-    pub(crate) limits_swap: bool,
+    /// What the kernel's cgroups can do.
+    pub(crate) limit_support: LimitSupport,
     /// How the container gets its network namespace.
     pub(crate) network: NetworkNamespace,
     /// Whether all group IDs are mapped here.

@@ -10,6 +10,7 @@ use oci_spec::runtime::{
 
 use super::block_io;
 use super::built::built;
+use crate::cgroup::LimitSupport;
 use crate::error::Result;
 
 /// The CPU scheduling period in microseconds if only a quota is given (as in moby).
@@ -20,14 +21,19 @@ const NANO_CPUS_PER_CPU: i64 = 1_000_000_000;
 pub(super) fn resources(
     host: &HostConfig,
     devices: Vec<LinuxDeviceCgroup>,
-    limits_swap: bool,
+    support: &LimitSupport,
 ) -> Result<LinuxResources> {
     let mut builder = LinuxResourcesBuilder::default()
         .devices(devices)
-        .memory(memory(host, limits_swap)?)
+        .memory(memory(host, support.swap)?)
         .cpu(cpu(host)?);
     if let Some(limit) = host.pids_limit.filter(|limit| *limit > 0) {
         builder = builder.pids(built(LinuxPidsBuilder::default().limit(limit).build())?);
+    }
+    // libcontainer takes the difference of 0 for "not set", which would leave swap unlimited.
+    let has_no_swap = positive(host.memory).is_some() && host.memory_swap == host.memory;
+    if has_no_swap && support.swap && support.is_unified {
+        builder = builder.unified([("memory.swap.max".to_owned(), "0".to_owned())]);
     }
     if let Some(limits) = block_io::limits(host, host)? {
         builder = builder.block_io(limits);
@@ -39,11 +45,11 @@ pub(super) fn resources(
 pub(crate) fn change(
     from: &HostConfig,
     to: &HostConfig,
-    limits_swap: bool,
+    support: &LimitSupport,
 ) -> Result<LinuxResources> {
     /// The kernel's default weight.
     const CPU_SHARES: u64 = 1024;
-    let mut changed = resources(to, Vec::new(), limits_swap)?;
+    let mut changed = resources(to, Vec::new(), support)?;
     changed.set_devices(None).set_block_io(block_io::limits(from, to)?);
     let is_lifted = |of: fn(&HostConfig) -> Option<i64>| {
         positive(of(from)).is_some() && positive(of(to)).is_none()
@@ -78,11 +84,9 @@ fn memory(host: &HostConfig, limits_swap: bool) -> Result<LinuxMemory> {
         builder = builder.reservation(reservation);
     }
     // By default, Docker gives a container with limited memory the same amount of swap.
-    match (host.memory_swap, limit) {
-        _ if !limits_swap => {}
-        (Some(swap), _) if swap != 0 => builder = builder.swap(swap),
-        (_, Some(limit)) => builder = builder.swap(limit.saturating_mul(2)),
-        _ => {}
+    if let Some(limit) = limit.filter(|_| limits_swap) {
+        let chosen = host.memory_swap.filter(|swap| *swap != 0);
+        builder = builder.swap(chosen.unwrap_or(limit.saturating_mul(2)));
     }
     if let Some(swappiness) = host.memory_swappiness.and_then(|s| u64::try_from(s).ok()) {
         builder = builder.swappiness(swappiness);
@@ -178,10 +182,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn swap_equal_to_memory_means_none_in_version_2() {
+        let support = LimitSupport { is_unified: true, swap: true, ..LimitSupport::default() };
+        for (memory, swap, total, own_file) in
+            [(8, 8, Some(8), Some("0")), (8, 0, Some(16), None), (0, -1, None, None)]
+        {
+            let host =
+                HostConfig { memory: Some(memory), memory_swap: Some(swap), ..Default::default() };
+            let set = resources(&host, Vec::new(), &support).expect("valid");
+            assert_eq!(set.memory().expect("has memory").swap(), total);
+            let written = set.unified().as_ref().map(|files| files["memory.swap.max"].as_str());
+            assert_eq!(written, own_file);
+        }
+    }
+
+    #[test]
     fn undoing_a_change_restores_the_default_period() {
         let set =
             HostConfig { cpu_period: Some(5000), cpu_quota: Some(2000), ..Default::default() };
-        let undone = change(&set, &HostConfig::default(), false).expect("valid");
+        let undone = change(&set, &HostConfig::default(), &LimitSupport::default()).expect("valid");
         let cpu = undone.cpu().as_ref().expect("has a processor");
         assert_eq!((cpu.period(), cpu.quota()), (Some(CPU_PERIOD_MICROSECONDS), Some(-1)));
     }
