@@ -15,8 +15,8 @@ use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_proto::v1::log_broker_client::LogBrokerClient;
 use swarm_proto::v1::{
-    AssignmentsRequest, HeartbeatRequest, ListenSubscriptionsRequest, SessionMessage,
-    SessionRequest, UpdateTaskStatusRequest, UpdateVolumeStatusRequest,
+    AssignmentsRequest, HeartbeatRequest, ListenSubscriptionsRequest, NodeDescription,
+    SessionMessage, SessionRequest, UpdateTaskStatusRequest, UpdateVolumeStatusRequest,
 };
 use tokio::sync::watch;
 use tonic::{Request, Status, Streaming};
@@ -76,8 +76,10 @@ impl Session<'_> {
         data_path_addr.mark_unchanged();
         let volumes = self.config.executor.cluster_volumes();
         let csi_infos = volumes.map_or_else(|| watch::channel(Vec::new()).1, NodeVolumes::infos);
-        let registered =
-            tokio::time::timeout(REGISTRATION_MAX, self.register(session_id.clone().into())).await;
+        // The time limit is for the manager. This node's own work may take as long as it needs.
+        let description = self.describe().await;
+        let registering = self.register(description, session_id.clone().into());
+        let registered = tokio::time::timeout(REGISTRATION_MAX, registering).await;
         let (first, messages) = match registered {
             Ok(Ok(registered)) => registered,
             // Keeps the last session's ID. That session may still exist, and the ID proves that this is not a copy of
@@ -137,15 +139,20 @@ impl Session<'_> {
         DispatcherClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    async fn register(
-        &self,
-        session_id: SessionId,
-    ) -> Result<(SessionMessage, Streaming<SessionMessage>), Status> {
+    async fn describe(&self) -> NodeDescription {
         let mut description = self.config.executor.describe().await;
         description.tls_info = Some(self.config.tls_info.borrow().clone());
         if let Some(data_path) = &mut description.data_path {
             data_path.address.clone_from(&self.config.data_path_addr.borrow());
         }
+        description
+    }
+
+    async fn register(
+        &self,
+        description: NodeDescription,
+        session_id: SessionId,
+    ) -> Result<(SessionMessage, Streaming<SessionMessage>), Status> {
         let description = Some(description);
         let mut request =
             Request::new(SessionRequest { description, session_id: session_id.into() });

@@ -82,8 +82,20 @@ impl Overlays {
         self.change(move |state| state.restore(&kept, encryption)).await
     }
 
-    /// What this machine lacks. The first call tries it out.
+    /// What this machine lacks. The first call starts the probe, which runs to its end even if the caller gives up.
     pub async fn support(&self) -> &Support {
+        if self.known_support().is_none() {
+            // A second probe beside an abandoned one would use the same namespace, and they would make each other fail.
+            let overlays = self.clone();
+            let probing = tokio::spawn(async move {
+                overlays.probe_once().await;
+            });
+            let _ = probing.await;
+        }
+        self.probe_once().await
+    }
+
+    async fn probe_once(&self) -> &Support {
         let (folder, key_path) = (self.inner.folder.clone(), self.inner.key_path.clone());
         let probe = async || {
             spawn_blocking(move || Support::probe(&folder, &key_path)).await.unwrap_or_default()

@@ -74,6 +74,7 @@ mod restart;
 mod scaling;
 mod secrets;
 mod services;
+mod slow_machines;
 mod specification;
 mod stacks;
 mod standalone;

@@ -41,7 +41,7 @@ impl Support {
             .collect()
     }
 
-    /// Takes some tens of milliseconds.
+    /// Takes some tens of milliseconds, or many seconds on a small machine that has to load kernel modules.
     pub(crate) fn probe(folder: &Path, key_path: &Path) -> Self {
         let path = folder.join("probe.netns");
         let made = netns::remove(&path).and_then(|()| netns::create(&path));
