@@ -16,7 +16,7 @@ use tonic::Status;
 
 /// The maximum size of certificate requests. A key and a token are much smaller.
 const OPEN_REQUEST_BYTES_MAX: usize = 16 << 10;
-/// The maximum time for them to arrive. Clients only wait 5 s for the answer.
+/// The maximum time for them to arrive. Stock clients only wait 5 s for the answer.
 const OPEN_REQUEST_MAX: Duration = Duration::from_secs(5);
 
 /// The access check for one cluster's manager.

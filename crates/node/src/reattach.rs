@@ -18,8 +18,8 @@ use tracing::info;
 use crate::error::NodeError;
 use crate::membership::Membership;
 
-/// A reachable manager answers within this time.
-const PROBE_MAX: Duration = Duration::from_secs(2);
+/// Even a slow manager answers within this time. The connection to a machine that is gone fails much sooner.
+const PROBE_MAX: Duration = Duration::from_secs(15);
 
 /// A worker that may switch to another manager. It is separate from the membership so that no lock is held during
 /// requests.

@@ -24,8 +24,9 @@ use swarm_ca::{
     SigningRequest, TlsMaterials, UnlockKey,
 };
 
-/// The timeout of each call, as in SwarmKit.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of each call. SwarmKit's 5 s are too few for a slow manager's handshake and a write to its disk. It is
+/// shorter than the 15 s after which our servers cancel a request, which would count as a failure.
+const CALL_TIMEOUT: Duration = Duration::from_secs(14);
 /// The interval for polling a certificate that is not issued yet. It doubles up to the maximum.
 const POLL_FIRST: Duration = Duration::from_millis(100);
 const POLL_MAX: Duration = Duration::from_secs(30);

@@ -17,7 +17,8 @@ use rustls::{CertificateError, ClientConfig};
 use rustls_pki_types::ServerName;
 use swarm_proto::Channel;
 use swarm_proto::channel::ChannelError;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::Status;
@@ -29,8 +30,11 @@ use tower::{Service, ServiceExt};
 use swarm_ca::CA_NAME;
 use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, clock, tls};
 
-/// The time for TCP and TLS together. After that the manager counts as unreachable.
+/// The time for TCP's handshake. After that the manager counts as unreachable. Its kernel answers, so a slow machine
+/// needs little more than a fast one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for the TLS handshake, which takes seconds on a slow machine. Our servers allow as much.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pings while calls are open detect a peer that has vanished. Stock servers tolerate this rate.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -106,7 +110,7 @@ impl Credentials {
 }
 
 /// Opens a channel to the manager at `addr` (`host:port`). It connects on first use. A call fails within two seconds if
-/// the manager does not answer, and the next call connects again.
+/// the manager's machine does not answer, and the next call connects again.
 ///
 /// # Errors
 /// [`CaError::InvalidAddress`].
@@ -154,18 +158,13 @@ fn channel(
         return Err(CaError::InvalidAddress(addr.to_owned()));
     }
     let endpoint = Endpoint::from(uri)
-        .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT);
     let (target, peer, own) = (addr.to_owned(), addr.to_owned(), credentials.clone());
     let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let (target, credentials, express) = (target.clone(), credentials.clone(), express.clone());
         async move {
-            let connected = dial(&target, &credentials, express.is_some());
-            let connected = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
-            let (stream, peer) = connected.unwrap_or_else(|_| {
-                Err(io::Error::new(io::ErrorKind::TimedOut, format!("{target} does not answer")))
-            })?;
+            let (stream, peer) = dial(&target, &credentials, express.is_some()).await?;
             if let Some(answering) = express {
                 answering.note(peer);
             }
@@ -208,7 +207,11 @@ async fn dial(
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
     // The system's error names neither the manager nor its address as configured.
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{target}: {error}"));
-    let stream = TcpStream::connect(target).await.map_err(named)?;
+    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, format!("{target} does not answer"));
+    // The resolver has time limits of its own.
+    let addresses: Vec<SocketAddr> = lookup_host(target).await.map_err(named)?.collect();
+    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await;
+    let stream = connected.map_err(silent)?.map_err(named)?;
     stream.set_nodelay(true)?;
     // The library's message is written for programmers.
     let ended = |error: io::Error| match error.kind() {
@@ -227,7 +230,8 @@ async fn dial(
             None => error,
         },
     };
-    let stream = TlsConnector::from(config).connect(name, stream).await.map_err(ended)?;
+    let handshake = TlsConnector::from(config).connect(name, stream);
+    let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(silent)?.map_err(ended)?;
     let peer = credentials.check_peer(&stream)?;
     Ok((stream, peer))
 }
@@ -247,7 +251,7 @@ fn is_of_another_root(error: &io::Error) -> bool {
 /// The identity of the manager of our own swarm at `addr`.
 ///
 /// # Errors
-/// [`io::Error`] if nothing answers, or if it is not a manager of this swarm. There is no timeout besides TCP's.
+/// [`io::Error`] if nothing answers, or if it is not a manager of this swarm.
 pub async fn manager_at(addr: &str, materials: &TlsMaterials) -> io::Result<Identity> {
     shown_at(addr, &Credentials::Member(materials.clone())).await
 }
@@ -255,7 +259,7 @@ pub async fn manager_at(addr: &str, materials: &TlsMaterials) -> io::Result<Iden
 /// The identity that the node at `addr` claims. The certificate is not verified, so use this only for hints to users.
 ///
 /// # Errors
-/// [`io::Error`] if nothing answers with a node's certificate. There is no timeout besides TCP's.
+/// [`io::Error`] if nothing answers with a node's certificate.
 pub async fn claimed_at(addr: &str) -> io::Result<Identity> {
     shown_at(addr, &Credentials::Unverified).await
 }

@@ -39,7 +39,7 @@ const CONNECTIONS_WAITING_MAX: usize = 256;
 /// A connection without a client certificate is closed after this time, whatever it is used for. Joining takes a
 /// second, or several if an external CA signs. A node that has to wait longer connects again.
 const ANONYMOUS_LIFETIME: Duration = Duration::from_secs(60);
-/// The server's timeout for requests without a client certificate. Clients time out after 5 s and ask again.
+/// The server's timeout for requests without a client certificate. Clients time out sooner and ask again.
 const ANONYMOUS_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of concurrent requests on such a connection. Joining nodes make one at a time, but may abandon one and
 /// start the next.
