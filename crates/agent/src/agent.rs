@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swarm_heartbeat::Sender;
 use tokio::sync::watch;
+use tonic::Code;
 use tracing::{info, warn};
 
 use crate::config::AgentConfig;
@@ -13,6 +14,7 @@ use crate::connector::Connection;
 use crate::failure_detector::{PERIOD_MAX, PERIOD_USUAL};
 use crate::last_error::LastError;
 use crate::leader_query::is_from_leader;
+use crate::patience::Patience;
 use crate::reporter::Reporter;
 use crate::search;
 use crate::search_order::{PAUSE_FIRST, PAUSE_MAX};
@@ -61,10 +63,11 @@ impl Agent {
     pub async fn run(&self) {
         let mut pause = PAUSE_FIRST;
         let mut session_id = String::new();
+        let mut patience = Patience::new();
         loop {
             let connector = &*self.config.connector;
             let connection = search::find(connector, &session_id, &self.last_error).await;
-            let delay = match self.session(connection, &mut session_id).await {
+            let delay = match self.session(connection, &mut session_id, &mut patience).await {
                 Some(period) => {
                     pause = PAUSE_FIRST;
                     reconnect_window(period).mul_f64(rand::random())
@@ -79,7 +82,12 @@ impl Agent {
     }
 
     /// Runs one session to its end. Returns the period of its heartbeats, or None if the session was not established.
-    async fn session(&self, connection: Connection, session_id: &mut String) -> Option<Duration> {
+    async fn session(
+        &self,
+        connection: Connection,
+        session_id: &mut String,
+        patience: &mut Patience,
+    ) -> Option<Duration> {
         let address = connection.address;
         let session = Session {
             address: &address,
@@ -89,9 +97,11 @@ impl Agent {
             reporter: &self.reporter,
             last_error: &self.last_error,
             channel: connection.channel,
+            patience: *patience,
         };
         let End { period, status, next_manager } = session.run(session_id).await;
         let was_established = period.is_some();
+        patience.record(!was_established && status.code() == Code::DeadlineExceeded);
         info!(manager.addr = address, error = %status, was_established, "session with a manager ended");
         if was_established {
             self.config.connector.session_ended();

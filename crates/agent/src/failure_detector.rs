@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::connector::{Connection, Connector};
-use crate::leader_query::ask;
+use crate::leader_query::{ANSWER_MAX, ask};
 
 /// The shortest and the longest period that our managers assign. The delays below are for the shortest one. Stock
 /// managers always assign five seconds.
@@ -233,7 +233,7 @@ impl FailureDetector<'_> {
     }
 
     async fn ask(&self, connection: Connection) -> (String, Result<(), Status>) {
-        (connection.address.clone(), ask(connection, self.session_id).await)
+        (connection.address.clone(), ask(connection, self.session_id, ANSWER_MAX).await)
     }
 }
 

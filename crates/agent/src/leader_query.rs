@@ -12,14 +12,18 @@ use tonic::{Code, Status};
 
 use crate::connector::Connection;
 
-/// How long to wait for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// How long to wait for an answer, unless the manager is known to be slow.
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Asks one manager.
-pub(crate) async fn ask(connection: Connection, session_id: &str) -> Result<(), Status> {
+/// Asks one manager, and waits for `limit` at most.
+pub(crate) async fn ask(
+    connection: Connection,
+    session_id: &str,
+    limit: Duration,
+) -> Result<(), Status> {
     let mut client = DispatcherClient::new(connection.channel);
     let answer = client.heartbeat(HeartbeatRequest { session_id: session_id.to_owned() });
-    match tokio::time::timeout(ANSWER_MAX, answer).await {
+    match tokio::time::timeout(limit, answer).await {
         Ok(answer) => answer.map(drop),
         Err(_) => Err(Status::deadline_exceeded("a heartbeat was not answered")),
     }

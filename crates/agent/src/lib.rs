@@ -22,6 +22,7 @@ mod last_error;
 mod leader_query;
 mod load;
 mod logs;
+mod patience;
 mod reporter;
 mod search;
 mod search_order;

@@ -13,16 +13,18 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{debug, warn};
 
 use crate::connector::{Connection, Connector};
 use crate::last_error::LastError;
-use crate::leader_query::{ask, is_from_leader};
+use crate::leader_query::{ANSWER_MAX, ask, is_from_leader};
+use crate::patience::Patience;
 use crate::search_order::{PAUSE_MAX, SearchOrder};
 
 /// How long the same connections are used. After that, the known managers may have changed, and a blocked connection is
-/// replaced. A manager that has not answered by then is considered silent.
+/// replaced. A manager that has not answered by then is considered silent. If a query times out, the next round
+/// and its queries get more time. A query to a machine that is gone fails sooner, so it does not have this effect.
 const ROUND: Duration = Duration::from_secs(5);
 
 /// Returns a connection through which the leader has just answered. Retries until there is one.
@@ -31,8 +33,9 @@ pub(crate) async fn find(
     session_id: &str,
     last_error: &LastError,
 ) -> Connection {
+    let mut patience = Patience::new();
     loop {
-        if let Some(found) = round(connector, session_id, last_error).await {
+        if let Some(found) = round(connector, session_id, last_error, &mut patience).await {
             return found;
         }
     }
@@ -43,6 +46,7 @@ async fn round(
     connector: &dyn Connector,
     session_id: &str,
     last_error: &LastError,
+    patience: &mut Patience,
 ) -> Option<Connection> {
     let mut changes = connector.changes();
     let connections = connector.connections();
@@ -58,17 +62,20 @@ async fn round(
         order.disable_backoff();
     }
     let mut queries = FuturesUnordered::new();
-    let end = Instant::now() + ROUND;
+    let end = Instant::now() + patience.scale(ROUND);
+    let answer_max = patience.scale(ANSWER_MAX);
+    let mut has_timed_out = false;
     loop {
         while let Some(index) = order.take(Instant::now()) {
             let connection = connections[index].clone();
-            queries.push(async move { (index, ask(connection, session_id).await) });
+            queries.push(async move { (index, ask(connection, session_id, answer_max).await) });
         }
         let next = order.due().map_or(end, |due| due.min(end));
         tokio::select! {
             () = tokio::time::sleep_until(next) => {
                 if Instant::now() >= end {
                     warn!(reason = last_error.current(), "no manager takes this node yet");
+                    patience.record(has_timed_out);
                     return None;
                 }
             }
@@ -82,6 +89,7 @@ async fn round(
                     return Some(connection.clone());
                 }
                 debug!(manager.addr = connection.address, error = %status, "a manager could not be used");
+                has_timed_out |= status.code() == Code::DeadlineExceeded;
                 last_error.refused(&connection.address, &status);
                 order.failed(index, Instant::now(), rand::random());
             }
@@ -95,7 +103,6 @@ mod tests {
     use std::sync::Mutex;
 
     use tokio::sync::watch;
-    use tonic::Code;
     use tonic::body::Body;
     use tonic::codegen::http::Request;
 

@@ -26,10 +26,11 @@ use crate::config::AgentConfig;
 use crate::failure_detector::{Failure, FailureDetector, Heartbeats};
 use crate::last_error::LastError;
 use crate::logs::Subscriptions;
+use crate::patience::Patience;
 use crate::reporter::Reporter;
 use crate::worker::Worker;
 
-/// How long a manager may take to register the node.
+/// How long a manager may take to register the node. The limit grows if it expires.
 const REGISTRATION_MAX: Duration = Duration::from_secs(5);
 /// How long a manager may take to answer a heartbeat, whatever the other managers say.
 const HEARTBEAT_ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -64,6 +65,7 @@ pub(crate) struct Session<'a> {
     pub(crate) reporter: &'a Reporter,
     pub(crate) last_error: &'a LastError,
     pub(crate) channel: Channel,
+    pub(crate) patience: Patience,
 }
 
 impl Session<'_> {
@@ -79,7 +81,8 @@ impl Session<'_> {
         // The time limit is for the manager. This node's own work may take as long as it needs.
         let description = self.describe().await;
         let registering = self.register(description, session_id.clone().into());
-        let registered = tokio::time::timeout(REGISTRATION_MAX, registering).await;
+        let registered =
+            tokio::time::timeout(self.patience.scale(REGISTRATION_MAX), registering).await;
         let (first, messages) = match registered {
             Ok(Ok(registered)) => registered,
             // Keeps the last session's ID. That session may still exist, and the ID proves that this is not a copy of

@@ -1,11 +1,21 @@
 //! Machines that work, but slowly.
 
 use std::fs;
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use swarm_e2e::{PATIENCE, await_nodes, can_run};
-use swarm_testkit::{Cluster, Daemon, Engine, require_command, swarm_binary, wait_until};
+use swarm_network::netns;
+use swarm_testkit::{Cluster, Daemon, Engine, Host, require_command, swarm_binary, wait_until};
+
+/// The port of the relay in front of a manager.
+const RELAY_PORT: u16 = 2378;
 
 /// An `nft` that needs 6 s in the namespace of the probe, and adds a line to the file `nft.probes` beside it each time.
 const SLOW_NFT: &str = r#"
@@ -46,6 +56,57 @@ fn a_slow_probe_for_overlay_networks_runs_once_and_succeeds() {
     assert!(!warnings.contains("overlay networks and ingress ports"), "{warnings}");
     let probes = fs::read_to_string(directory.join("nft.probes")).expect("the probe ran nft");
     assert_eq!(probes.lines().count(), 1);
+}
+
+#[test]
+fn a_worker_joins_a_manager_with_slow_handshakes_and_returns_to_it() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::start(2);
+    let delay_seconds = Arc::new(AtomicU64::new(3));
+    start_relay(cluster[0].host(), cluster[1].host(), delay_seconds.clone());
+    let relay = format!("{}:{RELAY_PORT}", cluster[0].host().address());
+    cluster[0].docker(&["swarm", "init", "--advertise-addr", &relay]).ok();
+    let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
+    cluster[1].docker(&["swarm", "join", "--token", &token, &relay]).ok();
+    await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
+
+    // This is longer than the first round of the worker's search for a manager.
+    delay_seconds.store(6, Ordering::SeqCst);
+    cluster[1].kill();
+    let earlier = sessions(&cluster[1]);
+    cluster[1].restart();
+    await_session(&cluster[1], earlier);
+    await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
+}
+
+/// Accepts connections on the manager's [`RELAY_PORT`] at once, and passes them on to the manager after a delay.
+fn start_relay(manager: &Host, worker: &Host, delay_seconds: Arc<AtomicU64>) {
+    let address = manager.address();
+    let listener = manager.in_network(|| TcpListener::bind((address, RELAY_PORT))).expect("listen");
+    // The relay connects from the worker's host, so that the manager sees the worker's address.
+    let network = worker.netns();
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let network = network.clone();
+            let delay = Duration::from_secs(delay_seconds.load(Ordering::SeqCst));
+            thread::spawn(move || {
+                thread::sleep(delay);
+                let server = netns::run_in(&network, || TcpStream::connect((address, 2377)));
+                let Ok(Ok(server)) = server else { return };
+                thread::scope(|scope| {
+                    scope.spawn(|| pass(&client, &server));
+                    pass(&server, &client);
+                });
+            });
+        }
+    });
+}
+
+fn pass(mut from: &TcpStream, mut to: &TcpStream) {
+    let _ = io::copy(&mut from, &mut to);
+    let _ = to.shutdown(Shutdown::Both);
 }
 
 fn write_script(path: &Path, commands: &str) {
