@@ -32,8 +32,8 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(250);
 const ASK_INTERVAL: Duration = Duration::from_secs(4);
 /// A new member is not known everywhere at once, so users are only warned of longer conflicts.
 const CONFLICT_AFTER: Duration = Duration::from_secs(3);
-/// A reachable manager presents its certificate within this time.
-const CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Even a slow manager presents its certificate within this time. Its denial does not count until it has.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The voters in this member's log.
 #[derive(Debug, Clone, Copy)]

@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
@@ -120,7 +121,10 @@ pub fn connect(addr: &str, credentials: Credentials) -> Result<Channel, CaError>
 
 /// Which manager a channel is connected to, by its certificate. The address alone does not identify it.
 #[derive(Debug, Clone, Default)]
-pub struct Answering(Arc<Mutex<Option<String>>>);
+pub struct Answering {
+    node_id: Arc<Mutex<Option<String>>>,
+    has_accepted: Arc<AtomicBool>,
+}
 
 impl Answering {
     /// Whether the latest connection is to this node.
@@ -128,12 +132,17 @@ impl Answering {
         self.node_id().as_deref() == Some(node_id)
     }
 
+    /// Whether the other machine has accepted a TCP connection of this channel. The TLS handshake may still be running.
+    pub fn has_accepted(&self) -> bool {
+        self.has_accepted.load(Ordering::Relaxed)
+    }
+
     fn note(&self, peer: Option<Identity>) {
         *self.node_id() = peer.map(|peer| peer.node_id);
     }
 
     fn node_id(&self) -> MutexGuard<'_, Option<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.node_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -164,7 +173,7 @@ fn channel(
     let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let (target, credentials, express) = (target.clone(), credentials.clone(), express.clone());
         async move {
-            let (stream, peer) = dial(&target, &credentials, express.is_some()).await?;
+            let (stream, peer) = dial(&target, &credentials, express.as_ref()).await?;
             if let Some(answering) = express {
                 answering.note(peer);
             }
@@ -198,10 +207,10 @@ fn expired(peer: &str, at: SystemTime) -> Status {
 async fn dial(
     target: &str,
     credentials: &Credentials,
-    is_express: bool,
+    express: Option<&Answering>,
 ) -> io::Result<(TlsStream<TcpStream>, Option<Identity>)> {
     let (mut config, name) = credentials.config().map_err(io::Error::other)?;
-    if is_express {
+    if express.is_some() {
         config = Arc::new(tls::for_raft(&config));
     }
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
@@ -212,6 +221,9 @@ async fn dial(
     let addresses: Vec<SocketAddr> = lookup_host(target).await.map_err(named)?.collect();
     let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await;
     let stream = connected.map_err(silent)?.map_err(named)?;
+    if let Some(answering) = express {
+        answering.has_accepted.store(true, Ordering::Relaxed);
+    }
     stream.set_nodelay(true)?;
     // The library's message is written for programmers.
     let ended = |error: io::Error| match error.kind() {
@@ -265,7 +277,7 @@ pub async fn claimed_at(addr: &str) -> io::Result<Identity> {
 }
 
 async fn shown_at(addr: &str, credentials: &Credentials) -> io::Result<Identity> {
-    let (stream, _) = dial(addr, credentials, false).await?;
+    let (stream, _) = dial(addr, credentials, None).await?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = peer.ok_or_else(|| io::Error::other("no certificate"))?;
     Identity::from_certificate(peer).map_err(io::Error::other)

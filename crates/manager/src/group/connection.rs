@@ -17,13 +17,17 @@ use swarm_proto::v1::{
 };
 use swarm_transport::{Answering, Credentials};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::headers::ADDRESS_HEADER;
+
+/// The additional time for the TLS handshake and for opening the call, once the member's machine has accepted the
+/// connection. They take several round trips, and seconds on a slow machine.
+const OPENING_MAX: Duration = Duration::from_secs(10);
 
 /// The credentials for the member on the node `node_id`. They refuse another node that has taken over its address.
 pub(crate) fn member_to(materials: TlsMaterials, node_id: Option<String>) -> Credentials {
@@ -98,16 +102,13 @@ impl Connection {
         message: Message,
         limit: Duration,
     ) -> Result<(), Status> {
-        timeout(limit, self.carry(message))
-            .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("the member does not answer")))
+        self.opened(limit).await?;
+        timeout(limit, self.carry(message)).await.unwrap_or_else(|_| Err(no_answer()))
     }
 
     /// Whether the member can reassemble a split entry.
     pub(super) async fn joins_entries(&mut self, limit: Duration) -> Result<bool, Status> {
-        timeout(limit, self.opened())
-            .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("the member does not answer")))?;
+        self.opened(limit).await?;
         Ok(matches!(self.carrier, Carrier::Open { .. }))
     }
 
@@ -120,15 +121,28 @@ impl Connection {
         self.client.stream_raft_message(request).await.map(drop)
     }
 
-    async fn opened(&mut self) -> Result<(), Status> {
-        if matches!(self.carrier, Carrier::Unopened) {
-            self.carrier = self.open().await?;
+    /// Opens the call unless it is open. The member's machine must accept the connection within `limit`.
+    async fn opened(&mut self, limit: Duration) -> Result<(), Status> {
+        if !matches!(self.carrier, Carrier::Unopened) {
+            return Ok(());
         }
+        let answering = self.answering.clone();
+        let expired = async move {
+            sleep(limit).await;
+            if answering.has_accepted() {
+                sleep(OPENING_MAX).await;
+            }
+        };
+        let opened = tokio::select! {
+            biased;
+            opened = self.open() => opened,
+            () = expired => Err(no_answer()),
+        };
+        self.carrier = opened?;
         Ok(())
     }
 
     async fn carry(&mut self, message: Message) -> Result<(), Status> {
-        self.opened().await?;
         let Carrier::Open { messages, answers } = &mut self.carrier else {
             let request = self.request(ProcessRaftMessageRequest { message: Some(message) });
             return self.client.process_raft_message(request).await.map(drop);
@@ -158,4 +172,8 @@ impl Connection {
         }
         request
     }
+}
+
+fn no_answer() -> Status {
+    Status::deadline_exceeded("the member does not answer")
 }

@@ -14,8 +14,8 @@ use super::denial::is_removal;
 use super::headers::{CHOSEN_ID_HEADER, LEADERLESS_HEADER, RAFT_ID_HEADER};
 use super::{ChangeError, health};
 
-/// One manager's answer may have to wait for a health check and a majority.
-const JOIN_MAX: Duration = Duration::from_secs(12);
+/// One manager's answer may have to wait for a slow TLS handshake, a health check and a majority.
+const JOIN_MAX: Duration = Duration::from_secs(30);
 /// Leaving is optional and must not delay the node for long.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// Raft IDs are positive as signed numbers, like SwarmKit's.

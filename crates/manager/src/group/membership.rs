@@ -24,8 +24,9 @@ use super::joining::{Claim, choose_id};
 use super::{ChangeError, Group, health};
 use crate::{overlays, roles};
 
-/// How long a new member may take to answer at its advertised address.
-const HEALTH_MAX: Duration = Duration::from_secs(5);
+/// How long a new member may take to answer at its advertised address, including a slow TLS handshake. The connection
+/// to a wrong address fails much sooner.
+const HEALTH_MAX: Duration = Duration::from_secs(12);
 
 /// Changes the group's members on the leader.
 #[derive(Clone)]
