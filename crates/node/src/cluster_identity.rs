@@ -18,12 +18,15 @@ use swarm_ca::TlsMaterials;
 use swarm_proto::v1::HeartbeatRequest;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
 use swarm_transport::{Credentials, claimed_at, manager_at};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-/// A reachable manager presents its certificate within this time.
-const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A manager forwards a request to its leader within this time, if it has one.
+/// The machine of a reachable manager accepts a connection within this time.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Even a slow manager then presents its certificate within this time.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A fast manager forwards a request to its leader within this time, if it has one.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// If all managers restart, they elect a leader within this time. Soon afterwards the new leader marks silent nodes as
 /// down.
@@ -56,10 +59,16 @@ pub(crate) fn left_out(known: &[Peer], reported: &[Peer], own: &str) -> Vec<Peer
 
 /// Asks a manager whether it has a leader. Checks the node ID first, in case another node has taken over the address.
 pub(crate) async fn ask(materials: &TlsMaterials, (node_id, addr): &Peer) -> ProbeResult {
+    if !accepts_connections(addr).await {
+        return ProbeResult::NoAnswer;
+    }
+    let began = Instant::now();
     let certificate = timeout(CERTIFICATE_TIMEOUT, manager_at(addr, materials)).await;
     if !matches!(certificate, Ok(Ok(peer)) if peer.node_id == *node_id) {
         return ProbeResult::NoAnswer;
     }
+    // The request needs another handshake, and a manager that was slow at the first one answers slowly too.
+    let answer_max = ANSWER_TIMEOUT + began.elapsed() * 2;
     let credentials =
         Credentials::MemberTo { materials: materials.clone(), node_id: node_id.clone() };
     let Ok(channel) = swarm_transport::connect(addr, credentials) else {
@@ -67,7 +76,7 @@ pub(crate) async fn ask(materials: &TlsMaterials, (node_id, addr): &Peer) -> Pro
     };
     let mut dispatcher = DispatcherClient::new(channel);
     // Only a leader can answer that the session does not exist.
-    let answer = timeout(ANSWER_TIMEOUT, dispatcher.heartbeat(HeartbeatRequest::default())).await;
+    let answer = timeout(answer_max, dispatcher.heartbeat(HeartbeatRequest::default())).await;
     match answer {
         Ok(Err(status)) if [Code::NotFound, Code::InvalidArgument].contains(&status.code()) => {
             ProbeResult::HasLeader
@@ -78,8 +87,16 @@ pub(crate) async fn ask(materials: &TlsMaterials, (node_id, addr): &Peer) -> Pro
 
 /// Whether the node at this address claims to be this manager. After a root rotation its certificate can't be verified.
 pub(crate) async fn claims_to_be((node_id, addr): &Peer, organization: &str) -> bool {
+    if !accepts_connections(addr).await {
+        return false;
+    }
     let claimed = timeout(CERTIFICATE_TIMEOUT, claimed_at(addr)).await;
     matches!(claimed, Ok(Ok(peer)) if peer.node_id == *node_id && peer.organization == organization)
+}
+
+/// Tells a slow manager from one that is gone, without waiting long for the latter.
+async fn accepts_connections(addr: &str) -> bool {
+    matches!(timeout(ACCEPT_TIMEOUT, TcpStream::connect(addr)).await, Ok(Ok(_)))
 }
 
 /// Asks all of these managers concurrently.
