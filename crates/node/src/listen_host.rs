@@ -11,8 +11,8 @@ use tokio::net::lookup_host;
 
 use crate::addresses::{MANAGER_PORT, split};
 
-/// The user is waiting for the command. A machine's own name is usually in its hosts file.
-const LOOKUP_MAX: Duration = Duration::from_secs(2);
+/// A machine's own name is usually in its hosts file. If not, this allows for the resolver's second attempt after 5 s.
+const LOOKUP_MAX: Duration = Duration::from_secs(10);
 
 /// Replaces a host name in `listen` with this machine's address of that name.
 pub(crate) async fn as_address(listen: &str) -> String {

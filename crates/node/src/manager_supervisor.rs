@@ -36,8 +36,8 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 const STEADY: Duration = Duration::from_secs(30);
 /// How long the daemon's start waits for the other managers. A manager without a quorum starts anyway.
 const READY_MAX: Duration = Duration::from_secs(5);
-/// A single manager only waits for its own disk.
-const REFORM_MAX: Duration = Duration::from_secs(20);
+/// A single manager only waits for its own disk, where each of several flushes may take seconds.
+const REFORM_MAX: Duration = Duration::from_secs(60);
 /// A removed manager receives its new certificate within this time. SwarmKit waits 16 s.
 const ROLE_CHANGE_MAX: Duration = Duration::from_secs(5);
 /// How long leaving the Raft group may take.
