@@ -20,8 +20,12 @@ use crate::shared::Shared;
 use crate::state::State;
 use crate::{Error, Result, Summary, Support};
 
-/// How long a container waits for the managers' record of its address. It usually arrives with the task.
-const CONFIRMATION_MAX: Duration = Duration::from_secs(5);
+/// How long a container waits until its address is free and its network works.
+const ADDRESS_MAX: Duration = Duration::from_secs(5);
+
+/// How much longer it waits for the managers' record of its address. The record usually arrives with the task, but a
+/// slow machine needs seconds for each frame before it.
+const CONFIRMATION_MAX: Duration = Duration::from_secs(15);
 
 /// How long an unhealthy task waits for the managers before it stops anyway.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -149,11 +153,13 @@ impl Overlays {
             .collect()
     }
 
-    /// Waits for a few seconds until a container can take an address. From then on, the node knows all that the managers
+    /// Waits for a limited time until a container can take an address. From then on, the node knows all that the managers
     /// knew when they gave it the address.
     pub async fn await_address(&self, network: &str, address: Ipv4Addr) -> Result<()> {
         let confirmed = |state: &State| state.confirmed(network, address).map(drop);
-        self.await_state(CONFIRMATION_MAX, |state| confirmed(state).is_ok()).await;
+        self.await_state(ADDRESS_MAX, |state| confirmed(state).is_ok()).await;
+        let is_decided = |state: &State| !matches!(confirmed(state), Err(Error::Unconfirmed(_)));
+        self.await_state(CONFIRMATION_MAX, is_decided).await;
         confirmed(&*self.inner.state.lock().await)
     }
 
