@@ -60,7 +60,7 @@ pub struct StoreAddress {
     pub tls: Option<TlsFiles>,
 }
 
-/// Connection timeout of one host. After it, the next host is tried.
+/// Timeout of the TCP connection to one host, without the TLS handshake. After it, the next host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of all requests except watches.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

@@ -111,9 +111,7 @@ impl Client {
 
     async fn exchange(&self, method: Method, path: &str, body: &str) -> Result<Answer, StoreError> {
         let failed = |error: &dyn std::error::Error| self.unavailable(&causes(error));
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.dial()).await;
-        let late = || io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
-        let stream = dialled.unwrap_or_else(|_| Err(late())).map_err(|error| failed(&error))?;
+        let stream = self.dial().await.map_err(|error| failed(&error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
         // Dropping this closes the connection, also when the caller gives up before the response arrives.
@@ -132,7 +130,9 @@ impl Client {
     }
 
     async fn dial(&self) -> io::Result<Box<dyn Stream>> {
-        let stream = TcpStream::connect(&self.addr).await?;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.addr)).await;
+        let stream =
+            connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout"))??;
         stream.set_nodelay(true)?;
         Ok(match &self.tls {
             Some(tls) => Box::new(tls.wrap(&self.addr, stream).await?),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::super::CONNECT_TIMEOUT;
@@ -15,6 +16,8 @@ use super::super::tls::Tls;
 /// every five seconds.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(6);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A slow host needs seconds for the TLS handshake. If a request gives up sooner, the next one continues the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A stream that can be read and written.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -29,19 +32,18 @@ pub(super) fn to(addr: &str, tls: Option<Tls>) -> Channel {
     let addr = addr.to_owned();
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let (addr, tls) = (addr.clone(), tls.clone());
-        async move {
-            let dialled = tokio::time::timeout(CONNECT_TIMEOUT, dial(&addr, tls)).await;
-            let late = || io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
-            dialled.unwrap_or_else(|_| Err(late())).map(TokioIo::new)
-        }
+        async move { dial(&addr, tls).await.map(TokioIo::new) }
     }))
 }
 
 async fn dial(addr: &str, tls: Option<Tls>) -> io::Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect(addr).await?;
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await.map_err(late)??;
     stream.set_nodelay(true)?;
     Ok(match tls {
-        Some(tls) => Box::new(tls.wrap(addr, stream).await?),
+        Some(tls) => {
+            Box::new(timeout(HANDSHAKE_TIMEOUT, tls.wrap(addr, stream)).await.map_err(late)??)
+        }
         None => Box::new(stream),
     })
 }
