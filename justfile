@@ -22,6 +22,9 @@ bench *arguments:
 docs *pages:
     ./dev docs {{pages}}
 
+machines *arguments:
+    ./dev machines {{arguments}}
+
 package *arguments:
     ./dev package {{arguments}}
 
