@@ -3,11 +3,11 @@
 
 boot_patience=600
 
-# power_on [KERNEL_ARGUMENT...]: boots from the image. All writes go to temporary files, which end with QEMU.
+# Boots from the image. All writes go to temporary files, which end with QEMU.
 power_on() {
   local emulator console
   local accelerator=tcg
-  [ "$architecture" != "$host_architecture" ] || accelerator=$ACCELERATOR
+  [ "$architecture" != "$host_architecture" ] || accelerator=${ACCELERATOR:-tcg}
   case $architecture-$accelerator in
   amd64-*) emulator=(qemu-system-x86_64 -cpu Nehalem) console=ttyS0 ;;
   arm64-tcg) emulator=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 ;;
@@ -20,7 +20,7 @@ power_on() {
     -monitor unix:/run/monitor.sock,server,nowait \
     -chardev "file,id=console,path=$logs/console.log,append=on" -serial chardev:console \
     -kernel "$image/kernel" -initrd "$image/initrd" \
-    -append "root=/dev/vda rw console=$console quiet net.ifnames=0 mitigations=off $kernel_arguments $*" \
+    -append "root=/dev/vda rw console=$console quiet net.ifnames=0 mitigations=off $kernel_arguments" \
     -drive "file=$image/disk,format=raw,if=virtio,snapshot=on" \
     -drive "file=$state/second-disk,format=raw,if=virtio,snapshot=on" \
     -netdev tap,id=lan,ifname=machine,script=no,downscript=no -device virtio-net-pci,netdev=lan,romfile= \

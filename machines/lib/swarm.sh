@@ -32,8 +32,9 @@ runs_on() {
 }
 
 # Creates the service `web` on port 8080, with one task on each node. A task answers with the name of its node.
+# A node that was lost gets its task back.
 create_web_service() {
-  create_service web --replicas 2 --publish 8080:8080 --hostname '{{.Node.Hostname}}' \
+  create_service web --replicas 2 --replicas-max-per-node 1 --publish 8080:8080 --hostname '{{.Node.Hostname}}' \
     --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080' --health-interval 10s --health-timeout 60s "$@" localhost/nginx
   eventually runs_on web machine peer
 }

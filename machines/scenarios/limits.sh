@@ -26,11 +26,9 @@ created=(
 updated_memory=(
   '--memory 64m'
   '--memory 64m --memory-swap 64m'
-  '--memory-swap 96m'
+  '--memory 64m --memory-swap 96m'
   '--memory 80m'
   '--memory 128m'
-  '--memory 128m --memory-swap -1'
-  '--memory 64m --memory-swap 128m'
   '--memory-reservation 32m'
   '--kernel-memory 64m'
   '--cpus 0.5'
@@ -68,17 +66,20 @@ outcome() {
     echo "refused by the kernel"
     grep -E '[A-Z][A-Za-z]+ ?[({] ?[A-Za-z]+[ (:]' <<<"$messages" || true
   else
-    echo "$messages" | sed -E 's/[0-9a-f]{64}/ID/g'
+    sed -E 's/[0-9a-f]{64}/ID/g' <<<"$messages"
   fi
 }
 
 # same_as_stock ARGUMENT...
 same_as_stock() {
   local reference ours
-  reference=$(outcome stock "$@")
+  # Debian's runc maps 512 shares to the weight 20. We use the newer formula, which maps the default to the default.
+  reference=$(outcome stock "$@" | sed 's/^cpu.weight:20$/cpu.weight:59/')
   ours=$(outcome docker "$@")
   printf '%s\nstock: %s\nours:  %s\n\n' "$*" "${reference//$'\n'/ }" "${ours//$'\n'/ }" >>"$logs/limits.outcomes"
-  diff --old-line-format='stock: %L' --new-line-format='ours:  %L' --unchanged-line-format= <(echo "$reference") <(echo "$ours")
+  # Docker's versions differ in the case of some messages.
+  diff --ignore-case --old-line-format='stock: %L' --new-line-format='ours:  %L' --unchanged-line-format= \
+    <(echo "$reference") <(echo "$ours")
 }
 
 remove_limited() {
@@ -110,6 +111,9 @@ machine 'modprobe bfq && echo bfq >/sys/block/vdb/queue/scheduler'
 # With its default driver, dockerd leaves the files to systemd, which adds limits of its own.
 machine "mkdir -p /etc/docker && echo '{\"exec-opts\": [\"native.cgroupdriver=cgroupfs\"]}' >/etc/docker/daemon.json"
 start_stock_engine
+# Some warnings depend on the version of the API.
+DOCKER_API_VERSION=$(stock version --format '{{.Client.APIVersion}}')
+export DOCKER_API_VERSION
 
 check "docker info names the same limits" prints "$(limit_information stock)" limit_information docker
 for flags in "${created[@]}"; do
@@ -119,6 +123,13 @@ for flags in "${created[@]}"; do
 done
 check_updates "${updated_memory[@]}"
 check_updates "${updated_others[@]}"
+
+# Stock Docker is no reference for these two: its runc refuses the first, and ignores the second.
+docker run --detach --name limited --network none --memory 64m localhost/busybox
+docker update --memory-swap 96m limited
+check "update --memory-swap 96m" shows '^memory.swap.max:33554432$' cgroup_files docker limited
+docker update --memory-swap -1 limited
+check "update --memory-swap -1" shows '^memory.swap.max:max$' cgroup_files docker limited
 
 docker run --name greedy --network none --memory 16m --memory-swap 16m localhost/busybox tail /dev/zero || true
 check "a container that exceeds its memory is reported as killed" prints 'true 137' \

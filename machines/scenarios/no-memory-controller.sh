@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # A kernel without the memory controller, as Raspberry Pi OS boots it: the daemon says so, and runs containers anyway.
 
-power_on cgroup_disable=memory
+kernel_arguments+=' cgroup_disable=memory'
+power_on
 lacks memory machine cat /sys/fs/cgroup/cgroup.controllers
 install_node package.deb
 import_images docker busybox

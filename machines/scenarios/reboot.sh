@@ -26,12 +26,8 @@ machine systemctl start swarm
 eventually docker version
 check "the next daemon has the same containers" prints "$(grep -v ^/web <<<"$containers")" eval 'running_containers | grep -v ^/web'
 
-# The manager has moved the task if the daemon was away for long.
-eventually prints Ready peer node ls --filter name=machine --format '{{.Status}}'
-if ! runs_on web machine peer; then
-  peer service rm web
-  create_web_service
-fi
+# The manager has replaced the task if the daemon was away for long.
+eventually runs_on web machine peer
 eventually reaches_both "$peer_address"
 
 start_load "$peer_address"
@@ -40,9 +36,9 @@ reboot_machine
 eventually docker version
 check "the shutdown does not wait for systemd's limit of 90 s (it took $shutdown_seconds s)" between 0 80 "$shutdown_seconds"
 check "the node is ready again" eventually prints Ready peer node ls --filter name=machine --format '{{.Status}}'
-check "the service has two replicas again" eventually prints 2/2 peer service ls --filter name=web --format '{{.Replicas}}'
+check "the service has a task on each node again" eventually runs_on web machine peer
 check_load "reboot"
-check "the machine's ingress works again" eventually get "http://$machine_address:8080"
+check "the machine's ingress works again" eventually reaches_both "$machine_address"
 
 for database in db nfs-db; do
   check "$database runs again, by its restart policy" eventually prints true inspect $database .State.Running

@@ -26,7 +26,7 @@ check "PostgreSQL stops cleanly" shows 'database system is shut down' docker log
 docker run --detach --name web --hostname web --publish 8080:8080 \
   --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080' --health-interval 5s localhost/nginx
 check "nginx answers on its published port" eventually prints web get "http://$machine_address:8080/page"
-check "nginx logs the request to /dev/stdout" shows 'GET /page' docker logs web
+check "nginx logs the request to /dev/stdout" eventually shows 'GET /page' docker logs web
 check "nginx becomes healthy" eventually prints healthy inspect web .State.Health.Status
 docker rm --force web
 

@@ -54,6 +54,8 @@ apparmor) machine ufw reload ;;
 selinux) machine firewall-cmd --reload ;;
 *) machine nft flush ruleset ;;
 esac
+# Under emulation, a reload may block the peer for so long that it counts as lost.
+eventually runs_on web machine peer
 check "ingress works after a reload of the firewall" eventually reaches_both "$machine_address"
 
 docker service rm web vault
