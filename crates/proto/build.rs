@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 15] = [
     "swarmkit/health.proto",
     "swarmkit/snapshot.proto",
     "swarmkit/watch.proto",
+    "swarm/absences.proto",
     "swarm/endpoints.proto",
     "swarm/load.proto",
     "swarm/tunnels.proto",

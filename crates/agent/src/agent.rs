@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_heartbeat::Sender;
+use swarm_proto::absences::Announcement;
 use tokio::sync::watch;
 use tonic::Code;
 use tracing::{info, warn};
 
+use crate::announcer::Announcer;
 use crate::config::AgentConfig;
 use crate::connector::Connection;
 use crate::failure_detector::{PERIOD_MAX, PERIOD_USUAL};
@@ -27,6 +29,7 @@ pub struct Agent {
     worker: Arc<Worker>,
     reporter: Arc<Reporter>,
     last_error: LastError,
+    announcer: Announcer,
     /// None if the system could not create the thread. The agent then uses only gRPC heartbeats.
     heartbeat_sender: Option<Sender>,
 }
@@ -50,6 +53,7 @@ impl Agent {
             worker: Arc::new(worker),
             reporter,
             last_error,
+            announcer: Announcer::default(),
             heartbeat_sender: heartbeat_sender.ok(),
         })
     }
@@ -59,12 +63,29 @@ impl Agent {
         self.last_error.watch()
     }
 
-    /// Runs sessions forever. Dropping the future ends the session but leaves the containers running.
+    /// Takes the tasks out of names and virtual IPs, and stops managing them, since the machine shuts down. Their ends
+    /// are not reported: the managers treat them like those of a lost node.
+    pub async fn begin_shutdown(&self) {
+        self.announcer.announce(Announcement::MachineShutsDown, self.last_error()).await;
+        self.worker.halt().await;
+    }
+
+    /// Tells the managers that the daemon ends, either after [`Agent::begin_shutdown`] or with its containers running.
+    pub async fn announce_end(&self) {
+        let announcement = if self.worker.is_halted() {
+            Announcement::TasksStopped
+        } else {
+            Announcement::DaemonRestarts
+        };
+        self.announcer.announce(announcement, self.last_error()).await;
+    }
+
+    /// Runs sessions until the node has announced its end. Dropping the future ends the session but leaves the containers running.
     pub async fn run(&self) {
         let mut pause = PAUSE_FIRST;
         let mut session_id = String::new();
         let mut patience = Patience::new();
-        loop {
+        while !self.announcer.is_final() {
             let connector = &*self.config.connector;
             let connection = search::find(connector, &session_id, &self.last_error).await;
             let delay = match self.session(connection, &mut session_id, &mut patience).await {
@@ -96,10 +117,12 @@ impl Agent {
             worker: &self.worker,
             reporter: &self.reporter,
             last_error: &self.last_error,
+            announcer: &self.announcer,
             channel: connection.channel,
             patience: *patience,
         };
         let End { period, status, next_manager } = session.run(session_id).await;
+        self.announcer.session_ended();
         let was_established = period.is_some();
         patience.record(!was_established && status.code() == Code::DeadlineExceeded);
         info!(manager.addr = address, error = %status, was_established, "session with a manager ended");

@@ -31,6 +31,11 @@ impl Dependencies {
         self.with(|held| held.is_complete.then(|| held.clone()))
     }
 
+    /// Whether a manager has sent this daemon its assignments.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.with(|held| held.is_complete)
+    }
+
     /// Notes that everything that the manager has sent is here.
     pub(crate) fn set_complete(&self) {
         self.with(|held| held.is_complete = true);

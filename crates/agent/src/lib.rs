@@ -11,6 +11,7 @@
 //! `agent` and `agent/exec`.
 
 mod agent;
+mod announcer;
 mod config;
 mod connector;
 mod container;

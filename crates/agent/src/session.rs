@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tonic::{Request, Status, Streaming};
 use tracing::{debug, info};
 
+use crate::announcer::Announcer;
 use crate::config::AgentConfig;
 use crate::failure_detector::{Failure, FailureDetector, Heartbeats};
 use crate::last_error::LastError;
@@ -64,6 +65,7 @@ pub(crate) struct Session<'a> {
     pub(crate) worker: &'a Arc<Worker>,
     pub(crate) reporter: &'a Reporter,
     pub(crate) last_error: &'a LastError,
+    pub(crate) announcer: &'a Announcer,
     pub(crate) channel: Channel,
     pub(crate) patience: Patience,
 }
@@ -122,6 +124,7 @@ impl Session<'_> {
             ended = self.watch(messages) => ended,
             ended = self.heartbeat(&id, &heartbeats) => ended,
             ended = self.assignments(&id) => ended,
+            ended = self.announcer.deliver(self.channel.clone(), &id) => ended,
             ended = self.report(&id) => ended,
             ended = self.report_volumes(&id) => ended,
             ended = description_change(csi_infos, "list of CSI plugins") => ended,

@@ -78,6 +78,11 @@ impl TaskManager {
         self.assigned.borrow().clone()
     }
 
+    /// Stops managing the task, and leaves its container as it is.
+    pub(crate) fn halt(&self) {
+        self.driver.abort();
+    }
+
     /// Stops managing the task, then stops and removes its container.
     pub(crate) async fn remove(self) {
         self.driver.abort();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
@@ -26,6 +27,8 @@ pub(crate) struct Worker {
     dependencies: Arc<Dependencies>,
     reporter: Arc<Reporter>,
     managers: Mutex<BTreeMap<String, TaskManager>>,
+    /// Set once the machine shuts down. Assignments are ignored from then on.
+    is_halted: AtomicBool,
     pub(crate) measured: Measured,
 }
 
@@ -43,6 +46,7 @@ impl Worker {
             dependencies: Arc::default(),
             reporter,
             managers: Mutex::default(),
+            is_halted: AtomicBool::new(false),
             measured: Measured::default(),
         };
         if let Some(volumes) = worker.executor.cluster_volumes() {
@@ -63,6 +67,9 @@ impl Worker {
     pub(crate) async fn assign(self: &Arc<Self>, message: AssignmentsMessage) {
         let complete = message.r#type() == Type::Complete;
         let mut managers = self.managers.lock().await;
+        if self.is_halted() {
+            return;
+        }
         if complete {
             self.dependencies.clear();
         }
@@ -105,6 +112,17 @@ impl Worker {
         for id in removed {
             self.drop_task(&mut managers, &id);
         }
+    }
+
+    /// Stops managing the tasks. Their containers and records stay as they are.
+    pub(crate) async fn halt(&self) {
+        let managers = self.managers.lock().await;
+        self.is_halted.store(true, Ordering::SeqCst);
+        managers.values().for_each(TaskManager::halt);
+    }
+
+    pub(crate) fn is_halted(&self) -> bool {
+        self.is_halted.load(Ordering::SeqCst)
     }
 
     /// Starts a task, or applies its new version if it is already running.

@@ -20,6 +20,8 @@ mod pidfile;
 mod reload;
 mod root_lock;
 mod runtimes;
+mod shutdown;
+mod systemd;
 mod takeover;
 
 use std::sync::Arc;
@@ -47,8 +49,9 @@ pub use client::Client;
 use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
 pub use flags::Flags;
-use listen::{Bound, Sockets};
+use listen::{Bound, SocketFile, Sockets};
 use root_lock::RootLock;
+use shutdown::Ending;
 pub use takeover::{TakeoverFlags, take_over};
 
 /// Cluster changes that may wait to be published as events. Beyond that, the store waits.
@@ -97,8 +100,7 @@ async fn serve(
     arguments: &[String],
     level: log::Level,
 ) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut signals = shutdown::Signals::listen()?;
     let hangup = signal(SignalKind::hangup())?;
     // Validate the flags before anything is created.
     let mut engine_config = engine_config(&flags)?;
@@ -127,9 +129,11 @@ async fn serve(
     let mut tasks = JoinSet::new();
     // Before the engine opens, since it starts containers that may mount these paths.
     if let Some(paths) = DockerPaths::take(&flags, &mut bound).await {
+        engine_config.api_sockets.extend(paths.api_socket());
         tasks.spawn(paths.hold());
     }
-    let Bound { listeners, warnings, files: _socket_files } = bound;
+    let Bound { listeners, warnings, files: socket_files } = bound;
+    engine_config.api_sockets.extend(socket_files.iter().map(SocketFile::api_socket));
     let metrics_listener = match &flags.metrics_addr {
         Some(address) => Some(metrics::bind(address).await?),
         None => None,
@@ -185,14 +189,13 @@ async fn serve(
         command_line,
         arguments,
         level,
-        engine,
+        engine: engine.clone(),
         backend: backend.clone(),
         executor,
     };
     tasks.spawn(reloader.run(hangup));
-    let engine = backend;
     if let Some(listener) = metrics_listener {
-        tasks.spawn(metrics::Exporter::new(node.clone(), engine.clone())?.serve(listener));
+        tasks.spawn(metrics::Exporter::new(node.clone(), backend.clone())?.serve(listener));
     }
     let daemon = DaemonInfo {
         generic_resources,
@@ -203,21 +206,22 @@ async fn serve(
     };
     let cluster = Arc::new(cluster::NodeCluster { node: node.clone(), has_store });
     let global = store.map(cluster_store::networks);
-    let mut state = ApiState::new(cluster, engine.clone(), daemon);
-    state.plugins = Some(engine);
+    let mut state = ApiState::new(cluster, backend.clone(), daemon);
+    state.plugins = Some(backend);
     state.builder = Some(Arc::new(builder.clone()));
     state.global = global;
     tasks.spawn(Server::serve_tunnels(tunnels, state.clone(), flags.allow_service_privileged));
     swarm_base::memory::keep_trimmed();
     swarm_engine::shim::forget_code();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
+    tasks.spawn(systemd::notify_ready(node.clone()));
     Server::serve(listeners, state, async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-        info!("daemon is shutting down; containers keep running");
+        let ending = signals.next().await;
         builder.stop();
+        match ending {
+            Ending::Daemon => info!("daemon is shutting down; containers keep running"),
+            Ending::Machine => shutdown::stop_containers(&node, &engine).await,
+        }
     })
     .await;
     builder.shutdown().await;

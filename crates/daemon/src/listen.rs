@@ -18,6 +18,7 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Gid, Group, chown};
 use rustls::ServerConfig;
 use swarm_api::{Listener, server_config};
+use swarm_engine::{ApiSocket, KeptSocket};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tracing::{info, warn};
 
@@ -35,6 +36,7 @@ pub(crate) struct Sockets {
     /// For TCP sockets, if TLS is enabled.
     tls: Option<Arc<ServerConfig>>,
     group: Option<Gid>,
+    exec_root: PathBuf,
 }
 
 /// The sockets that are bound.
@@ -75,7 +77,7 @@ impl Sockets {
         if is_remote {
             log_access(flags, access);
         }
-        Ok(Self { addresses, access, tls, group })
+        Ok(Self { addresses, access, tls, group, exec_root: flags.exec_root.clone() })
     }
 
     /// Binds all of them.
@@ -87,7 +89,7 @@ impl Sockets {
         for address in &self.addresses {
             match address {
                 Address::Unix(path) => {
-                    let (listener, file) = unix(path, self.group).await?;
+                    let (listener, file) = unix(path, self.group, &self.exec_root).await?;
                     bound.listeners.push(Listener::Unix(listener));
                     bound.files.push(file);
                 }
@@ -196,11 +198,34 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpListener> {
     TcpListener::from_std(swarm_base::listen_tcp(*address)?)
 }
 
-/// Binds a unix socket, unless another daemon serves it.
+/// Takes back the unix socket that containers have mounted, or else binds a new one, unless another daemon serves it.
 pub(crate) async fn unix(
     path: &Path,
     group: Option<Gid>,
+    exec_root: &Path,
 ) -> anyhow::Result<(UnixListener, SocketFile)> {
+    let listener = match ApiSocket::take_back(exec_root, path) {
+        Some(kept) => restore(path, kept).await?,
+        None => bind_new(path).await?,
+    };
+    let file = SocketFile::of(path, &listener)?;
+    chown(path, None, group).with_context(|| format!("setting the group of {}", path.display()))?;
+    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE))?;
+    Ok((listener, file))
+}
+
+/// Gives a socket that a shim has kept its name again.
+async fn restore(path: &Path, kept: KeptSocket) -> anyhow::Result<UnixListener> {
+    if kept.path != path {
+        remove_stale_socket(path).await?;
+        fs::hard_link(&kept.path, path).with_context(|| format!("restoring {}", path.display()))?;
+    }
+    // The group of the earlier daemon has no access unless this one has it too.
+    chown(path, None, Some(Gid::effective()))?;
+    Ok(UnixListener::from_std(kept.listener)?)
+}
+
+async fn bind_new(path: &Path) -> anyhow::Result<UnixListener> {
     remove_stale_socket(path).await?;
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -209,11 +234,7 @@ pub(crate) async fn unix(
     let mask = umask(Mode::S_IRWXG | Mode::S_IRWXO);
     let bound = UnixListener::bind(path);
     umask(mask);
-    let listener = bound.with_context(|| format!("listening on {}", path.display()))?;
-    let file = SocketFile::of(path)?;
-    chown(path, None, group).with_context(|| format!("setting the group of {}", path.display()))?;
-    fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE))?;
-    Ok((listener, file))
+    bound.with_context(|| format!("listening on {}", path.display()))
 }
 
 /// Removes a socket that a killed daemon left behind, and nothing else.
@@ -242,13 +263,19 @@ pub(crate) struct SocketFile {
     path: PathBuf,
     /// Kept open so that no other file gets its inode number.
     file: File,
+    socket: ApiSocket,
 }
 
 impl SocketFile {
-    fn of(path: &Path) -> io::Result<Self> {
+    fn of(path: &Path, listener: &UnixListener) -> io::Result<Self> {
         let flags = (OFlag::O_PATH | OFlag::O_NOFOLLOW).bits();
         let file = File::options().read(true).custom_flags(flags).open(path)?;
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { path: path.to_owned(), file, socket: ApiSocket::new(path, listener)? })
+    }
+
+    /// The socket, for the containers that mount it.
+    pub(crate) fn api_socket(&self) -> ApiSocket {
+        self.socket.clone()
     }
 
     /// Whether `path` names this socket.

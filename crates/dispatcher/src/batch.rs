@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::timestamp::from_system_time;
-use swarm_proto::v1::node_status::State;
+use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
 use swarm_proto::v1::{Node, NodeDescription, Task, TaskState, TaskStatus, Volume};
@@ -41,6 +41,7 @@ pub struct NodeUpdate {
 pub struct Batch {
     tasks: BTreeMap<TaskId, TaskStatus>,
     nodes: BTreeMap<NodeId, NodeUpdate>,
+    absences: BTreeMap<NodeId, Absence>,
     /// By volume and node.
     unpublished: BTreeMap<(String, NodeId), VolumeStatusUpdate>,
     orphaned_nodes: BTreeSet<NodeId>,
@@ -68,7 +69,15 @@ impl Batch {
             update.addr = update.addr.or(pending.addr);
             update.is_swift = update.is_swift.or(pending.is_swift);
         }
+        if update.state != State::Unknown {
+            self.absences.remove(&node_id);
+        }
         self.nodes.insert(node_id, update);
+    }
+
+    /// Adds what a node has announced. That holds until the node registers again or is down.
+    pub fn set_absence(&mut self, node_id: NodeId, absence: Absence) {
+        self.absences.insert(node_id, absence);
     }
 
     /// Records that the node has unpublished a volume, or why it has not.
@@ -86,6 +95,7 @@ impl Batch {
     pub fn is_empty(&self) -> bool {
         self.tasks.is_empty()
             && self.nodes.is_empty()
+            && self.absences.is_empty()
             && self.unpublished.is_empty()
             && self.orphaned_nodes.is_empty()
     }
@@ -103,7 +113,9 @@ impl Batch {
     pub fn put_back(&mut self, rest: Batch) {
         self.tasks.extend(rest.tasks);
         let newer = std::mem::replace(&mut self.nodes, rest.nodes);
+        let newer_absences = std::mem::replace(&mut self.absences, rest.absences);
         newer.into_iter().for_each(|(node_id, update)| self.set_node(node_id, update));
+        self.absences.extend(newer_absences);
         self.orphaned_nodes.extend(rest.orphaned_nodes);
     }
 
@@ -122,6 +134,13 @@ impl Batch {
                 rest.nodes.insert(node_id.clone(), update.clone());
             } else {
                 apply_node(transaction, node_id, update)?;
+            }
+        }
+        for (node_id, absence) in &self.absences {
+            if transaction.is_full() {
+                rest.absences.insert(node_id.clone(), *absence);
+            } else {
+                apply_absence(transaction, node_id, *absence)?;
             }
         }
         for ((_, node_id), update) in &self.unpublished {
@@ -185,6 +204,10 @@ fn apply_node(
     let from = status.state;
     status.state = update.state as i32;
     status.message.clone_from(&update.message);
+    // A new leader makes every node unknown, and must not forget what they have announced.
+    if update.state != State::Unknown {
+        status.set_absence(Absence::None);
+    }
     if let Some(addr) = &update.addr {
         status.addr.clone_from(addr);
     }
@@ -206,6 +229,26 @@ fn apply_node(
     if from != update.state as i32 {
         tracing::info!(node.id = node_id, from, to = ?update.state, reason = update.message, "node state");
     }
+    transaction.update(node)
+}
+
+fn apply_absence(
+    transaction: &mut Transaction<'_>,
+    node_id: &str,
+    absence: Absence,
+) -> Result<(), Error> {
+    let Some(node) = transaction.get::<Node>(node_id).cloned() else { return Ok(()) };
+    if node.absence() == absence {
+        return Ok(());
+    }
+    let mut node = Arc::unwrap_or_clone(node);
+    let status = node.status.get_or_insert_default();
+    status.set_absence(absence);
+    status.message = match absence {
+        Absence::None => String::new(),
+        Absence::Restarting => "the daemon has stopped and is expected back".to_owned(),
+        Absence::ShuttingDown => "the machine is shutting down".to_owned(),
+    };
     transaction.update(node)
 }
 

@@ -15,6 +15,8 @@ pub struct Timing {
     /// The timeout for our own agents, and for nodes whose session stream broke. If the cluster's period is longer than
     /// [`Timing::heartbeat_period_default`], the timeout grows with it.
     pub suspect_grace: Duration,
+    /// The timeout of a node that has announced a restart of its daemon. A slow machine needs many seconds for one.
+    pub restart_grace: Duration,
     /// In small clusters, our own agents send this many heartbeats per timeout.
     pub swift_heartbeats_per_grace: u32,
     /// The maximum rate of heartbeats from our own agents. In large clusters each agent sends them less often, but at
@@ -46,6 +48,7 @@ impl Default for Timing {
             heartbeat_epsilon: Duration::from_millis(500),
             grace_multiplier: 3,
             suspect_grace: Duration::from_secs(3),
+            restart_grace: Duration::from_secs(25),
             swift_heartbeats_per_grace: 6,
             swift_heartbeats_per_second: 4000,
             heartbeat_period_default: Duration::from_secs(5),
@@ -86,6 +89,11 @@ impl Timing {
         let usual = self.heartbeat_period_default.as_secs_f64();
         let scale = (self.heartbeat_period.as_secs_f64() / usual).max(1.0);
         self.suspect_grace.mul_f64(scale)
+    }
+
+    /// The timeout after an announced restart. It is never shorter than that of a stock agent.
+    pub(crate) fn restart_grace(&self) -> Duration {
+        self.restart_grace.max(self.grace(false))
     }
 
     pub(crate) fn grace_of(&self, period: Duration) -> Duration {

@@ -1,7 +1,7 @@
 //! Sessions and heartbeats: decides which nodes are alive, without I/O.
 //!
 //! ```text
-//!   Lead, Configure, Register, Heartbeat, SignOfLife, StreamEnded, NodeRemoved, Tick ──> Core::step ──> Command, …
+//!   Lead, Configure, Register, Heartbeat, StreamEnded, Restarting, NodeRemoved, Tick, … ──> Core::step ──> Command, …
 //! ```
 //!
 //! A node is in one of three states here: *unknown* (from the leader's start until the node registers or times out),
@@ -36,6 +36,8 @@ pub struct KnownNode {
     pub is_down: bool,
     /// Whether it runs our own agent, which finds a new leader quickly.
     pub is_swift: bool,
+    /// Whether it has announced a restart of its daemon, and has not registered since.
+    pub is_restarting: bool,
     /// The address of its last call; empty if unknown.
     pub addr: String,
 }
@@ -65,6 +67,10 @@ pub enum Event {
         /// The stream.
         stream: StreamId,
     },
+    /// The node's daemon is about to end, and its containers keep running.
+    Restarting(NodeId),
+    /// The node has stopped its tasks, since its machine shuts down.
+    ShutDown(NodeId),
     /// The node was removed from the cluster.
     NodeRemoved(NodeId),
     /// Time has passed; due at [`Core::wakeup`].
@@ -158,6 +164,8 @@ struct Session {
     is_swift: bool,
     /// Whether the latest stream has ended and no new one was opened yet.
     is_suspect: bool,
+    /// Whether its daemon has announced a restart. Its last heartbeats and the end of its stream then move no deadline.
+    is_restarting: bool,
     registered_at: Instant,
     attempts: u32,
     holder: Holder,
@@ -228,6 +236,13 @@ impl Core {
                 self.stream_ended(now, &node_id, stream);
                 Vec::new()
             }
+            Event::Restarting(node_id) => {
+                self.await_restart(now, &node_id);
+                Vec::new()
+            }
+            Event::ShutDown(node_id) => {
+                self.declare_down(now, node_id, "the machine was shut down")
+            }
             Event::NodeRemoved(node_id) => {
                 let commands = self.remove(&node_id);
                 self.earliest = self.first_deadline();
@@ -278,12 +293,16 @@ impl Core {
         self.registered_at_last = None;
         let count = nodes.len();
         let mut commands = Vec::new();
-        for KnownNode { node_id, is_down, is_swift, addr } in nodes {
+        for KnownNode { node_id, is_down, is_swift, is_restarting, addr } in nodes {
             if is_down {
                 self.down.insert(node_id, now + self.timing.orphan_after);
                 continue;
             }
-            let deadline = now + self.timing.unknown_grace(is_swift, count);
+            let mut grace = self.timing.unknown_grace(is_swift, count);
+            if is_restarting {
+                grace = grace.max(self.timing.restart_grace());
+            }
+            let deadline = now + grace;
             let unknown =
                 Liveness { session: None, deadline, addr, is_looking: false, is_extended: false };
             self.alive.insert(node_id.clone(), unknown);
@@ -314,6 +333,7 @@ impl Core {
                 *known_addr = addr;
                 session.stream = stream;
                 session.is_suspect = false;
+                session.is_restarting = false;
                 session.is_swift = is_swift;
                 self.note_deadline(now + grace);
                 return vec![Command::Accept { node_id, session_id }];
@@ -337,6 +357,7 @@ impl Core {
             stream,
             is_swift,
             is_suspect: false,
+            is_restarting: false,
             registered_at: now,
             attempts,
             holder: Holder::after(replaced.clone()),
@@ -412,8 +433,10 @@ impl Core {
             (false, true) => self.timing.grace(true),
             (false, false) => self.timing.grace_of(period),
         };
-        *deadline = now + grace;
-        self.note_deadline(now + grace);
+        if !session.is_restarting {
+            *deadline = now + grace;
+            self.note_deadline(now + grace);
+        }
         Command::NextHeartbeat(period)
     }
 
@@ -422,8 +445,11 @@ impl Core {
         else {
             return;
         };
-        if session.stream == stream {
-            session.is_suspect = true;
+        if session.stream != stream {
+            return;
+        }
+        session.is_suspect = true;
+        if !session.is_restarting {
             let at = now + self.timing.suspect_grace();
             *deadline = at;
             self.note_deadline(at);
@@ -465,24 +491,34 @@ impl Core {
             .map(|(node_id, _)| node_id.clone())
             .collect();
         for node_id in dead {
-            let session = self.alive.remove(&node_id).and_then(|node| node.session);
-            self.down.insert(node_id.clone(), now + self.timing.orphan_after);
-            let message = match session {
-                Some(_) => "heartbeat failure",
-                None => "heartbeat failure for node in \"unknown\" state",
+            let has_session = self.alive.get(&node_id).is_some_and(|node| node.session.is_some());
+            let message = if has_session {
+                "heartbeat failure"
+            } else {
+                "heartbeat failure for node in \"unknown\" state"
             };
-            commands.push(Command::SetState {
-                node_id: node_id.clone(),
-                state: State::Down,
-                message,
-            });
-            commands.extend(session.map(|session| Command::CloseSession {
-                node_id,
-                session_id: session.id,
-                reason: SessionError::NotRegistered,
-            }));
+            commands.extend(self.declare_down(now, node_id, message));
         }
         commands
+    }
+
+    fn declare_down(
+        &mut self,
+        now: Instant,
+        node_id: NodeId,
+        message: &'static str,
+    ) -> Vec<Command> {
+        let session = self.alive.remove(&node_id).and_then(|node| node.session);
+        let orphan_at = now + self.timing.orphan_after;
+        self.down.insert(node_id.clone(), orphan_at);
+        self.note_deadline(orphan_at);
+        let down = Command::SetState { node_id: node_id.clone(), state: State::Down, message };
+        let close = session.map(|session| Command::CloseSession {
+            node_id,
+            session_id: session.id,
+            reason: SessionError::NotRegistered,
+        });
+        [down].into_iter().chain(close).collect()
     }
 }
 

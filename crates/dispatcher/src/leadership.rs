@@ -69,6 +69,7 @@ impl Leadership {
                 .as_ref()
                 .is_some_and(|status| status.state == node_status::State::Down as i32),
             is_swift: node.status.as_ref().is_some_and(|status| status.swift),
+            is_restarting: node.absence() == node_status::Absence::Restarting,
             addr: node.status.as_ref().map(|status| status.addr.clone()).unwrap_or_default(),
         };
         leadership.step(Event::Lead(tables.iter::<Node>().map(known).collect()));

@@ -24,6 +24,8 @@
 //!   of a killed daemon at once. The node is dead after 3 s without a new session or a heartbeat. A daemon that
 //!   restarts within that time keeps all its tasks. So does one that only lost its connection, since agents reconnect
 //!   in milliseconds.
+//! - A daemon that ends in an orderly way announces it, and its node then has 25 s to register again, also with a new
+//!   leader. A machine that shuts down is dead as soon as it says that its tasks have stopped.
 //! - If the manager itself was stalled for over a second, no node is declared dead because of it: all get another 3 s.
 //! - If several other nodes all fall silent at once without closing a connection, this manager is probably isolated. No
 //!   node is declared dead before SwarmKit's 15 s, unless another node is heard again.
@@ -36,6 +38,7 @@
 //!
 //! Nodes that are down are remembered for 24 hours. Then their unfinished tasks become ORPHANED.
 
+mod absences_service;
 mod affected_nodes;
 mod assignments;
 mod batch;

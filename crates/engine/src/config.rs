@@ -42,6 +42,8 @@ pub struct EngineConfig {
     pub dns_search: Vec<String>,
     /// Options of the resolver for containers, instead of the host's.
     pub dns_options: Vec<String>,
+    /// The unix sockets of the API, which containers may mount.
+    pub api_sockets: Vec<crate::ApiSocket>,
     /// The host's `resolv.conf`.
     pub resolv_conf: PathBuf,
     /// What `host-gateway` in `--add-host` stands for, instead of the default bridge's address.
@@ -98,6 +100,7 @@ impl EngineConfig {
             dns: Vec::new(),
             dns_search: Vec::new(),
             dns_options: Vec::new(),
+            api_sockets: Vec::new(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
             host_gateway: None,
             host_binding: None,

@@ -4,6 +4,7 @@
 //! their own types, which the engine hands out.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use nix::sys::statfs;
@@ -48,6 +49,8 @@ pub(crate) struct Inner {
     pub(crate) limit_support: LimitSupport,
     pub(crate) containers: Mutex<Registry>,
     pub(crate) execs: Execs,
+    /// Set once the machine shuts down.
+    pub(crate) is_shutting_down: AtomicBool,
 }
 
 impl Engine {

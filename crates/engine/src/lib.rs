@@ -5,6 +5,7 @@
 //! uses the types of the Docker Engine API (`bollard_stubs::models`), so that the API and the engine need no third set
 //! of names between them. Kernel networking is in `swarm-network`.
 
+mod api_socket;
 mod apparmor;
 mod base_layer;
 pub mod build;
@@ -38,6 +39,7 @@ mod transfer;
 mod tree_removal;
 pub mod volume;
 
+pub use api_socket::{ApiSocket, KeptSocket};
 pub use cgroup::LimitSupport;
 pub use cgroup::realtime::Realtime;
 pub use config::{EngineConfig, LogDefaults};

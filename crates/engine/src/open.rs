@@ -66,6 +66,7 @@ impl Engine {
             cgroups,
             containers,
             execs,
+            is_shutting_down: false.into(),
         };
         let engine = Self { inner: Arc::new(inner) };
         engine.remove_steps();

@@ -45,16 +45,17 @@ mod start_hooks;
 mod streams;
 mod sys;
 mod terminal;
+mod termination;
 mod trace;
 mod working_dir;
 
 pub use bundle::{
     CONFIG_FILE, EXEC_FILE, EXEC_FOLDER, ExecCommand, ExitRecord, LaunchReply, SECCOMP_FILE,
-    SOCKET_FILE, ShimConfig,
+    SOCKET_FILE, ShimConfig, StopSettings,
 };
 pub(crate) use proxy::hand_over;
 pub use sys::forget_code;
-pub(crate) use {bundle::LOGGER_FAILURE_FILE, sys::utc_offset};
+pub(crate) use {bundle::LOGGER_FAILURE_FILE, sys::receive_file, sys::send_file, sys::utc_offset};
 
 pub use crate::cgroup::BlockIoLimits;
 pub use crate::executable::HostFile;

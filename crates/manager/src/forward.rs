@@ -48,6 +48,7 @@ const LEADER_SERVICES: &[&str] = &[
     "docker.swarmkit.v1.RaftMembership",
     "swarm.v1.Endpoints",
     "swarm.load.v1.Load",
+    "swarm.absences.v1.Absences",
 ];
 /// Reads that every manager answers from its own replica, once it has caught up with the leader. Nodes are not among
 /// them, because only the leader knows which are reachable.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarm_ca::{Identity, TlsMaterials};
 use swarm_dispatcher::{Config as DispatcherConfig, Dispatcher, EndpointsService};
 use swarm_orchestrator::Reports;
+use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::v1::WeightedPeer;
@@ -95,6 +96,7 @@ impl Services {
             .add_service(CaServer::new(self.node_ca.clone()))
             .add_service(control.max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(DispatcherServer::new(self.dispatcher.clone()))
+            .add_service(AbsencesServer::new(self.dispatcher.clone()))
             .add_service(EndpointsService::new(self.dispatcher.clone()))
             .add_service(LoadServer::new(self.load.clone()))
             .add_service(LogsServer::new(self.log_broker.clone()))

@@ -36,6 +36,7 @@ pub(crate) struct Membership {
     materials: TlsMaterials,
     files: CertificateFiles,
     managers: Arc<Managers>,
+    agent: Arc<Agent>,
     supervisor: Arc<ManagerSupervisor>,
     tasks: JoinSet<()>,
     record: Arc<Record>,
@@ -95,10 +96,12 @@ impl Membership {
         let agent = agent.await.map_err(|error| {
             NodeError::system(format!("this node's tasks cannot be read: {error}"))
         })?;
+        let agent = Arc::new(agent);
         let last_error = agent.last_error();
         let (register, registered) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(async move { agent.run().await });
+        let running = agent.clone();
+        tasks.spawn(async move { running.run().await });
         if let Some(volumes) = volumes {
             tasks.spawn(volumes.monitor_plugins());
         }
@@ -123,7 +126,17 @@ impl Membership {
         tasks.spawn(async move {
             renewer.run(move |materials| connector.connect_as(materials)).await;
         });
-        Ok(Self { materials, files, managers, supervisor, tasks, record, registered, last_error })
+        Ok(Self {
+            materials,
+            files,
+            managers,
+            agent,
+            supervisor,
+            tasks,
+            record,
+            registered,
+            last_error,
+        })
     }
 
     pub(crate) fn node_id(&self) -> String {
@@ -164,6 +177,10 @@ impl Membership {
         let managers = vec![(String::new(), address.to_owned())];
         self.managers.replace(&managers);
         self.record.change(|saved| saved.managers = managers)
+    }
+
+    pub(crate) fn agent(&self) -> Arc<Agent> {
+        self.agent.clone()
     }
 
     /// The supervisor of this node's manager.

@@ -116,8 +116,8 @@ impl Node {
         }
     }
 
-    /// Waits for the agent's first session.
-    pub(crate) async fn registered(&self) {
+    /// Waits for the agent's first session. Returns at once if the node has no running membership.
+    pub async fn registered(&self) {
         let registered = self.current().membership.as_ref().map(Membership::registered);
         if let Some(mut registered) = registered {
             // The sender is dropped only with the membership, and then there is nothing to wait for.
@@ -189,13 +189,23 @@ impl Node {
         }
     }
 
-    /// Stops the membership when the daemon ends. Containers keep running.
+    /// Takes the node's tasks out of service, since the machine shuts down. The caller stops their containers, and then
+    /// calls [`Node::shutdown`].
+    pub async fn begin_shutdown(&self) {
+        let agent = self.current().membership.as_ref().map(Membership::agent);
+        if let Some(agent) = agent {
+            agent.begin_shutdown().await;
+        }
+    }
+
+    /// Tells the managers that the daemon ends, and stops the membership. Containers keep running.
     pub async fn shutdown(&self) {
         let _changing = self.shared.changing.lock().await;
         // A membership that failed to start is not retried either.
         self.current().error.clear();
         let membership = self.current().membership.take();
         if let Some(membership) = membership {
+            membership.agent().announce_end().await;
             membership.stop().await;
         }
     }

@@ -122,6 +122,11 @@ impl Overlays {
         self.change(State::clear).await
     }
 
+    /// Refuses new connections to this node's ingress ports from now on, so that load balancers turn to other nodes.
+    pub async fn close_ingress(&self) -> Result<()> {
+        self.change(State::close_ingress).await?
+    }
+
     /// The networks that the node follows.
     pub fn networks(&self) -> Vec<Arc<Network>> {
         let entries = self.inner.shared.lock();

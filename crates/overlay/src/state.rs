@@ -41,6 +41,8 @@ pub(crate) struct State {
     encryption: Option<Encryption>,
     /// Until the node leaves its swarm, WireGuard keeps running. Peers would lose packets to a session that it forgot.
     has_left: bool,
+    /// Set once the machine shuts down.
+    is_ingress_closed: bool,
     /// Why networks could not be set up, by their IDs.
     failures: BTreeMap<String, String>,
     /// The changes that the DNS server has yet to get.
@@ -70,6 +72,7 @@ impl State {
             filter: VxlanFilter::default(),
             encryption,
             has_left,
+            is_ingress_closed: false,
             failures,
             zone_changes,
         }
@@ -103,6 +106,11 @@ impl State {
         if let Err(error) = self.stop_encryption() {
             tracing::warn!(error = causes(&error), "can't remove the tunnel of encrypted networks");
         }
+    }
+
+    pub(crate) fn close_ingress(&mut self) -> Result<()> {
+        self.is_ingress_closed = true;
+        self.host.as_mut().map_or(Ok(()), |host| host.publish(BTreeSet::new()))
     }
 
     pub(crate) fn has_failures(&self) -> bool {
@@ -215,12 +223,13 @@ impl State {
         };
         let Some(plan) = plan(&self.view, id, &router.definition, &locals) else { return Ok(()) };
         let is_own = self.host.as_ref().is_none_or(|host| host.netns == router.netns);
+        let ports = if self.is_ingress_closed { BTreeSet::new() } else { plan.ports() };
         match &mut self.host {
             _ if plan.network.is_retired && !is_own => Ok(()),
-            Some(host) if is_own && !from_scratch => host.publish(plan.ports()),
+            Some(host) if is_own && !from_scratch => host.publish(ports),
             _ => {
                 self.host = None;
-                self.host = Some(Host::open(router, plan.ports())?);
+                self.host = Some(Host::open(router, ports)?);
                 Ok(())
             }
         }

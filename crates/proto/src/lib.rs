@@ -46,6 +46,9 @@ mod swarm {
     pub mod v1 {
         tonic::include_proto!("swarm.v1");
     }
+    pub mod absences {
+        tonic::include_proto!("swarm.absences.v1");
+    }
     pub mod load {
         tonic::include_proto!("swarm.load.v1");
 
@@ -63,6 +66,9 @@ mod swarm {
 
 /// Our own protocol for overlay networks, package `swarm.v1`.
 pub use swarm::v1 as endpoints;
+
+/// Our own protocol for nodes that are about to go away, package `swarm.absences.v1`.
+pub use swarm::absences;
 
 /// Our own protocol for the load of tasks, package `swarm.load.v1`.
 pub use swarm::load;

@@ -1,5 +1,6 @@
 //! Reads what kind of engine a node is, which decides what it can do on overlay networks.
 
+use crate::v1::node_status::Absence;
 use crate::v1::{DataPath, Node, NodeRole};
 
 impl Node {
@@ -13,6 +14,11 @@ impl Node {
         self.description.is_some()
             && self.data_path().is_none()
             && !self.status.as_ref().is_some_and(|status| status.swift)
+    }
+
+    /// What the node has announced since it last registered.
+    pub fn absence(&self) -> Absence {
+        self.status.as_ref().map_or(Absence::None, |status| status.absence())
     }
 
     /// Whether the node is a manager, or is about to become one.

@@ -1,7 +1,7 @@
 //! Filters that look only at the node itself, not at the tasks on it.
 
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::node_status::State;
+use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::{Node, PluginDescription};
 
 use crate::constraint;
@@ -19,6 +19,7 @@ pub(crate) fn suits(needs: &Needs, node: &Node) -> bool {
 
 pub(crate) fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| status.state == State::Ready as i32)
+        && node.absence() == Absence::None
         && node.spec.as_ref().is_none_or(|spec| spec.availability == Availability::Active as i32)
 }
 

@@ -9,7 +9,7 @@ use swarm_dispatcher::{
 };
 use swarm_proto::id::{NodeId, SessionId};
 use swarm_proto::network::OVERLAY;
-use swarm_proto::v1::node_status::State;
+use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 use swarm_proto::v1::{
     DataPath, EngineDescription, Node, NodeDescription, PluginDescription, Task,
@@ -76,6 +76,7 @@ impl Dispatcher {
             node_id: node.id.as_str().into(),
             is_down: node.status.as_ref().is_some_and(|status| status.state == down),
             is_swift: node.status.as_ref().is_some_and(|status| status.swift),
+            is_restarting: node.absence() == Absence::Restarting,
             addr: node.id.clone(),
         };
         let nodes = store.view().iter::<Node>().map(known).collect();

@@ -96,9 +96,18 @@ impl Daemon {
 
     /// Stops the daemon with SIGTERM and returns its exit status.
     pub fn stop(&mut self) -> i32 {
+        self.end_with(Signal::SIGTERM)
+    }
+
+    /// Tells the daemon that its machine shuts down, and returns its exit status.
+    pub fn shut_down(&mut self) -> i32 {
+        self.end_with(Signal::SIGPWR)
+    }
+
+    fn end_with(&mut self, signal: Signal) -> i32 {
         let mut child = self.child.take().expect("the daemon runs");
         let pid = Pid::from_raw(i32::try_from(child.id()).expect("a process ID"));
-        kill(pid, Signal::SIGTERM).expect("signal the daemon");
+        kill(pid, signal).expect("signal the daemon");
         let status =
             wait_until(STOP_TIMEOUT, "the daemon to end", || child.try_wait().expect("wait"));
         status.code().unwrap_or(-1)

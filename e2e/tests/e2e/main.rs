@@ -4,6 +4,7 @@
 //! can't run prints the reason; with `CI=true` it fails instead. Unit tests are in the crates, next to the code.
 
 mod affinity;
+mod api_socket;
 mod availability;
 mod backoff;
 mod bodies;
@@ -33,6 +34,7 @@ mod guards;
 mod guide;
 mod health;
 mod hold;
+mod host_setups;
 mod image_faults;
 mod images;
 mod interlock;
@@ -74,6 +76,7 @@ mod restart;
 mod scaling;
 mod secrets;
 mod services;
+mod shutdown;
 mod slow_machines;
 mod specification;
 mod stacks;

@@ -17,6 +17,7 @@ use swarm_engine::{
 };
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
+use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::{
     ContainerStatus, LogAttr, LogMessage, LogStream, LogSubscriptionOptions, PortConfig,
     PortStatus, Task, TaskPolicy,
@@ -31,6 +32,9 @@ use super::spec::{container_name, container_spec, create_body, published_ports};
 use super::{access, files, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink};
 use crate::dependencies::Dependencies;
+
+/// How often to look for a state that no event announces.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Controls the container of one task.
 pub(crate) struct ContainerController {
@@ -176,6 +180,9 @@ impl Controller for ContainerController {
     }
 
     async fn wait(&self) -> Result<(), ControllerError> {
+        if self.engine.has_dead_socket(&self.name) && self.task.job_iteration.is_none() {
+            return self.replace_dead_socket().await;
+        }
         self.watch(false).await
     }
 
@@ -399,6 +406,10 @@ impl ContainerController {
     async fn end(&self) -> Result<(), ControllerError> {
         let waited = self.engine.wait(&self.name, WaitCondition::Ended).await;
         let waited = waited.map_err(|error| fatal(&error))?;
+        // The task has not completed, even if its program exits successfully when it is asked to stop.
+        if self.engine.was_stopped_by_shutdown(&self.name) {
+            return Err(ControllerError::Fatal("the machine was shut down".to_owned()));
+        }
         let state = self.state().await.unwrap_or_default();
         let reason = match state.oom_killed {
             Some(true) => "OOM killed".to_owned(),
@@ -424,9 +435,31 @@ impl ContainerController {
         })
     }
 
+    /// Ends a task whose mount of the API socket has died with an earlier daemon, so that the managers replace it. If
+    /// its restart policy might prevent that, its container is restarted instead.
+    async fn replace_dead_socket(&self) -> Result<(), ControllerError> {
+        const REASON: &str = "its mount of the API socket did not survive the previous daemon";
+        // Without a manager, nobody would replace it.
+        while !self.dependencies.is_complete() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        if !is_always_replaced(&self.task) {
+            info!(task.id = self.task.id, "restarting the task's container: {REASON}");
+            let engine = self.engine.clone();
+            let name = self.name.clone();
+            self.run_to_completion(async move {
+                engine.restart(&name, &StopOptions::default()).await.map_err(|error| fatal(&error))
+            })
+            .await?;
+            return Err(ControllerError::StatusChanged);
+        }
+        self.withdraw().await?;
+        self.shutdown().await?;
+        Err(ControllerError::Fatal(REASON.to_owned()))
+    }
+
     /// A subscription with `follow` may arrive before the container starts, when its log would end at once.
     async fn wait_until_started(&self, follow: bool) {
-        const CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
         while follow && !self.has_started().await {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -436,6 +469,14 @@ impl ContainerController {
         let status = self.state().await.and_then(|state| state.status);
         status.is_some_and(|status| status != ContainerStateStatusEnum::CREATED)
     }
+}
+
+/// Whether the managers replace the task if it fails, however often its service has failed before.
+fn is_always_replaced(task: &Task) -> bool {
+    let policy = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    policy.is_none_or(|policy| {
+        policy.condition() != RestartCondition::None && policy.max_attempts == 0
+    })
 }
 
 /// SwarmKit's tail counts down from -1, which means no lines; 0 means all lines.

@@ -19,6 +19,17 @@ impl Core {
         self.heard(now, node_id);
     }
 
+    /// Gives a node that has announced a restart of its daemon time to register again.
+    pub(super) fn await_restart(&mut self, now: Instant, node_id: &NodeId) {
+        if let Some(Liveness { session: Some(session), deadline, is_extended, .. }) =
+            self.alive.get_mut(node_id)
+        {
+            session.is_restarting = true;
+            *is_extended = false;
+            *deadline = now + self.timing.restart_grace();
+        }
+    }
+
     /// Whether this tick is so late that the manager itself was stalled, for example by a stopped process or a paused
     /// machine. The nodes' heartbeats may be waiting in its sockets, so expired nodes get a little more time.
     pub(super) fn was_stalled(&mut self, now: Instant) -> bool {

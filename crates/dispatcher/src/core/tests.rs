@@ -26,7 +26,8 @@ fn trace(script: &str) -> Vec<String> {
                     .map(|(word, addr)| KnownNode {
                         node_id: word.split('(').next().unwrap_or_default().into(),
                         is_down: word.ends_with("(down)"),
-                        is_swift: word.ends_with("(swift)"),
+                        is_swift: word.ends_with("(swift)") || word.ends_with("(restarting)"),
+                        is_restarting: word.ends_with("(restarting)"),
                         addr: addr.to_owned(),
                     })
                     .collect(),
@@ -48,6 +49,8 @@ fn trace(script: &str) -> Vec<String> {
             "heartbeat" => Event::Heartbeat { node_id, session_id: session(3) },
             "sign" => Event::SignOfLife(node_id),
             "broken" => Event::StreamEnded { node_id, stream: words[3].parse().expect("a stream") },
+            "restarting" => Event::Restarting(node_id),
+            "shut-down" => Event::ShutDown(node_id),
             "removed" => Event::NodeRemoved(node_id),
             "tick" => Event::Tick,
             other => panic!("unknown event {other}"),
@@ -354,6 +357,7 @@ fn wakeup_is_the_earliest_deadline() {
         node_id: node_id.into(),
         is_down,
         is_swift: false,
+        is_restarting: false,
         addr: String::new(),
     };
     core.step(now, Event::Lead(vec![known("a", false), known("b", true)]));
@@ -601,4 +605,34 @@ fn a_new_leader_prefers_the_node_to_its_clone() {
             "0.6 accept n s2",
         ],
     );
+}
+
+/// The moments at which nodes go down.
+fn downs(script: &str) -> Vec<String> {
+    trace(script).into_iter().filter(|line| line.contains(" Down: ")).collect()
+}
+
+#[test]
+fn an_announced_restart_has_25_seconds() {
+    let announced =
+        "0 swift a\n1 restarting a\n1.1 heartbeat a s1\n1.2 broken a 1\n5 tick\n25 tick";
+    assert_eq!(downs(&format!("{announced}\n26 tick")), ["26 a Down: heartbeat failure"]);
+    // The next daemon has the usual timeout again.
+    assert_eq!(
+        downs(&format!("{announced}\n25 swift a\n26 tick\n28 tick")),
+        ["28 a Down: heartbeat failure"]
+    );
+}
+
+#[test]
+fn a_new_leader_waits_for_a_node_that_restarts() {
+    assert_eq!(
+        downs("0 lead a(restarting)\n3 tick\n24 tick\n25 tick"),
+        ["25 a Down: heartbeat failure for node in \"unknown\" state"]
+    );
+}
+
+#[test]
+fn a_machine_that_has_shut_down_is_down_at_once() {
+    assert_eq!(downs("0 swift a\n1 shut-down a\n5 tick"), ["1 a Down: the machine was shut down"]);
 }

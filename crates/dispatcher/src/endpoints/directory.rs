@@ -182,7 +182,7 @@ impl Directory {
     ) {
         let stored = tables.get::<Task>(&task_id).filter(|task| task.node_id == **node_id);
         let new = stored.zip(self.peers.standing(node_id)).and_then(|(task, node)| {
-            Some((task, node.number, endpoint_state(task, node.is_live)?))
+            Some((task, node.number, endpoint_state(task, node.is_serving)?))
         });
         let old = self.members.get_mut(node_id).and_then(|member| member.tasks.remove(&task_id));
         let mut endpoints = BTreeMap::new();

@@ -19,6 +19,8 @@ pub(super) struct Standing {
     pub(super) number: u32,
     /// Whether the node is not down. After a change of leader, that includes nodes that have not registered yet.
     pub(super) is_live: bool,
+    /// Whether its tasks may get new connections: it is live, and its machine does not shut down.
+    pub(super) is_serving: bool,
 }
 
 /// The table of peers.
@@ -63,7 +65,8 @@ impl Peers {
         }
         let Some(node) = node else { return is_changed };
         let is_live = node.status.as_ref().is_none_or(|s| s.state() != node_status::State::Down);
-        self.nodes.insert(node_id.clone(), Standing { number: node.number, is_live });
+        let is_serving = is_live && node.absence() != node_status::Absence::ShuttingDown;
+        self.nodes.insert(node_id.clone(), Standing { number: node.number, is_live, is_serving });
         let record = (node_id.clone(), peer(node));
         if self.records.get(&node.number) != Some(&record) {
             self.records.insert(node.number, record);

@@ -35,13 +35,13 @@ pub(super) fn places(task: &Task) -> impl Iterator<Item = Place<'_>> {
 }
 
 /// The state of the task's endpoints; `None` if it has none.
-pub(super) fn endpoint_state(task: &Task, is_node_live: bool) -> Option<State> {
+pub(super) fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State> {
     let unfinished = TaskState::Assigned as i32..=TaskState::Running as i32;
     let is_withdrawn = task.status.as_ref().is_some_and(|status| status.is_withdrawn);
     let is_unready = task.status.as_ref().is_some_and(|status| status.is_unready);
     if !unfinished.contains(&state(task)) || places(task).next().is_none() {
         None
-    } else if is_stopping(task) || is_withdrawn || !is_node_live {
+    } else if is_stopping(task) || is_withdrawn || !is_node_serving {
         Some(State::Draining)
     } else if state(task) == TaskState::Running as i32 && !is_unready {
         Some(State::Serving)

@@ -72,7 +72,14 @@ impl Engine {
                     self.tear_down(&container).await;
                 }
                 drop(operation);
-                self.start_with_daemon(container);
+                // The previous daemon may have ended between the container's end and its removal.
+                if status == Status::Exited
+                    && container.read(|it| it.host.auto_remove == Some(true))
+                {
+                    let _ = self.remove(container.id.as_str(), true, true).await;
+                } else {
+                    self.start_with_daemon(container);
+                }
             }
         }
     }
@@ -130,7 +137,9 @@ impl Engine {
         };
         let Some((client, end, pid)) = connected else { return false };
         container.set_shim(Some(client));
+        let has_dead_socket = self.finds_dead_socket(container, pid);
         container.update_or_retry(false, |record| {
+            record.state.has_dead_socket = has_dead_socket;
             if !record.is_running() || record.state.pid != pid {
                 record.state.started_at = timestamp::now_nanos();
             }

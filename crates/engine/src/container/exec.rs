@@ -376,6 +376,7 @@ fn write_folder(
         working_dir: Some(working_dir),
         late_mounts: Vec::new(),
         start_hooks: Vec::new(),
+        stop: None,
         loopback: false,
         ..shim
     };

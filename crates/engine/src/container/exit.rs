@@ -60,6 +60,7 @@ impl Engine {
             state.pid = 0;
             state.exit_code = exit.exit_code;
             state.oom_killed = exit.oom_killed;
+            state.stopped_by_shutdown |= exit.stopped_by_shutdown;
             state.finished_at = exit.finished_at_nanos;
             // Docker also shows a container that is no longer probed as unhealthy.
             if let Some(health) = &mut state.health {
@@ -101,6 +102,7 @@ impl Engine {
                 finished_at_nanos: timestamp::now_nanos(),
                 oom_killed: false,
                 lost_log_lines: 0,
+                stopped_by_shutdown: false,
             }
         })
     }
@@ -142,6 +144,10 @@ impl Engine {
     }
 
     pub(super) fn restart_after(&self, container: Arc<Container>, delay: Duration) {
+        // The next daemon restarts it.
+        if self.is_shutting_down() {
+            return;
+        }
         container.set_last_delay(delay);
         let engine = self.clone();
         tokio::spawn(async move {

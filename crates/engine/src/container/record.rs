@@ -108,6 +108,12 @@ pub(crate) struct State {
     /// The result of the health check; `None` if there is no check.
     #[serde(default)]
     pub(crate) health: Option<Health>,
+    /// Whether the last run was stopped because the machine shut down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stopped_by_shutdown: bool,
+    /// Whether this run has mounted a socket of the API that died with an earlier daemon.
+    #[serde(skip)]
+    pub(crate) has_dead_socket: bool,
 }
 
 impl State {
@@ -123,6 +129,8 @@ impl State {
             started_at: 0,
             finished_at: 0,
             health: None,
+            stopped_by_shutdown: false,
+            has_dead_socket: false,
         }
     }
 }

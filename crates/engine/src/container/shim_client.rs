@@ -6,8 +6,8 @@
 //! The launch is an exception. Until its start, the container's first process has a copy of the shim's socket, and it
 //! waits for ever if the shim dies. So a daemon that adopts a shim watches its process until it has answered.
 
-use std::io;
-use std::os::fd::AsRawFd;
+use std::io::{self, BufRead as _, Write as _};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -22,12 +22,15 @@ use tokio::sync::{Mutex, mpsc};
 use crate::config::EngineConfig;
 use crate::error::{Error, Result, io as io_error};
 use crate::executable::ReadOnlyExecutable;
-use crate::shim::{ExitRecord, LaunchReply, SOCKET_FILE};
+use crate::shim::{ExitRecord, LaunchReply, SOCKET_FILE, receive_file, send_file};
 
 /// How many answers are buffered. Requests are made one at a time.
 const ANSWERS_MAX: usize = 4;
 /// How often the daemon checks that a shim which has not answered yet still exists.
 const LIFE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a shim may take to pass a socket. One that was stopped by a signal must not block the daemon's start.
+const PASSING_MAX: Duration = Duration::from_secs(15);
 
 /// A connection to a running shim.
 #[derive(Debug, Clone)]
@@ -101,9 +104,37 @@ impl ShimClient {
 }
 
 async fn connect(bundle: &Path) -> io::Result<UnixStream> {
-    // The path of a socket has at most 107 bytes. A path through the folder's descriptor is always short enough.
-    let folder = std::fs::File::open(bundle)?;
-    UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET_FILE}", folder.as_raw_fd())).await
+    let directory = std::fs::File::open(bundle)?;
+    UnixStream::connect(socket_path(&directory)).await
+}
+
+fn connect_blocking(bundle: &Path) -> io::Result<std::os::unix::net::UnixStream> {
+    let directory = std::fs::File::open(bundle)?;
+    let connection = std::os::unix::net::UnixStream::connect(socket_path(&directory))?;
+    connection.set_read_timeout(Some(PASSING_MAX))?;
+    Ok(connection)
+}
+
+/// The path of a socket has at most 107 bytes. A path through the bundle's descriptor is always short enough.
+fn socket_path(bundle: &std::fs::File) -> String {
+    format!("/proc/self/fd/{}/{SOCKET_FILE}", bundle.as_raw_fd())
+}
+
+/// Makes a shim hold a socket under this key for as long as it lives. Blocks.
+pub(crate) fn give_socket(bundle: &Path, key: &str, socket: BorrowedFd<'_>) -> io::Result<()> {
+    let connection = connect_blocking(bundle)?;
+    send_file(&connection, &format!("hold {key}\n"), socket)?;
+    let mut answer = String::new();
+    io::BufReader::new(connection).read_line(&mut answer)?;
+    check(&answer)
+}
+
+/// Gets a copy of the socket that a shim holds under this key. Blocks.
+pub(crate) fn fetch_socket(bundle: &Path, key: &str) -> io::Result<OwnedFd> {
+    let mut connection = connect_blocking(bundle)?;
+    connection.write_all(format!("fetch {key}\n").as_bytes())?;
+    let (_, socket) = receive_file(&connection, &mut [0; 16])?;
+    socket.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 /// Fails if the answer reports an error.

@@ -73,6 +73,7 @@ impl Engine {
             return Err(Error::new(ErrorClass::NotModified, message));
         }
         check_not_removed(container)?;
+        self.check_not_shutting_down()?;
         match self.launch_container(container).await {
             Ok(()) => {
                 self.update_linking(container);
@@ -127,6 +128,7 @@ impl Engine {
             Err(error) => return Err(system(io_error("connecting to the shim")(error))),
         };
         container.set_shim(Some(client));
+        self.share_api_sockets(container).await;
         self.start_proxy(container, sandbox.gateway.as_deref()).await.map_err(system)?;
         self.mark_running(container, pid, sandbox).map_err(system)?;
         container.connect_attachers(container.take_attachers()).await;
@@ -142,6 +144,8 @@ impl Engine {
             record.state.exit_code = 0;
             record.state.error = String::new();
             record.state.oom_killed = false;
+            record.state.stopped_by_shutdown = false;
+            record.state.has_dead_socket = false;
             record.state.started_at = timestamp::now_nanos();
             record.sandbox = sandbox;
             let before = record.state.health.take();
@@ -319,6 +323,7 @@ impl Engine {
             late_mounts,
             mount_label: record.selinux.as_ref().map(|labels| labels.mount.clone()),
             start_hooks: start_hooks.unwrap_or_default(),
+            stop: Some(self.stop_settings(record)),
             loopback,
             host_executable: Some(self.inner.executable.original().clone()),
         };

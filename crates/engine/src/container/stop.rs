@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Container, Record, Status, signal};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result};
+use crate::shim::StopSettings;
 
 /// The grace period, unless the container or the caller sets another one.
 const STOP_TIMEOUT_SECONDS: i64 = 10;
@@ -58,6 +59,11 @@ pub(crate) fn stop_signal(record: &Record) -> i32 {
     named.and_then(|name| signal::parse(name).ok()).unwrap_or(signal::STOP_SIGNAL)
 }
 
+/// A negative number means no timeout.
+fn timeout(seconds: i64) -> Option<Duration> {
+    u64::try_from(seconds).ok().map(Duration::from_secs)
+}
+
 impl Engine {
     /// Asks a container to stop, and kills it after its grace period. Returns [`ErrorClass::NotModified`] if it does
     /// not run.
@@ -103,16 +109,20 @@ impl Engine {
         container: &Arc<Container>,
         options: &StopOptions,
     ) -> Result<()> {
-        let own = container.read(|record| record.config.stop_timeout);
-        let own = own.or(self.current_config().defaults.stop_timeout);
-        let seconds = options.timeout_seconds.or(own).unwrap_or(STOP_TIMEOUT_SECONDS);
-        let signal = options.signal()?.unwrap_or_else(|| container.read(stop_signal));
-        self.signal(container, signal).await;
-        let grace = u64::try_from(seconds).ok().map(Duration::from_secs);
+        let own = container.read(|record| self.stop_settings(record));
+        self.signal(container, options.signal()?.unwrap_or(own.signal)).await;
+        let grace = options.timeout_seconds.map_or(own.timeout, timeout);
         if self.ended_within(container, grace).await {
             return Ok(());
         }
         self.kill_running(container).await
+    }
+
+    /// How a container is stopped unless the caller says otherwise.
+    pub(super) fn stop_settings(&self, record: &Record) -> StopSettings {
+        let seconds = record.config.stop_timeout.or(self.current_config().defaults.stop_timeout);
+        let timeout = timeout(seconds.unwrap_or(STOP_TIMEOUT_SECONDS));
+        StopSettings { signal: stop_signal(record), timeout }
     }
 
     /// Kills a running container and waits until it has ended.

@@ -19,6 +19,14 @@ impl Engine {
         }
     }
 
+    /// Stops all plugins. Those that are enabled start with the next daemon.
+    pub(crate) async fn stop_plugins(&self) {
+        let plugins = self.plugins().all();
+        let stops =
+            plugins.iter().map(async |plugin| stop(&mut *plugin.operation.lock().await).await);
+        futures::future::join_all(stops).await;
+    }
+
     /// Starts a plugin, and keeps it running. A call to it may take `timeout_seconds`; 0 is the default.
     pub async fn enable_plugin(&self, name: &str, timeout_seconds: u64) -> Result<()> {
         let plugin = self.plugins().resolve(name)?;

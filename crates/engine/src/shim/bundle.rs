@@ -3,6 +3,7 @@
 //! It outlives versions of the executable, so each format has a version, and unknown fields are ignored.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use libcontainer::oci_spec::runtime::{Hook, Mount, Process, Spec};
 use serde::{Deserialize, Serialize};
@@ -95,11 +96,23 @@ pub struct ShimConfig {
     /// The `startContainer` hooks that the shim runs itself, which `config.json` lacks.
     #[serde(default)]
     pub start_hooks: Vec<Hook>,
+    /// How the monitor stops the container if the machine shuts down without a daemon.
+    #[serde(default)]
+    pub stop: Option<StopSettings>,
     /// Whether to bring the loopback interface up.
     pub loopback: bool,
     /// The executable that the monitor runs from: this one, under a name that keeps the file busy.
     #[serde(default)]
     pub host_executable: Option<HostFile>,
+}
+
+/// How a container is stopped.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct StopSettings {
+    /// The signal that asks it to stop.
+    pub signal: i32,
+    /// The time until it is killed; `None` means never.
+    pub timeout: Option<Duration>,
 }
 
 impl ShimConfig {
@@ -150,4 +163,7 @@ pub struct ExitRecord {
     /// How many lines are missing at the end of its log because they could never be written.
     #[serde(default)]
     pub lost_log_lines: u64,
+    /// Whether the monitor stopped it because the machine shut down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped_by_shutdown: bool,
 }

@@ -52,6 +52,8 @@ pub(super) fn run() -> i32 {
 
 fn open() -> io::Result<(Box<dyn Sink>, Option<Buffer>)> {
     sys::die_with_parent()?;
+    // At a shutdown, the container still writes its last lines after these signals.
+    super::termination::signals().thread_block()?;
     sys::set_name(c"swarm-logger");
     let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE)?)?;
     monitor::leave_daemon_cgroups(&config.shim_cgroups);

@@ -1,9 +1,10 @@
 //! The shim's second half: copies the output to the log, serves the socket, reaps children and writes the exit record.
 //!
 //! The socket's protocol has one line per request and per response. `status` returns `running <pid>`; `kill <signal>`
-//! and `resize <rows> <columns>` return `ok` or `err <errno>`. `attach <streams>` returns `ok`, and from then on the
-//! connection uses the protocol in `attached`. When the container ends, every client gets `exit <json>`. The shim exits
-//! once attached clients have the rest of the output.
+//! and `resize <rows> <columns>` return `ok` or `err <errno>`. `hold <key>` comes with a socket of the API, and the `ok`
+//! of `fetch <key>` comes with a copy of it. `attach <streams>` returns `ok`, and from then on the connection uses the
+//! protocol in `attached`. When the container ends, every client gets `exit <json>`. The shim exits once attached clients
+//! have the rest of the output.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -13,7 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
@@ -23,6 +24,7 @@ use super::bundle::{CONFIG_FILE, ExitRecord, SOCKET_FILE, ShimConfig};
 use super::json_log::{JsonLog, LineSplitter, Stream};
 use super::log_feed::LogFeed;
 use super::sys;
+use super::termination::{self, Termination};
 use crate::{record_file, timestamp};
 
 /// How many clients are served at a time. The daemon needs one; a second may be its successor.
@@ -84,6 +86,9 @@ struct Monitor {
     /// The time until which output waits for clients that attached before the start.
     hold_until: u64,
     is_over: bool,
+    termination: Termination,
+    /// The sockets of the API that the container has mounted, with their keys.
+    api_sockets: Vec<(String, OwnedFd)>,
 }
 
 impl Monitor {
@@ -91,7 +96,7 @@ impl Monitor {
         let [bundle, _id, pid, listener, stdout, stderr, stdin, logger] = args else { return None };
         sys::set_name(c"swarm-shim");
         std::env::set_current_dir(bundle).ok()?;
-        let mut mask = SigSet::empty();
+        let mut mask = termination::signals();
         mask.add(Signal::SIGCHLD);
         mask.thread_block().ok()?;
         let signals =
@@ -131,6 +136,8 @@ impl Monitor {
             attached,
             hold_until,
             is_over: false,
+            termination: Termination::default(),
+            api_sockets: Vec::new(),
         })
     }
 
@@ -145,14 +152,11 @@ impl Monitor {
             if let Some(code) = ended {
                 break code;
             }
-            if self.config.ends_with_attachers && self.attached.is_empty() {
+            let is_abandoned = self.config.ends_with_attachers && self.attached.is_empty();
+            if is_abandoned || self.termination.take_kill(Instant::now()) {
                 let _ = kill(self.pid, Signal::SIGKILL);
             }
-            // The container may never write another line, so retry until the log mentions the missing ones.
-            let is_behind = self.log.as_ref().is_some_and(|log| log.lost_lines() > 0);
-            let timeout =
-                if is_behind { LOST_LINES_MILLISECONDS.into() } else { PollTimeout::NONE };
-            if !self.wait_and_handle(timeout) {
+            if !self.wait_and_handle(self.timeout()) {
                 self.report_lost_lines();
             }
         };
@@ -168,6 +172,31 @@ impl Monitor {
         self.finish(status);
         while self.attached.is_behind() {
             self.wait_and_handle(PollTimeout::NONE);
+        }
+    }
+
+    /// How long to wait for events while the container runs.
+    fn timeout(&self) -> PollTimeout {
+        // The container may never write another line, so retry until the log mentions the missing ones.
+        if self.log.as_ref().is_some_and(|log| log.lost_lines() > 0) {
+            return LOST_LINES_MILLISECONDS.into();
+        }
+        match self.termination.time_left(Instant::now()) {
+            Some(left) => PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX),
+            None => PollTimeout::NONE,
+        }
+    }
+
+    /// Children are reaped elsewhere, so this only acts on a shutdown.
+    fn read_signals(&mut self) {
+        while let Ok(Some(signal)) = self.signals.read_signal() {
+            let Some(stop) = self.config.stop.filter(|_| !self.is_over) else { continue };
+            if signal.ssi_signo == Signal::SIGTERM as u32
+                && let Some(stop_signal) =
+                    self.termination.receive(Instant::now(), signal.ssi_pid, stop)
+            {
+                let _ = send_signal(self.pid, stop_signal);
+            }
         }
     }
 
@@ -189,7 +218,7 @@ impl Monitor {
         }
         for source in ready {
             match source {
-                Source::Signal => while let Ok(Some(_)) = self.signals.read_signal() {},
+                Source::Signal => self.read_signals(),
                 Source::Listener => {
                     self.accept();
                     sys::forget_code();
@@ -282,8 +311,8 @@ impl Monitor {
     fn answer(&mut self, fd: i32) {
         let Some(at) = self.clients.iter().position(|c| c.as_raw_fd() == fd) else { return };
         let mut buffer = [0u8; 256];
-        let count = match self.clients[at].read(&mut buffer) {
-            Ok(count) if count > 0 => count,
+        let (count, mut file) = match sys::receive_file(&self.clients[at], &mut buffer) {
+            Ok((count, file)) if count > 0 => (count, file),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
             _ => {
                 self.clients.swap_remove(at);
@@ -295,11 +324,24 @@ impl Monitor {
                 self.attached.add(self.clients.swap_remove(at), wanted);
                 return;
             }
-            let answer = self.command(line);
-            if self.clients[at].write_all(answer.as_bytes()).is_err() {
+            if self.respond(at, line, file.take()).is_err() {
                 self.clients.swap_remove(at);
                 return;
             }
+        }
+    }
+
+    /// Answers a request of the client at this index.
+    fn respond(&mut self, at: usize, line: &str, file: Option<OwnedFd>) -> io::Result<()> {
+        let mut client = &self.clients[at];
+        if let (Some(key), Some(socket)) = (line.strip_prefix("hold "), file) {
+            self.api_sockets.push((key.to_owned(), socket));
+            return client.write_all(b"ok\n");
+        }
+        let wanted = line.strip_prefix("fetch ");
+        match self.api_sockets.iter().find(|(key, _)| Some(key.as_str()) == wanted) {
+            Some((_, socket)) => sys::send_file(client, "ok\n", socket),
+            None => client.write_all(self.command(line).as_bytes()),
         }
     }
 
@@ -372,6 +414,7 @@ impl Monitor {
             finished_at_nanos: timestamp::now_nanos(),
             oom_killed,
             lost_log_lines: self.log.as_ref().map_or(0, JsonLog::lost_lines),
+            stopped_by_shutdown: self.termination.has_begun(),
         };
         let Ok(text) = serde_json::to_string(&record) else { return };
         let _ = record_file::replace(&self.config.exit_path, text.as_bytes(), false);

@@ -5,14 +5,13 @@
 //! the shim, and ends when the shim does.
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice, Write};
+use std::io::{self, Write};
 use std::net::SocketAddrV4;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use swarm_network::proxy::{OPEN_FILES_MAX, ProxiedPort, serve};
 
 use super::bundle::{CONFIG_FILE, SOCKET_FILE, ShimConfig};
@@ -28,24 +27,16 @@ const MESSAGE_BYTES_MAX: usize = 64;
 pub(crate) fn hand_over(channel: &OwnedFd, ports: &[ProxiedPort], lock: &File) -> io::Result<()> {
     for port in ports {
         let text = format!("{} {}/{}", port.to.ip(), port.to.port(), port.protocol);
-        send(channel, &text, port.socket.as_raw_fd())?;
+        sys::send_file(channel, &text, &port.socket)?;
     }
-    send(channel, LOCK, lock.as_raw_fd())
+    sys::send_file(channel, LOCK, lock)
 }
 
-fn send(channel: &OwnedFd, text: &str, file: RawFd) -> io::Result<()> {
-    let parts = [IoSlice::new(text.as_bytes())];
-    let files = [file];
-    let files = [ControlMessage::ScmRights(&files)];
-    sendmsg::<()>(channel.as_raw_fd(), &parts, &files, MsgFlags::MSG_NOSIGNAL, None)?;
-    Ok(())
-}
-
-fn take_over(channel: RawFd) -> io::Result<(Vec<ProxiedPort>, OwnedFd)> {
+fn take_over(channel: impl AsFd) -> io::Result<(Vec<ProxiedPort>, OwnedFd)> {
     let mut ports = Vec::new();
     loop {
         let mut text = [0; MESSAGE_BYTES_MAX];
-        let (length, file) = sys::receive_file(channel, &mut text)?;
+        let (length, file) = sys::require_file(&channel, &mut text)?;
         let text = String::from_utf8_lossy(&text[..length]);
         if text == LOCK {
             return Ok((ports, file));
@@ -80,7 +71,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
     monitor::leave_daemon_cgroups(&config.shim_cgroups);
     monitor::evade_oom_killer();
     allow_open_files();
-    let (ports, lock) = take_over(io::stdin().as_raw_fd())?;
+    let (ports, lock) = take_over(io::stdin())?;
     nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
     // A container that has already ended has no shim.
     let Ok(container) = UnixStream::connect(SOCKET_FILE) else { return Ok(()) };
@@ -135,7 +126,7 @@ mod tests {
         let (ours, theirs) = pair();
         hand_over(&ours, &ports, &lock).expect("hand over");
         drop((ports, lock));
-        let (ports, lock) = take_over(theirs.as_raw_fd()).expect("take over");
+        let (ports, lock) = take_over(&theirs).expect("take over");
         let other = File::open(folder.path().join("lock")).expect("a file");
         assert!(other.try_lock().is_err(), "locked by the receiver");
         drop(lock);
@@ -151,6 +142,6 @@ mod tests {
         // If the daemon ends before the last message, there is nothing to serve.
         let (ours, theirs) = pair();
         drop(ours);
-        assert!(take_over(theirs.as_raw_fd()).is_err());
+        assert!(take_over(&theirs).is_err());
     }
 }

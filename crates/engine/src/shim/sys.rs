@@ -10,7 +10,7 @@ use std::time::Duration;
 use libcontainer::oci_spec::runtime::PosixRlimitType;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::SigSet;
-use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
+use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 
 /// Converts the result of a system call to an `io::Result`.
 fn check(result: libc::c_long) -> io::Result<libc::c_long> {
@@ -371,23 +371,43 @@ pub(super) fn kill_raw(pid: i32, signal: i32) -> nix::Result<()> {
 /// Accepts one connection and receives the descriptor that comes with its first message.
 pub(super) fn receive_fd(listener: &UnixListener) -> io::Result<OwnedFd> {
     let (peer, _) = listener.accept()?;
-    receive_file(peer.as_raw_fd(), &mut [0u8; 4096]).map(|(_, file)| file)
+    require_file(peer, &mut [0u8; 4096]).map(|(_, file)| file)
 }
 
-/// Receives a message and the descriptor that comes with it.
-pub(super) fn receive_file(socket: RawFd, text: &mut [u8]) -> io::Result<(usize, OwnedFd)> {
+/// Receives a message and the descriptor that must come with it.
+pub(super) fn require_file(socket: impl AsFd, text: &mut [u8]) -> io::Result<(usize, OwnedFd)> {
+    match receive_file(socket, text)? {
+        (length, Some(file)) => Ok((length, file)),
+        (_, None) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "no file was handed over")),
+    }
+}
+
+/// Sends a message with a descriptor.
+pub(crate) fn send_file(socket: impl AsFd, text: &str, file: impl AsFd) -> io::Result<()> {
+    let parts = [io::IoSlice::new(text.as_bytes())];
+    let files = [file.as_fd().as_raw_fd()];
+    let files = [ControlMessage::ScmRights(&files)];
+    sendmsg::<()>(socket.as_fd().as_raw_fd(), &parts, &files, MsgFlags::MSG_NOSIGNAL, None)?;
+    Ok(())
+}
+
+/// Receives a message, and the descriptor if one comes with it.
+pub(crate) fn receive_file(
+    socket: impl AsFd,
+    text: &mut [u8],
+) -> io::Result<(usize, Option<OwnedFd>)> {
     let mut parts = [io::IoSliceMut::new(text)];
     let mut space = nix::cmsg_space!([RawFd; 1]);
     let flags = MsgFlags::MSG_CMSG_CLOEXEC;
-    let message = recvmsg::<()>(socket, &mut parts, Some(&mut space), flags)?;
+    let message = recvmsg::<()>(socket.as_fd().as_raw_fd(), &mut parts, Some(&mut space), flags)?;
     for part in message.cmsgs()? {
         if let ControlMessageOwned::ScmRights(fds) = part
             && let Some(fd) = fds.first()
         {
-            return Ok((message.bytes, adopt_fd(*fd)));
+            return Ok((message.bytes, Some(adopt_fd(*fd))));
         }
     }
-    Err(io::Error::new(io::ErrorKind::UnexpectedEof, "no file was handed over"))
+    Ok((message.bytes, None))
 }
 
 /// Commands and types of bpf(2).

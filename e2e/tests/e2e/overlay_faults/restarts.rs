@@ -1,10 +1,12 @@
 //! Daemons that stop, crash and are upgraded while their containers keep running.
 
-use swarm_e2e::{can_run, nodes};
+use std::net::TcpStream;
+
+use swarm_e2e::{await_output, can_run, nodes};
 use swarm_testkit::{Daemon, Engine, Output, swarm_binary};
 
 use super::load::{Load, PAUSE, Route};
-use super::site::{Site, create, ensure, eventually};
+use super::site::{Site, create, ensure, eventually, words};
 use crate::managers::leader;
 
 #[test]
@@ -66,6 +68,34 @@ fn restart_under_load(managers: usize, network_flags: &str) {
     site.run("service update --detach --force --update-parallelism 0 web");
     site.await_replaced(&web);
     site.await_agreement();
+}
+
+#[test]
+fn the_shutdown_of_a_worker_or_the_leader_drops_nothing() {
+    if !can_run() {
+        return;
+    }
+    let mut site = Site::start(3, 1, "");
+    create(&site.cluster[0], "web", "--mode global -p 8080:80");
+    let web = site.await_service("web", 4);
+    let leader = leader(&site.cluster, 0);
+    let staying = (leader + 1) % 3;
+    let mut load = Load::new(PAUSE);
+    for route in Route::through(&site, staying, &web) {
+        load.connections(&route);
+    }
+    for node in [3, leader] {
+        assert_eq!(site.cluster[node].shut_down(), 0);
+        assert!(
+            site.outside.in_network(|| TcpStream::connect(site.entrances(8080)[node])).is_err()
+        );
+        site.cluster[node].kill_machine();
+        load.assert_clean(&format!("the shutdown of node{}", node + 1));
+        let inspect = format!("node inspect --format {{{{.Status.Message}}}} node{}", node + 1);
+        let is_down = |message: &str| message.trim() == "the machine was shut down";
+        await_output(&site.cluster[staying], &words(&inspect), is_down);
+    }
+    load.finish("two shutdowns");
 }
 
 /// Waits until one of the three managers has replaced this one as the leader.

@@ -1,0 +1,68 @@
+//! The two ways in which a daemon ends: alone, with its containers running on, or with its machine.
+
+use std::io;
+use std::time::Duration;
+
+use swarm_engine::Engine;
+use swarm_node::Node;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing::{info, warn};
+
+use super::systemd;
+
+/// The time for requests that reached this node just before it left virtual IPs and ingress.
+const LAST_REQUESTS: Duration = Duration::from_secs(1);
+
+/// What ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Daemon,
+    Machine,
+}
+
+/// The signals that end a daemon.
+pub(crate) struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    /// Other inits than systemd send this to say that the machine shuts down.
+    power: Signal,
+}
+
+impl Signals {
+    pub(crate) fn listen() -> io::Result<Self> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            power: signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGPWR as i32))?,
+        })
+    }
+
+    /// Waits for one of them.
+    pub(crate) async fn next(&mut self) -> Ending {
+        tokio::select! {
+            biased;
+            _ = self.power.recv() => return Ending::Machine,
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+        if systemd::is_shutting_down().await { Ending::Machine } else { Ending::Daemon }
+    }
+}
+
+/// Takes the node out of service and stops its containers, while the networks still work.
+pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
+    info!("the machine is shutting down; stopping all containers");
+    let stopping = async {
+        node.begin_shutdown().await;
+        engine.begin_shutdown();
+        if let Err(error) = engine.overlays().close_ingress().await {
+            warn!(%error, "closing the ingress ports failed");
+        }
+        if !engine.overlays().networks().is_empty() {
+            tokio::time::sleep(LAST_REQUESTS).await;
+        }
+        engine.stop_all().await;
+    };
+    systemd::with_more_time(stopping).await;
+    info!("all containers have stopped");
+}

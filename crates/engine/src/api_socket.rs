@@ -1,0 +1,166 @@
+//! Keeps a socket of the API alive for the containers that mount it, through restarts and crashes of the daemon.
+//!
+//! A bind mount refers to a socket's inode, which is dead for good once its listener is closed. So the shim of each
+//! such container holds a copy of the listener, and a hidden hard link beside the socket keeps a name for the inode.
+//! The next daemon takes both back. Connections that arrive in between wait in the listener's queue.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::container::shim_client::{fetch_socket, give_socket};
+use crate::container::{Container, Record};
+use crate::engine::Engine;
+
+/// A unix socket on which the daemon serves the API.
+#[derive(Debug, Clone)]
+pub struct ApiSocket {
+    path: PathBuf,
+    inode: Inode,
+    listener: Arc<OwnedFd>,
+}
+
+/// Identifies a file, whatever its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Inode {
+    device: u64,
+    number: u64,
+}
+
+impl Inode {
+    fn at(path: &Path) -> io::Result<Self> {
+        let file = fs::metadata(path)?;
+        Ok(Self { device: file.dev(), number: file.ino() })
+    }
+
+    /// The name under which a shim holds the listener. Its bundle has an empty file of this name.
+    fn key(self) -> String {
+        format!("socket-{}-{}", self.device, self.number)
+    }
+}
+
+/// A listener that a shim has held since an earlier daemon.
+#[derive(Debug)]
+pub struct KeptSocket {
+    /// The listener.
+    pub listener: UnixListener,
+    /// The path at which its file is: the socket's own after a crash, or else the hidden link.
+    pub path: PathBuf,
+}
+
+impl ApiSocket {
+    /// Describes a listener that is bound to `path`.
+    pub fn new(path: &Path, listener: impl AsFd) -> io::Result<Self> {
+        let listener = Arc::new(listener.as_fd().try_clone_to_owned()?);
+        Ok(Self { path: path.to_owned(), inode: Inode::at(path)?, listener })
+    }
+
+    /// Takes back the listener that an earlier daemon with this exec root had at `path`, if a container still uses it.
+    /// Blocks until its shim has answered.
+    pub fn take_back(exec_root: &Path, path: &Path) -> Option<KeptSocket> {
+        for path in [path.to_owned(), hidden_link(path)] {
+            let Ok(inode) = Inode::at(&path) else { continue };
+            let bundles = fs::read_dir(exec_root.join("containers")).into_iter().flatten();
+            for bundle in bundles.flatten().map(|entry| entry.path()) {
+                if bundle.join(inode.key()).exists()
+                    && let Ok(listener) = fetch_socket(&bundle, &inode.key())
+                {
+                    return Some(KeptSocket { listener: listener.into(), path });
+                }
+            }
+        }
+        let _ = fs::remove_file(hidden_link(path));
+        None
+    }
+
+    fn is_mounted_by(&self, record: &Record) -> bool {
+        let binds = record.mounts.iter().filter(|mount| mount.typ.as_deref() == Some("bind"));
+        let mut sources = binds.filter_map(|mount| mount.source.as_deref());
+        sources.any(|source| Inode::at(Path::new(source)).is_ok_and(|inode| inode == self.inode))
+    }
+
+    fn give_to(&self, bundle: &Path) -> io::Result<()> {
+        let link = hidden_link(&self.path);
+        if Inode::at(&link).ok() != Some(self.inode) {
+            let _ = fs::remove_file(&link);
+            // A container that starts at the same time may be faster.
+            if let Err(error) = fs::hard_link(&self.path, &link)
+                && error.kind() != io::ErrorKind::AlreadyExists
+            {
+                return Err(error);
+            }
+        }
+        give_socket(bundle, &self.inode.key(), self.listener.as_fd())?;
+        fs::write(bundle.join(self.inode.key()), "")
+    }
+
+    /// Whether a process has a mount of a deleted file with this socket's name.
+    fn has_deleted_namesake(&self, mountinfo: &str) -> bool {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        mountinfo.contains(&format!("/{name}//deleted "))
+    }
+}
+
+fn hidden_link(socket: &Path) -> PathBuf {
+    let mut name = OsString::from(".");
+    name.push(socket.file_name().unwrap_or_default());
+    name.push(".kept");
+    socket.with_file_name(name)
+}
+
+impl Engine {
+    /// Gives the shim of a container that has just started the sockets that the container mounts.
+    pub(crate) async fn share_api_sockets(&self, container: &Container) {
+        let mut sockets = self.inner.config.api_sockets.clone();
+        sockets.retain(|socket| container.read(|record| socket.is_mounted_by(record)));
+        for socket in sockets {
+            let bundle = container.bundle.clone();
+            if let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || socket.give_to(&bundle)).await
+            {
+                // Usually the container has ended already. If not, the next daemon reports it.
+                tracing::debug!(container.id = %container.id, %error, "the shim does not hold the API socket");
+            }
+        }
+    }
+
+    /// Whether an adopted container has mounted a socket of the API that has died with an earlier daemon.
+    pub(crate) fn finds_dead_socket(&self, container: &Container, pid: i32) -> bool {
+        let mountinfo = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
+        // The sources of mounts are looked at last, since they may be on a file server that is away.
+        self.inner.config.api_sockets.iter().any(|socket| {
+            socket.has_deleted_namesake(&mountinfo)
+                && !container.bundle.join(socket.inode.key()).exists()
+                && container.read(|record| socket.is_mounted_by(record))
+        })
+    }
+
+    /// Whether the container runs with a mount of the API socket that no daemon serves any more.
+    pub fn has_dead_socket(&self, reference: &str) -> bool {
+        self.container(reference).is_ok_and(|container| container.read(has_dead_socket))
+    }
+
+    /// The warning for `docker info` that names such containers.
+    pub fn dead_socket_warning(&self) -> Option<String> {
+        let name = |record: &Record| has_dead_socket(record).then(|| record.name.clone());
+        let mut names: Vec<String> =
+            self.containers().iter().filter_map(|container| container.read(name)).collect();
+        if names.is_empty() {
+            return None;
+        }
+        names.sort();
+        Some(format!(
+            "WARNING: These containers have mounted the API socket of an earlier daemon, and can't use it until they are restarted: {}",
+            names.join(", ")
+        ))
+    }
+}
+
+fn has_dead_socket(record: &Record) -> bool {
+    record.is_running() && record.state.has_dead_socket
+}

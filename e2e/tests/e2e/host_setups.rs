@@ -1,0 +1,85 @@
+//! Machines that are set up differently from the one that runs the tests. `./dev machines` boots real ones.
+
+use std::fs;
+
+use swarm_e2e::{IMAGE, await_output, can_run, load_image, single, swarm};
+use swarm_testkit::{Daemon, Engine, Lab, Output, require_command, swarm_binary};
+
+/// Gives a host the files of systemd-resolved.
+const RESOLVED: &str = "
+mount -n -t tmpfs tmpfs /run
+mkdir -p /run/systemd/resolve
+printf 'nameserver 127.0.0.53\nsearch corp.test\n' > /run/systemd/resolve/stub-resolv.conf
+printf 'nameserver 10.77.0.254\nsearch corp.test\n' > /run/systemd/resolve/resolv.conf
+";
+
+#[test]
+fn the_default_bridge_gets_the_servers_behind_systemd_resolved() {
+    if !can_run() {
+        return;
+    }
+    let lab = Lab::new();
+    let host = lab.host("ubuntu");
+    Output::of(host.command("sh").args(["-ec", RESOLVED])).ok();
+    let daemon = Daemon::start(host, &["--resolv-conf", "/run/systemd/resolve/stub-resolv.conf"]);
+    load_image(&daemon);
+    for (network, server) in [("bridge", "10.77.0.254"), ("host", "127.0.0.53")] {
+        let file = daemon.docker(&["run", "--network", network, IMAGE, "cat", "/etc/resolv.conf"]);
+        assert_eq!(file.ok(), format!("nameserver {server}\nsearch corp.test"));
+    }
+}
+
+#[test]
+fn an_old_kernel_is_refused_before_anything_is_created() {
+    if !(can_run() && require_command("setarch")) {
+        return;
+    }
+    let lab = Lab::new();
+    let host = lab.host("old");
+    let data_root = host.folder().join("data");
+    let mut command = host.command("setarch");
+    command.arg("--uname-2.6").arg(swarm_binary()).arg("daemon").arg("--data-root").arg(&data_root);
+    let refusal = Output::of(&mut command).refused();
+    assert!(refusal.contains("Linux 2.6.") && refusal.contains("needs Linux 5.13"), "{refusal}");
+    assert!(!data_root.exists());
+}
+
+#[test]
+fn overlay_networks_work_after_the_data_root_was_erased() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(1);
+    let daemon = &mut cluster[0];
+    run_on_an_overlay(daemon);
+    daemon.docker(&["swarm", "leave", "--force"]).ok();
+    assert_eq!(daemon.stop(), 0);
+    fs::remove_dir_all(daemon.data_root()).expect("erase the data root");
+
+    daemon.restart();
+    load_image(daemon);
+    daemon
+        .docker(&["swarm", "init", "--advertise-addr", &daemon.host().address().to_string()])
+        .ok();
+    run_on_an_overlay(daemon);
+}
+
+fn run_on_an_overlay(daemon: &Daemon) {
+    daemon.docker(&["network", "create", "--driver", "overlay", "--attachable", "net"]).ok();
+    let host = daemon.host().address().to_string();
+    daemon.docker(&["run", "--rm", "--network", "net", IMAGE, "ping", "-c", "1", &host]).ok();
+}
+
+#[test]
+fn top_finds_processes_in_cgroups_below_the_containers() {
+    const NEST: &str = "cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; mkdir inner; echo 1 > inner/cgroup.procs; \
+                        echo moved; exec sleep 1000";
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let daemon = &cluster[0];
+    daemon.docker(&["run", "-d", "--name", "nest", "--privileged", IMAGE, "sh", "-ec", NEST]).ok();
+    await_output(daemon, &["logs", "nest"], |log| log.trim() == "moved");
+    await_output(daemon, &["top", "nest"], |list| list.trim_end().ends_with("sleep 1000"));
+}
