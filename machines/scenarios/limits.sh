@@ -11,7 +11,6 @@ created=(
   '--memory-reservation 32m --cpu-period 50000 --cpu-shares 2 --pids-limit 0'
   '--memory 64m --memory-swappiness 10'
   '--memory 64m --oom-kill-disable'
-  '--kernel-memory 64m'
   '--blkio-weight 300'
   '--blkio-weight-device /dev/vdb:200'
   '--blkio-weight-device /dev/vda:200'
@@ -30,7 +29,6 @@ updated_memory=(
   '--memory 80m'
   '--memory 128m'
   '--memory-reservation 32m'
-  '--kernel-memory 64m'
   '--cpus 0.5'
   '--cpu-quota 20000'
 )
@@ -111,9 +109,6 @@ machine 'modprobe bfq && echo bfq >/sys/block/vdb/queue/scheduler'
 # With its default driver, dockerd leaves the files to systemd, which adds limits of its own.
 machine "mkdir -p /etc/docker && echo '{\"exec-opts\": [\"native.cgroupdriver=cgroupfs\"]}' >/etc/docker/daemon.json"
 start_stock_engine
-# Some warnings depend on the version of the API.
-DOCKER_API_VERSION=$(stock version --format '{{.Client.APIVersion}}')
-export DOCKER_API_VERSION
 
 check "docker info names the same limits" prints "$(limit_information stock)" limit_information docker
 for flags in "${created[@]}"; do
@@ -130,6 +125,9 @@ docker update --memory-swap 96m limited
 check "update --memory-swap 96m" shows '^memory.swap.max:33554432$' cgroup_files docker limited
 docker update --memory-swap -1 limited
 check "update --memory-swap -1" shows '^memory.swap.max:max$' cgroup_files docker limited
+# Docker ignores this limit from API 1.42 on, which is newer than Debian 12's dockerd.
+check "run --kernel-memory is ignored" docker run --rm --network none --kernel-memory 64m localhost/busybox true
+check "update --kernel-memory is ignored" docker update --kernel-memory 64m --pids-limit 50 limited
 
 docker run --name greedy --network none --memory 16m --memory-swap 16m localhost/busybox tail /dev/zero || true
 check "a container that exceeds its memory is reported as killed" prints 'true 137' \

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # A reboot stops containers as `docker stop` does, loses no request, and is followed by the restart policies.
 
+import_images docker postgres
 form_swarm peer docker
 create_web_service
 start_nfs_server
@@ -51,3 +52,19 @@ check "a container that ignores SIGTERM was killed" prints 'exited 137' docker i
 check "it was killed after its stop timeout" between 5 60 $(($(date --date "$(inspect stubborn .State.FinishedAt)" +%s) - start))
 check "a container that was stopped by hand stays stopped" prints exited inspect stopped .State.Status
 check "no unit has failed" prints '' machine systemctl --failed --no-legend
+
+# Without the daemon, each shim stops its container. The network is gone by then, so the database on NFS must not run.
+docker stop nfs-db
+# shellcheck disable=SC2016
+docker run --detach --name clock --stop-timeout 8 --volume times:/times localhost/busybox \
+  sh -c 'trap "date +%s >>/times/signalled" TERM; echo ready; while :; do date +%s >>/times/alive; sleep 1; done'
+eventually shows ready docker logs clock
+machine systemctl stop swarm
+reboot_machine
+eventually docker version
+check "without the daemon, the shutdown does not wait either (it took $shutdown_seconds s)" between 0 80 "$shutdown_seconds"
+# shellcheck disable=SC2016
+check "the shim kills a container after its stop timeout" between 4 20 \
+  "$(machine 'cd /var/lib/swarm/volumes/times/_data && echo $(($(tail -n 1 alive) - $(head -n 1 signalled)))')"
+check "db has its row again" eventually prints 42 sql db 'select n from t'
+check "db needed no recovery again" lacks 'was interrupted|not properly shut down' docker logs db

@@ -13,6 +13,7 @@ check "a user opens /dev/stdin, /dev/stdout and /dev/stderr" prints 'err in out'
 check "a user opens /dev/stdout on a terminal" shows '^out' \
   docker run --rm --tty --user 1000 localhost/busybox sh -c 'echo out >/dev/stdout'
 
+import_images docker postgres
 docker run --detach --name db --volume data:/var/lib/postgresql/data localhost/postgres
 check "PostgreSQL starts on a volume" await_postgres db
 check "exec runs as the image's user" prints postgres docker exec db whoami

@@ -29,6 +29,8 @@ upgrade() {
   eventually prints Ready docker node ls --format '{{.Status}}'
 }
 
+# The safe order of docs/guide/restarts.md.
+docker swarm update --dispatcher-heartbeat 1m
 containers=$(other_containers)
 start_load "$machine_address"
 upgrade
@@ -40,6 +42,7 @@ check_load "upgrade"
 check "the other containers keep running" prints "$containers" other_containers
 check "exec works in a container of the old release" prints 42 sql db 'select n from t'
 check "docker info names the container that holds the old socket" shows plain-proxy docker info --format '{{.Warnings}}'
+docker swarm update --dispatcher-heartbeat 5s
 
 docker restart --time 1 plain-proxy
 check "after its restart, it reaches the socket" eventually prints OK get "http://$machine_address:2000/_ping"
