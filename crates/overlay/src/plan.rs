@@ -22,7 +22,7 @@ use crate::node_number::NodeNumber;
 use crate::view::{NetworkView, Part};
 pub(crate) use balancing::LostBackends;
 use entry::{Entry, Key, Value};
-pub(crate) use ingress::{HostLink, Port, udp_targets};
+pub(crate) use ingress::{HostLink, Port, answering_ports};
 use sets::{Field, HAIRPINS};
 
 /// The name of a router's VXLAN device.

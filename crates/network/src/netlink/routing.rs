@@ -41,8 +41,8 @@ pub enum Selector {
     Source(IpAddr),
     /// Those whose mark has this bit.
     MarkBit(u32),
-    /// Those from these UDP ports.
-    UdpSource(RangeInclusive<u16>),
+    /// Those from these ports of the protocol with this number in IP.
+    SourcePorts(u8, RangeInclusive<u16>),
     /// Those for which the table has a better route than its default route.
     NotDefault,
 }
@@ -137,8 +137,8 @@ impl Netlink {
             Selector::MarkBit(bit) => {
                 vec![RuleAttribute::FwMark(*bit), RuleAttribute::FwMask(*bit)]
             }
-            Selector::UdpSource(ports) => vec![
-                RuleAttribute::IpProtocol(IpProtocol::Udp),
+            Selector::SourcePorts(protocol, ports) => vec![
+                RuleAttribute::IpProtocol(IpProtocol::from(*protocol)),
                 RuleAttribute::SourcePortRange(RulePortRange {
                     start: *ports.start(),
                     end: *ports.end(),

@@ -53,13 +53,13 @@ pub(crate) fn attachment(
     })
 }
 
-/// Creates the link. On the ingress network, `udp_ports` are the task's published ones, and the result is all addresses
+/// Creates the link. On the ingress network, answers from `answering_ports` use it, and the result is all addresses
 /// that the task has. After an error the caller deletes the link.
 pub(crate) fn connect(
     router: &mut Router,
     request: &AttachRequest,
     attachment: &Attachment,
-    udp_ports: &[RangeInclusive<u16>],
+    answering_ports: &[(u8, RangeInclusive<u16>)],
 ) -> Result<Vec<IpNet>> {
     let (outer, inner) = (netns::open(&router.netns)?, netns::open(&request.netns)?);
     Netlink::open()?.add_veth_between(
@@ -75,7 +75,7 @@ pub(crate) fn connect(
         if !definition.is_ingress {
             return add_routes(&mut netlink, link, definition, attachment).map(|()| Vec::new());
         }
-        route_answers(&mut netlink, link, attachment, udp_ports)?;
+        route_answers(&mut netlink, link, attachment, answering_ports)?;
         let addresses = host_addresses()?.into_iter().filter(|own| own.interface != "lo");
         Ok(addresses.map(|own| own.address).collect())
     })?
@@ -116,22 +116,24 @@ fn add_routes(
     Ok(())
 }
 
-/// Only answers use the ingress network, whatever their destination. They come from its address, except those of a UDP
-/// socket that is bound to no address: the route decides their source, so their port must decide the route.
+/// Only answers use the ingress network, whatever their destination. They come from its address, except those of SCTP
+/// and of a UDP socket that is bound to no address: the route decides their source, so their port must decide the
+/// route.
 fn route_answers(
     netlink: &mut Netlink,
     link: u32,
     own: &Attachment,
-    udp_ports: &[RangeInclusive<u16>],
+    answering_ports: &[(u8, RangeInclusive<u16>)],
 ) -> Result<()> {
     for address in own.addresses() {
         let is_ipv6 = address.is_ipv6();
         add_default_route(netlink, link, gateway(own, is_ipv6), INGRESS_TABLE)?;
         netlink.add_rule(is_ipv6, INGRESS_PRIORITY, &Selector::Source(address), INGRESS_TABLE)?;
-        if !udp_ports.is_empty() {
+        if !answering_ports.is_empty() {
             netlink.add_rule(is_ipv6, INGRESS_PRIORITY + 1, &Selector::NotDefault, MAIN_TABLE)?;
         }
-        for ports in udp_ports.iter().cloned().map(Selector::UdpSource) {
+        for (protocol, ports) in answering_ports {
+            let ports = Selector::SourcePorts(*protocol, ports.clone());
             netlink.add_rule(is_ipv6, INGRESS_PRIORITY + 2, &ports, INGRESS_TABLE)?;
         }
     }

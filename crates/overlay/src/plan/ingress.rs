@@ -110,14 +110,23 @@ pub(super) fn protocol_name(number: u8) -> &'static str {
     }
 }
 
-/// The UDP ports on which a task answers clients, in as few ranges as possible.
-pub(crate) fn udp_targets(record: &EndpointRecord) -> Vec<RangeInclusive<u16>> {
-    let udp = Port::published(&record.ports).filter(|(port, _)| port.is_udp());
-    // A routing rule can't name the last port.
-    let ports: BTreeSet<u16> =
-        udp.map(|(_, target)| target).filter(|port| *port < u16::MAX).collect();
-    let ports: Vec<u16> = ports.into_iter().collect();
-    ports.chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..=run[run.len() - 1]).collect()
+/// The protocols whose answers get their source address from the route, not from the request. With UDP, that concerns
+/// sockets that are bound to no address.
+const ROUTED_BY_PORT: [u8; 2] = [UDP, SCTP];
+
+/// The protocols and ports on which a task answers clients that way, in as few ranges as possible.
+pub(crate) fn answering_ports(record: &EndpointRecord) -> Vec<(u8, RangeInclusive<u16>)> {
+    let mut ranges = Vec::new();
+    for protocol in ROUTED_BY_PORT {
+        let own = Port::published(&record.ports).filter(|(port, _)| port.protocol == protocol);
+        // A routing rule can't name the last port.
+        let ports: BTreeSet<u16> =
+            own.map(|(_, target)| target).filter(|port| *port < u16::MAX).collect();
+        let ports: Vec<u16> = ports.into_iter().collect();
+        let runs = ports.chunk_by(|a, b| a + 1 == *b);
+        ranges.extend(runs.map(|run| (protocol, run[0]..=run[run.len() - 1])));
+    }
+    ranges
 }
 
 /// Two nodes may pass on connections with the same addresses and ports, so each has a zone of its own.
@@ -144,11 +153,12 @@ pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -
         .map(|port| TARGETS.of(is_ipv6).element(&[&[task][..], &port.fields()].concat(), &[]))
         .collect();
     for protocol in targets.iter().map(|port| port.protocol).collect::<BTreeSet<_>>() {
-        // A task never answers its own addresses over a link. Over UDP, it also answers its other networks directly.
+        // A task never answers its own addresses over a link. Over UDP and SCTP, it also answers its other networks
+        // directly.
         let own = local.addresses.iter().filter(|own| own.addr().is_ipv6() == is_ipv6);
-        let clients = own.map(|own| match protocol == UDP && own.addr() != ip {
-            true => own.trunc(),
-            false => own.addr().into(),
+        let clients = own.map(|own| {
+            let is_direct = ROUTED_BY_PORT.contains(&protocol) && own.addr() != ip;
+            if is_direct { own.trunc() } else { own.addr().into() }
         });
         entries.extend(IpNet::aggregate(&clients.collect()).into_iter().map(|clients| {
             let key = |client| [task, Field::Protocol(protocol), Field::Address(client)];

@@ -189,10 +189,11 @@ fn only_flows_to_a_lost_backend_are_stale() {
 }
 
 #[test]
-fn udp_targets_form_ranges() {
-    let ports = [7, 5, 6, 9, 65535].map(|target| udp(8000 + target % 100, target)).into();
+fn answering_ports_form_ranges() {
+    let mut ports = [7, 5, 6, 9, 65535].map(|target| udp(8000 + target % 100, target)).to_vec();
+    ports.push(PortConfig { protocol: Protocol::Sctp.into(), ..udp(9000, 8) });
     let record = EndpointRecord { ports, ..EndpointRecord::default() };
-    assert_eq!(udp_targets(&record), [5..=7, 9..=9]);
+    assert_eq!(answering_ports(&record), [(17, 5..=7), (17, 9..=9), (132, 8..=8)]);
 }
 
 fn change() -> impl Strategy<Value = Frame> {

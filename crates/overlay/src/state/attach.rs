@@ -10,7 +10,7 @@ use super::State;
 use crate::kernel::container;
 use crate::local::{Local, VERSION};
 use crate::node_number::NodeNumber;
-use crate::plan::udp_targets;
+use crate::plan::answering_ports;
 use crate::view::Changes;
 use crate::{Error, Result};
 
@@ -57,10 +57,10 @@ impl State {
         address: Ipv4Addr,
         request: &AttachRequest,
     ) -> Result<Attachment> {
-        let udp_ports = udp_targets(self.confirmed(id, address)?);
+        let ports = answering_ports(self.confirmed(id, address)?);
         let router = self.routers.get_mut(id).ok_or(Error::Unconfirmed(address))?;
         let attachment = container::attachment(&router.definition, request, address)?;
-        let connected = container::connect(router, request, &attachment, &udp_ports);
+        let connected = container::connect(router, request, &attachment, &ports);
         let local = connected.and_then(|addresses| {
             let (container_id, attachment) = (request.container_id.clone(), attachment.clone());
             let local =
