@@ -17,8 +17,9 @@ use super::endpoint::Endpoint;
 use super::trust;
 use crate::error::Error;
 
-/// A registry that does not accept a connection in this time counts as absent.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for the name lookup, TCP and TLS together, as for Docker's first request. A resolver alone needs 5 s to pass
+/// over a dead name server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A registry that sends nothing for this long counts as dead.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// A registry that takes no data for this long counts as dead. The buffers of a slow line take a while to drain.
