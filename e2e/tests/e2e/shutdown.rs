@@ -5,8 +5,8 @@ use std::fs;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_e2e::{
-    IMAGE, await_nodes, await_output, await_running, await_spread, can_run, processes, single,
-    swarm,
+    IMAGE, allow_slow_restarts, await_nodes, await_output, await_running, await_spread, can_run,
+    processes, single, swarm,
 };
 use swarm_testkit::{Cluster, Daemon, Engine};
 
@@ -20,6 +20,13 @@ const SLOW_CLOSER: &str =
 fn run(daemon: &Daemon, words: &str, script: &str) {
     let words: Vec<&str> = words.split_whitespace().collect();
     daemon.docker(&[&words[..], &[IMAGE, "sh", "-c", script]].concat()).ok();
+}
+
+#[track_caller]
+fn await_state(manager: &Daemon, node: usize, wanted: &str) {
+    let name = format!("node{}", node + 1);
+    let inspect = ["node", "inspect", "--format", "{{.Status.State}}", &name];
+    await_output(manager, &inspect, |state| state.trim() == wanted);
 }
 
 fn await_open(daemon: &Daemon, container: &str) {
@@ -110,6 +117,8 @@ fn an_announced_restart_keeps_the_tasks_and_takes_no_new_ones() {
     let create = "service create --detach --no-resolve-image --replicas 4 --name";
     run(&cluster[0], &format!("{create} old"), "exec sleep 1000");
     await_spread(&cluster[0], "old", &[("node1", 1), ("node2", 1), ("node3", 1), ("node4", 1)]);
+    // A node is now down after 9 s, or 45 s after an announcement, which is enough on a busy machine.
+    cluster[0].docker(&["swarm", "update", "--dispatcher-heartbeat", "15s"]).ok();
     let away = leader(&cluster, 0);
     let staying = (away + 1) % 3;
     let before = processes(&cluster[away]);
@@ -117,18 +126,12 @@ fn an_announced_restart_keeps_the_tasks_and_takes_no_new_ones() {
     assert_eq!(cluster[away].stop(), 0);
     // The worker announces nothing. Once it is down, the usual time for the former leader is over too.
     cluster[3].kill();
-    let state =
-        |node: usize| format!("node inspect --format {{{{.Status.State}}}} node{}", node + 1);
-    let of_worker = state(3);
-    let of_worker: Vec<&str> = of_worker.split(' ').collect();
-    await_output(&cluster[staying], &of_worker, |state| state.trim() == "down");
+    await_state(&cluster[staying], 3, "down");
     run(&cluster[staying], &format!("{create} new"), "exec sleep 1000");
     await_running(&cluster[staying], "new", 4);
 
     cluster[away].restart();
-    let of_former_leader = state(away);
-    let of_former_leader: Vec<&str> = of_former_leader.split(' ').collect();
-    await_output(&cluster[staying], &of_former_leader, |state| state.trim() == "ready");
+    await_state(&cluster[staying], away, "ready");
     assert_eq!(processes(&cluster[away]), before);
     let shut_down =
         ["service", "ps", "--filter", "desired-state=shutdown", "--format", "{{.Node}}", "old"];
@@ -141,6 +144,7 @@ fn a_stopped_worker_gets_no_new_tasks_while_it_is_expected_back() {
         return;
     }
     let mut cluster = swarm(2);
+    allow_slow_restarts(&cluster[0]);
     assert_eq!(cluster[1].stop(), 0);
     let create = "service create --detach --no-resolve-image --replicas 2 --name web";
     run(&cluster[0], create, "exec sleep 1000");

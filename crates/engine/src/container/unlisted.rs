@@ -61,6 +61,7 @@ impl Unlisted {
         self.engine.write_bundle(&container, &record, rootfs, network, Attachers::Count(0))?;
         let reply = launch(&inner.config, &inner.executable, "run", &self.bundle).await?;
         if let Some(run) = self.clone().adopt().await {
+            self.engine.share_api_sockets(&container).await;
             return Ok(run);
         }
         let log = container.log_path();

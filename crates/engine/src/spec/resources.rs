@@ -23,10 +23,11 @@ pub(super) fn resources(
     devices: Vec<LinuxDeviceCgroup>,
     support: &LimitSupport,
 ) -> Result<LinuxResources> {
-    let mut builder = LinuxResourcesBuilder::default()
-        .devices(devices)
-        .memory(memory(host, support.swap)?)
-        .cpu(cpu(host)?);
+    let mut builder = LinuxResourcesBuilder::default().devices(devices).cpu(cpu(host)?);
+    // With version 1, libcontainer requires the controller even for an empty section.
+    if support.memory {
+        builder = builder.memory(memory(host, support.swap)?);
+    }
     if let Some(limit) = host.pids_limit.filter(|limit| *limit > 0) {
         builder = builder.pids(built(LinuxPidsBuilder::default().limit(limit).build())?);
     }
@@ -183,7 +184,8 @@ mod tests {
 
     #[test]
     fn swap_equal_to_memory_means_none_in_version_2() {
-        let support = LimitSupport { is_unified: true, swap: true, ..LimitSupport::default() };
+        let support =
+            LimitSupport { is_unified: true, memory: true, swap: true, ..LimitSupport::default() };
         for (memory, swap, total, own_file) in
             [(8, 8, Some(8), Some("0")), (8, 0, Some(16), None), (0, -1, None, None)]
         {
