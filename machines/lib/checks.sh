@@ -23,16 +23,18 @@ check() {
   fi
 }
 
-# Reports the command that ends a scenario, with the line of the scenario that led to it.
+# Reports the line of the scenario whose failure ends it, and the last output.
 report_abort() {
   # The shell that started a subshell reports its failure.
   [ "$BASH_SUBSHELL" = 0 ] || return 0
-  local output frame place=
+  local output frame line place=
   output=$(tail -n 5 "$logs/$scenario.log" | cut -c 1-500 | sed 's/^/          /')
   for frame in "${!BASH_SOURCE[@]}"; do
-    [[ ${BASH_SOURCE[frame]} != */scenarios/* ]] || place=" at line ${BASH_LINENO[frame - 1]}"
+    [[ ${BASH_SOURCE[frame]} == */scenarios/* ]] || continue
+    line=${BASH_LINENO[frame - 1]}
+    place=" at line $line: $(sed -n "${line}p" "${BASH_SOURCE[frame]}")"
   done
-  report "  FAIL  $scenario ends$place: $1"
+  report "  FAIL  $scenario ends$place"
   report "$output"
 }
 

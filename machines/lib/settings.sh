@@ -19,7 +19,7 @@ load_definition() {
   image=$cache/$name/image
   state=$cache/$name/state
   logs=$cache/$name/logs
-  # shellcheck source=machines/definitions/debian12
+  # shellcheck source=/dev/null
   . "$source_directory/definitions/$name"
 }
 

@@ -36,10 +36,10 @@ start=$(machine date +%s)
 reboot_machine
 eventually docker version
 check "the shutdown does not wait for systemd's limit of 90 s (it took $shutdown_seconds s)" between 0 80 "$shutdown_seconds"
-check "the node is ready again" eventually prints Ready peer node ls --filter name=machine --format '{{.Status}}'
+check "the node is ready again" eventually prints ready peer node inspect --format '{{.Status.State}}' machine
 check "the service has a task on each node again" eventually runs_on web machine peer
-check_load "reboot"
 check "the machine's ingress works again" eventually reaches_both "$machine_address"
+check_load "reboot"
 
 for database in db nfs-db; do
   check "$database runs again, by its restart policy" eventually prints true inspect $database .State.Running
