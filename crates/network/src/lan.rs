@@ -189,7 +189,7 @@ impl Lan {
                 }
             });
         Ok(Attachment {
-            endpoint_id: new_endpoint_id()?,
+            endpoint_id: new_endpoint_id(),
             ipv4,
             prefix_len,
             gateway: if is_routed { Ipv4Addr::UNSPECIFIED } else { gateway },

@@ -10,9 +10,6 @@ use swarm_engine::{ContainerDefaults, EngineConfig, Realtime};
 
 use super::boolean;
 
-/// Exists if the kernel has SELinux and a policy.
-const SELINUX: &str = "/sys/fs/selinux/enforce";
-
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContainerFlags {
     /// Default ulimits for containers (name=soft[:hard])
@@ -121,8 +118,10 @@ impl ContainerFlags {
     }
 }
 
+/// Whether the kernel has SELinux and a policy. This looks at the mounts, since the policy may hide the files in them.
 fn has_selinux() -> bool {
-    std::path::Path::new(SELINUX).exists()
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    mounts.contains(" - selinuxfs ")
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {

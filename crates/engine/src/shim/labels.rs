@@ -31,31 +31,44 @@ pub(super) fn label_message_queues(spec: &Spec, label: &str) -> io::Result<()> {
 
 /// The changes that confine this process itself. Our init needs them, since it executes no program.
 #[derive(Default)]
-pub(super) struct Transition(Vec<(File, String)>);
+pub(super) struct Transition {
+    apparmor: Option<(File, String)>,
+    selinux: Option<(File, String)>,
+}
 
 impl Transition {
     /// Opens the files, with all capabilities.
     pub(super) fn open(spec: &Spec) -> io::Result<Self> {
-        let mut writes = Vec::new();
+        let mut transition = Self::default();
         let profile = spec.process().as_ref().and_then(|own| own.apparmor_profile().as_deref());
         if let Some(profile) = profile.filter(|profile| *profile != UNCONFINED) {
-            // Before Linux 5.8, AppArmor has no folder of its own.
-            let file = attribute("apparmor/current").or_else(|_| attribute("current"))?;
-            writes.push((file, format!("changeprofile {profile}")));
+            let file = attribute("apparmor/current")?;
+            transition.apparmor = Some((file, format!("changeprofile {profile}")));
         }
         if let Some(label) = selinux_label(spec) {
-            writes.push((attribute("current")?, label.to_owned()));
+            transition.selinux = Some((attribute("current")?, label.to_owned()));
         }
-        Ok(Self(writes))
+        Ok(transition)
     }
 
     /// The descriptors that must stay open until [`Transition::apply`].
     pub(super) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
-        self.0.iter().map(|(file, _)| file.as_raw_fd())
+        self.apparmor.iter().chain(&self.selinux).map(|(file, _)| file.as_raw_fd())
     }
 
     pub(super) fn apply(self) -> io::Result<()> {
-        self.0.into_iter().try_for_each(|(mut file, text)| file.write_all(text.as_bytes()))
+        if let Some((mut file, command)) = self.apparmor {
+            file.write_all(command.as_bytes())?;
+        }
+        // Debian's policy allows a change of the label only with an exec. The init then keeps the daemon's label, which
+        // the container may not inspect or signal, and its program gets the container's all the same.
+        if let Some((mut file, label)) = self.selinux
+            && let Err(error) = file.write_all(label.as_bytes())
+            && error.kind() != io::ErrorKind::PermissionDenied
+        {
+            return Err(error);
+        }
+        Ok(())
     }
 }
 

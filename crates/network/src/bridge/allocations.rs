@@ -2,8 +2,7 @@
 //! allocates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex};
@@ -106,7 +105,7 @@ impl Allocations {
         if self.endpoints.contains_key(&request.container_id) {
             return Err(Error::AlreadyAttached(request.container_id.clone()));
         }
-        let endpoint_id = new_endpoint_id()?;
+        let endpoint_id = new_endpoint_id();
         let ipv4 = self.plan_address(request.ipv4)?;
         let ipv6 =
             self.plan_address_v6(request.ipv6).inspect_err(|_| self.addresses.release(ipv4))?;
@@ -341,11 +340,6 @@ fn reserve_again(container_id: &str, address: SocketAddr, protocol: Protocol) ->
 }
 
 /// A random ID for an endpoint.
-pub fn new_endpoint_id() -> Result<String> {
-    let path = "/dev/urandom";
-    let mut bytes = [0; 32];
-    File::open(path)
-        .and_then(|mut file| file.read_exact(&mut bytes))
-        .map_err(|source| Error::State { operation: "read", path: path.into(), source })?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+pub fn new_endpoint_id() -> String {
+    hex::encode(rand::random::<[u8; 32]>())
 }

@@ -38,7 +38,7 @@ pub(crate) fn attachment(
     if let Some(other) = request.ipv6.filter(|a| ipv6.is_none_or(|own| own.address.addr() != *a)) {
         return Err(Error::FixedIpv6(other.into()));
     }
-    let endpoint_id = swarm_network::new_endpoint_id()?;
+    let endpoint_id = swarm_network::new_endpoint_id();
     Ok(Attachment {
         ipv4,
         prefix_len: subnet.prefix_len(),
