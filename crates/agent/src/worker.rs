@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::assignments_message::Type;
-use swarm_proto::v1::{AssignmentChange, AssignmentsMessage, LogSelector, Task};
+use swarm_proto::v1::{
+    AssignmentChange, AssignmentsMessage, LogSelector, Task, TaskState, TaskStatus,
+};
 use tokio::sync::Mutex;
 use tracing::info;
 
@@ -114,11 +116,18 @@ impl Worker {
         }
     }
 
-    /// Stops managing the tasks. Their containers and records stay as they are.
+    /// Stops managing the tasks, and reports that they must get no new connections. Their containers and records stay as they are.
     pub(crate) async fn halt(&self) {
         let managers = self.managers.lock().await;
         self.is_halted.store(true, Ordering::SeqCst);
         managers.values().for_each(TaskManager::halt);
+        // When the node returns, it is ready a moment before the managers learn that its tasks have ended.
+        for task in self.database.load().unwrap_or_default() {
+            if let Some(status) = task.status.filter(|status| status.state() == TaskState::Running)
+            {
+                self.reporter.report(&task.id, TaskStatus { is_withdrawn: true, ..status });
+            }
+        }
     }
 
     pub(crate) fn is_halted(&self) -> bool {
