@@ -12,8 +12,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
-use swarm_api::Listener;
-use swarm_engine::ApiSocket;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tracing::{info, warn};
@@ -41,7 +39,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The paths that this daemon holds. Dropping them gives them back.
 pub(crate) struct DockerPaths {
     /// `None` if `--host` names the socket too.
-    socket: Option<SocketFile>,
+    _socket: Option<SocketFile>,
     link: Option<VolumesLink>,
 }
 
@@ -73,11 +71,7 @@ impl DockerPaths {
         let link = VolumesLink::create(volumes)
             .inspect_err(|error| warn!("not providing {VOLUMES}: {error:#}"))
             .ok();
-        Some(Self { socket, link })
-    }
-
-    pub(crate) fn api_socket(&self) -> Option<ApiSocket> {
-        self.socket.as_ref().map(SocketFile::api_socket)
+        Some(Self { _socket: socket, link })
     }
 
     /// Holds the paths until a dockerd is installed or started.
@@ -127,7 +121,7 @@ async fn bind(flags: &Flags, bound: &mut Bound) -> anyhow::Result<Option<SocketF
         .inspect_err(|error| info!("only root can use {SOCKET}: {error}"))
         .ok();
     let (listener, file) = listen::unix(path, group, &flags.exec_root).await?;
-    bound.listeners.push(Listener::Unix(listener));
+    bound.add_unix(path, listener)?;
     info!(host = %format_args!("unix://{SOCKET}"), "API is listening");
     Ok(Some(file))
 }

@@ -49,7 +49,7 @@ pub use client::Client;
 use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
 pub use flags::Flags;
-use listen::{Bound, SocketFile, Sockets};
+use listen::{Bound, Sockets};
 use root_lock::RootLock;
 use shutdown::Ending;
 pub use takeover::{TakeoverFlags, take_over};
@@ -129,11 +129,10 @@ async fn serve(
     let mut tasks = JoinSet::new();
     // Before the engine opens, since it starts containers that may mount these paths.
     if let Some(paths) = DockerPaths::take(&flags, &mut bound).await {
-        engine_config.api_sockets.extend(paths.api_socket());
         tasks.spawn(paths.hold());
     }
-    let Bound { listeners, warnings, files: socket_files } = bound;
-    engine_config.api_sockets.extend(socket_files.iter().map(SocketFile::api_socket));
+    let Bound { listeners, warnings, files: _socket_files, mountable } = bound;
+    engine_config.api_sockets = mountable;
     let metrics_listener = match &flags.metrics_addr {
         Some(address) => Some(metrics::bind(address).await?),
         None => None,

@@ -47,6 +47,17 @@ pub(crate) struct Bound {
     pub(crate) warnings: Vec<String>,
     /// Removed on drop.
     pub(crate) files: Vec<SocketFile>,
+    /// The unix sockets among the listeners, for the containers that mount them.
+    pub(crate) mountable: Vec<ApiSocket>,
+}
+
+impl Bound {
+    /// Adds a listener that is bound to `path`.
+    pub(crate) fn add_unix(&mut self, path: &Path, listener: UnixListener) -> io::Result<()> {
+        self.mountable.push(ApiSocket::new(path, &listener)?);
+        self.listeners.push(Listener::Unix(listener));
+        Ok(())
+    }
 }
 
 impl Sockets {
@@ -90,7 +101,7 @@ impl Sockets {
             match address {
                 Address::Unix(path) => {
                     let (listener, file) = unix(path, self.group, &self.exec_root).await?;
-                    bound.listeners.push(Listener::Unix(listener));
+                    bound.add_unix(path, listener)?;
                     bound.files.push(file);
                 }
                 Address::Tcp { host, port, is_chosen } => {
@@ -208,7 +219,7 @@ pub(crate) async fn unix(
         Some(kept) => restore(path, kept).await?,
         None => bind_new(path).await?,
     };
-    let file = SocketFile::of(path, &listener)?;
+    let file = SocketFile::of(path)?;
     chown(path, None, group).with_context(|| format!("setting the group of {}", path.display()))?;
     fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE))?;
     Ok((listener, file))
@@ -263,19 +274,13 @@ pub(crate) struct SocketFile {
     path: PathBuf,
     /// Kept open so that no other file gets its inode number.
     file: File,
-    socket: ApiSocket,
 }
 
 impl SocketFile {
-    fn of(path: &Path, listener: &UnixListener) -> io::Result<Self> {
+    fn of(path: &Path) -> io::Result<Self> {
         let flags = (OFlag::O_PATH | OFlag::O_NOFOLLOW).bits();
         let file = File::options().read(true).custom_flags(flags).open(path)?;
-        Ok(Self { path: path.to_owned(), file, socket: ApiSocket::new(path, listener)? })
-    }
-
-    /// The socket, for the containers that mount it.
-    pub(crate) fn api_socket(&self) -> ApiSocket {
-        self.socket.clone()
+        Ok(Self { path: path.to_owned(), file })
     }
 
     /// Whether `path` names this socket.

@@ -7,15 +7,19 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use nix::sys::socket::{Shutdown, shutdown};
+
 use crate::container::shim_client::{fetch_socket, give_socket};
 use crate::container::{Container, Record};
 use crate::engine::Engine;
+
+const KEY_PREFIX: &str = "socket-";
 
 /// A unix socket on which the daemon serves the API.
 #[derive(Debug, Clone)]
@@ -40,7 +44,7 @@ impl Inode {
 
     /// The name under which a shim holds the listener. Its bundle has an empty file of this name.
     fn key(self) -> String {
-        format!("socket-{}-{}", self.device, self.number)
+        format!("{KEY_PREFIX}{}-{}", self.device, self.number)
     }
 }
 
@@ -125,6 +129,22 @@ impl Engine {
             {
                 // Usually the container has ended already. If not, the next daemon reports it.
                 tracing::debug!(container.id = %container.id, %error, "the shim does not hold the API socket");
+            }
+        }
+    }
+
+    /// Shuts down the sockets that an adopted container's shim holds and this daemon has not taken back. Connections to
+    /// them would wait for ever.
+    pub(crate) fn close_abandoned_sockets(&self, container: &Container) {
+        let served = &self.inner.config.api_sockets;
+        for entry in fs::read_dir(&container.bundle).into_iter().flatten().flatten() {
+            let key = entry.file_name().to_string_lossy().into_owned();
+            if !key.starts_with(KEY_PREFIX) || served.iter().any(|own| own.inode.key() == key) {
+                continue;
+            }
+            let _ = fs::remove_file(entry.path());
+            if let Ok(listener) = fetch_socket(&container.bundle, &key) {
+                let _ = shutdown(listener.as_raw_fd(), Shutdown::Both);
             }
         }
     }

@@ -286,6 +286,7 @@ const FOR_WORKERS: &[&str] = &[
     "ResourceAllocator/AttachNetwork",
     "ResourceAllocator/DetachNetwork",
     "Load/Report",
+    "Absences/Announce",
     "Endpoints/Follow",
     "Endpoints/Acknowledge",
     "Endpoints/Report",

@@ -97,6 +97,7 @@ fn every_container_of_a07f7e5b_starts() {
 
 /// a07f7e5b rewrote the records that it found, so they no longer look like those of the first release.
 #[test]
+#[ignore = "long: a variant of the test for 098b326"]
 fn every_container_of_098b326_starts_after_a07f7e5b_used_it() {
     check_recording("released/098b326-then-a07f7e5b.tar.gz", Counts { containers: 23, tasks: 3 });
 }

@@ -59,6 +59,7 @@ fn a_slow_probe_for_overlay_networks_runs_once_and_succeeds() {
 }
 
 #[test]
+#[ignore = "long: each handshake takes seconds"]
 fn a_worker_joins_a_manager_with_slow_handshakes_and_returns_to_it() {
     if !can_run() {
         return;

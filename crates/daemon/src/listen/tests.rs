@@ -37,8 +37,8 @@ async fn keeps_the_socket_of_another_daemon() {
     let first = bind(&line).await.expect("bound");
     assert!(refused(&line).await.ends_with("is served by another daemon"));
     // The socket of a killed daemon is replaced. If that daemon cleans up late, it must not remove the new socket.
-    let Bound { listeners, files, .. } = first;
-    drop(listeners);
+    let Bound { listeners, files, mountable, .. } = first;
+    drop((listeners, mountable));
     let second = bind(&line).await.expect("bound again");
     drop(files);
     assert!(path.exists());

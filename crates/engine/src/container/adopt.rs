@@ -137,6 +137,7 @@ impl Engine {
         };
         let Some((client, end, pid)) = connected else { return false };
         container.set_shim(Some(client));
+        self.close_abandoned_sockets(container);
         let has_dead_socket = self.finds_dead_socket(container, pid);
         container.update_or_retry(false, |record| {
             record.state.has_dead_socket = has_dead_socket;
