@@ -2,7 +2,7 @@
 //!
 //! All containers have the same types. A pair of categories that no other container has keeps them apart.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use oci_spec::runtime::Spec;
@@ -104,12 +104,6 @@ impl Labels {
         let without_level: Vec<_> = self.mount.split(':').take(3).collect();
         let label =
             if is_shared { format!("{}:s0", without_level.join(":")) } else { self.mount.clone() };
-        let mut present = [0_u8; 256];
-        // The top is labelled last, so its label means that an earlier start has finished.
-        let length = lgetxattr(&path, ATTRIBUTE, &mut present[..]).unwrap_or(0);
-        if present[..length].split(|byte| *byte == 0).next() == Some(label.as_bytes()) {
-            return Ok(());
-        }
         match relabel_tree(&path, &label) {
             // File systems such as NFS have no labels.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
@@ -118,23 +112,37 @@ impl Labels {
     }
 }
 
+/// Looks at every file, as Docker does. Under some policies, a new file gets the categories of the container that creates
+/// it, and the next container could not read it.
 fn relabel_tree(top: &Path, label: &str) -> io::Result<()> {
-    let set = |path: &Path| lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty());
     let mut left = vec![top.to_owned()];
     while let Some(path) = left.pop() {
-        let mut relabel = || -> io::Result<()> {
-            if path.symlink_metadata()?.is_dir() {
-                fs::read_dir(&path)?.try_for_each(|entry| entry.map(|it| left.push(it.path())))?;
-            }
-            if path == top { Ok(()) } else { Ok(set(&path)?) }
-        };
-        match relabel() {
+        match relabel_file(&path, label).and_then(|()| add_entries(&path, &mut left)) {
             // Another container may remove files meanwhile.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
     }
-    Ok(set(top)?)
+    Ok(())
+}
+
+fn relabel_file(path: &Path, label: &str) -> io::Result<()> {
+    let mut present = [0_u8; 256];
+    let length = lgetxattr(path, ATTRIBUTE, &mut present[..]).unwrap_or(0);
+    if present[..length].split(|byte| *byte == 0).next() != Some(label.as_bytes()) {
+        lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?;
+    }
+    Ok(())
+}
+
+/// Adds the entries of `path` to the list if it is a directory.
+fn add_entries(path: &Path, list: &mut Vec<PathBuf>) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        for entry in fs::read_dir(path)? {
+            list.push(entry?.path());
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

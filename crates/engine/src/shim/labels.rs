@@ -60,8 +60,8 @@ impl Transition {
         if let Some((mut file, command)) = self.apparmor {
             file.write_all(command.as_bytes())?;
         }
-        // Debian's policy allows a change of the label only with an exec. The init then keeps the daemon's label, which
-        // the container may not inspect or signal, and its program gets the container's all the same.
+        // Debian's policy allows a change of the label only with an exec. The init then keeps the daemon's label. It is
+        // not dumpable, so the container can't reach into it, and its program gets the container's label all the same.
         if let Some((mut file, label)) = self.selinux
             && let Err(error) = file.write_all(label.as_bytes())
             && error.kind() != io::ErrorKind::PermissionDenied
