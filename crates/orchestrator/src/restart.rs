@@ -104,6 +104,12 @@ impl Restarts {
         self.remove(task_id);
     }
 
+    /// Forgets a replacement that was not needed, so that it uses up none of the slot's attempts.
+    pub(crate) fn take_back(&mut self, slot: &SlotKey, replacement: &Task) {
+        self.remove(&replacement.id);
+        self.history.take_back(slot, replacement);
+    }
+
     pub(crate) fn forget_service(&mut self, service_id: &str) {
         self.history.forget_service(service_id);
     }

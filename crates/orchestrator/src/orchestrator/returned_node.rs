@@ -74,7 +74,7 @@ pub(crate) fn restore_tasks(
         let newest = others.iter().map(|other| created_at(other)).max();
         for other in others {
             if is_free {
-                restarts.forget(&other.id);
+                restarts.take_back(&slot, &other);
                 plan.desire(&other.id, TaskState::Remove);
             } else if Some(created_at(&other)) == newest {
                 duplicated.push(task.id.clone());
@@ -89,11 +89,13 @@ pub(crate) fn restore_tasks(
     duplicated
 }
 
-/// Whether a task was marked for shutdown while its node was down, and may still be running there.
+/// Whether a task was marked for shutdown while its node was down, and may still be running there. A machine that
+/// shuts down withdraws its tasks before it stops them.
 fn was_shut_down(task: &Task) -> bool {
     task.desired_state == TaskState::Shutdown as i32
         && observed(task) == TaskState::Running as i32
         && !is_dead(task)
+        && task.status.as_ref().is_some_and(|status| !status.is_withdrawn)
         && !task.service_id.is_empty()
 }
 

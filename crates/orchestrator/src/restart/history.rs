@@ -74,6 +74,15 @@ impl History {
         }
     }
 
+    /// Undoes [`History::record`] for the slot's latest replacement.
+    pub(crate) fn take_back(&mut self, slot: &SlotKey, replacement: &Task) {
+        let restarts = self.slots.get_mut(slot);
+        if let Some(restarts) = restarts.filter(|own| own.generation == generation(replacement)) {
+            restarts.total = restarts.total.saturating_sub(1);
+            restarts.times.pop();
+        }
+    }
+
     /// Removes a deleted service.
     pub(crate) fn forget_service(&mut self, service_id: &str) {
         self.slots.retain(|slot, _| *slot.service_id != *service_id);

@@ -98,6 +98,29 @@ fn tasks_that_were_not_replaced_continue_when_their_node_returns() {
 }
 
 #[test]
+fn a_replacement_that_was_not_needed_uses_no_restart_attempt() {
+    let mut world = World::new(1);
+    world.replicated("s", 1);
+    world.update("s", |spec| {
+        let policy = spec.task.get_or_insert_default().restart.get_or_insert_default();
+        policy.set_condition(RestartCondition::Any);
+        policy.max_attempts = 1;
+    });
+    world.pass(60);
+    world.down("swarm1");
+    world.settle();
+    world.up("swarm1");
+    world.settle();
+
+    // The machine had lost power, so the restored task has ended.
+    let restored =
+        world.tables.iter::<Task>().find(|task| is_running(task)).expect("a task").id.clone();
+    world.report(&restored, TaskState::Failed);
+    world.pass(60);
+    assert_eq!(world.running(), BTreeMap::from([("swarm1", 1)]));
+}
+
+#[test]
 fn replaced_and_outdated_tasks_end_when_their_node_returns() {
     let mut world = World::new(2);
     world.replicated("s", 2);
