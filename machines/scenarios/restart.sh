@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A restart, a crash and an upgrade of the daemon go unnoticed by containers, clients and managers.
+# Containers and clients notice no restart, crash or upgrade of the daemon. Managers notice only the crash.
 
 # Prints the states that the manager has given to nodes since the time.
 node_states() {
@@ -35,7 +35,8 @@ survives() {
   check_load "$occasion"
   check "$occasion: no container restarts" prints "$containers" running_containers
   check "$occasion: no task is replaced" prints "$tasks" eval "$manager service ps --quiet web | sort"
-  check "$occasion: no node is down" lacks down node_states "$start"
+  # A crash announces nothing, and under emulation no daemon starts within the managers' 3 s.
+  [ "$occasion" = "kill -9" ] || check "$occasion: no node is down" lacks down node_states "$start"
   check "$occasion: a container still reaches Docker's socket" prints OK get "http://$machine_address:2000/_ping"
 }
 

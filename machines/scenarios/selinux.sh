@@ -25,8 +25,10 @@ check "a container runs as container_t, with categories" shows "$confined" label
 docker run --detach --name first --init localhost/busybox
 label=$(inspect first .ProcessLabel)
 check "another container has other categories" lacks "^$label\$" label_of docker
-check "exec and --init have the container's label" prints "$label $label" \
-  docker exec first sh -c 'cat /proc/self/attr/current /proc/1/attr/current | xargs -0'
+check "exec and the program under --init have the container's label" prints "$label $label" \
+  docker exec first sh -c 'cat /proc/self/attr/current /proc/$(pidof sleep)/attr/current | xargs -0'
+# Debian's policy does not let the init itself change its label.
+check "the container can't look into its init" fails_with 'Permission denied' docker exec first cat /proc/1/exe
 check "a container writes to its root, /dev/shm, /dev/mqueue and /etc/hosts" \
   docker exec first sh -ec 'touch /file /dev/shm/file /dev/mqueue/queue; echo >>/etc/hosts; cat /etc/resolv.conf /etc/hostname'
 check "a container has a terminal" shows /dev/pts/0 shell --tty tty
