@@ -224,6 +224,7 @@ async fn serve(
     })
     .await;
     builder.shutdown().await;
+    node.announce_end().await;
     node.shutdown().await;
     tasks.shutdown().await;
     Ok(())

@@ -238,6 +238,8 @@ async fn restore(path: &Path, kept: KeptSocket) -> anyhow::Result<UnixListener> 
 
 async fn bind_new(path: &Path) -> anyhow::Result<UnixListener> {
     remove_stale_socket(path).await?;
+    // If the link is still in use, it belongs to the containers of another daemon.
+    let _ = remove_stale_socket(&ApiSocket::hidden_link(path)).await;
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
     }

@@ -61,7 +61,7 @@ pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
         if !engine.overlays().networks().is_empty() {
             tokio::time::sleep(LAST_REQUESTS).await;
         }
-        engine.stop_all().await;
+        engine.stop_all(node.announce_end()).await;
     };
     systemd::with_more_time(stopping).await;
     info!("all containers have stopped");

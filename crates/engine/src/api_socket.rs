@@ -67,7 +67,7 @@ impl ApiSocket {
     /// Takes back the listener that an earlier daemon with this exec root had at `path`, if a container still uses it.
     /// Blocks until its shim has answered.
     pub fn take_back(exec_root: &Path, path: &Path) -> Option<KeptSocket> {
-        for path in [path.to_owned(), hidden_link(path)] {
+        for path in [path.to_owned(), Self::hidden_link(path)] {
             let Ok(inode) = Inode::at(&path) else { continue };
             let bundles = fs::read_dir(exec_root.join("containers")).into_iter().flatten();
             for bundle in bundles.flatten().map(|entry| entry.path()) {
@@ -78,8 +78,15 @@ impl ApiSocket {
                 }
             }
         }
-        let _ = fs::remove_file(hidden_link(path));
         None
+    }
+
+    /// The second name of the socket at `path`, which it has while containers mount it.
+    pub fn hidden_link(path: &Path) -> PathBuf {
+        let mut name = OsString::from(".");
+        name.push(path.file_name().unwrap_or_default());
+        name.push(".kept");
+        path.with_file_name(name)
     }
 
     fn is_mounted_by(&self, record: &Record) -> bool {
@@ -89,7 +96,7 @@ impl ApiSocket {
     }
 
     fn give_to(&self, bundle: &Path) -> io::Result<()> {
-        let link = hidden_link(&self.path);
+        let link = Self::hidden_link(&self.path);
         if Inode::at(&link).ok() != Some(self.inode) {
             let _ = fs::remove_file(&link);
             // A container that starts at the same time may be faster.
@@ -108,13 +115,6 @@ impl ApiSocket {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         mountinfo.contains(&format!("/{name}//deleted "))
     }
-}
-
-fn hidden_link(socket: &Path) -> PathBuf {
-    let mut name = OsString::from(".");
-    name.push(socket.file_name().unwrap_or_default());
-    name.push(".kept");
-    socket.with_file_name(name)
 }
 
 impl Engine {

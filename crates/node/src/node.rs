@@ -5,6 +5,7 @@
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_agent::Agent;
 use swarm_ca::{CaError, CertificateFiles};
 use swarm_manager::View;
 use swarm_proto::Channel;
@@ -190,22 +191,31 @@ impl Node {
     }
 
     /// Takes the node's tasks out of service, since the machine shuts down. The caller stops their containers, and then
-    /// calls [`Node::shutdown`].
+    /// calls [`Node::announce_end`].
     pub async fn begin_shutdown(&self) {
-        let agent = self.current().membership.as_ref().map(Membership::agent);
-        if let Some(agent) = agent {
+        if let Some(agent) = self.agent() {
             agent.begin_shutdown().await;
         }
     }
 
-    /// Tells the managers that the daemon ends, and stops the membership. Containers keep running.
+    /// Tells the managers that the daemon ends, or after [`Node::begin_shutdown`] that the tasks have stopped.
+    pub async fn announce_end(&self) {
+        if let Some(agent) = self.agent() {
+            agent.announce_end().await;
+        }
+    }
+
+    fn agent(&self) -> Option<Arc<Agent>> {
+        self.current().membership.as_ref().map(Membership::agent)
+    }
+
+    /// Stops the membership when the daemon ends. Containers keep running.
     pub async fn shutdown(&self) {
         let _changing = self.shared.changing.lock().await;
         // A membership that failed to start is not retried either.
         self.current().error.clear();
         let membership = self.current().membership.take();
         if let Some(membership) = membership {
-            membership.agent().announce_end().await;
             membership.stop().await;
         }
     }

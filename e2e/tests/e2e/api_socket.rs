@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use swarm_e2e::{
     IMAGE, PATIENCE, await_output, await_running, can_run, processes, single, swarm, try_request,
 };
-use swarm_testkit::{Daemon, Engine, wait_until};
+use swarm_testkit::{Daemon, Engine, Output, swarm_binary, wait_until};
 
 /// Runs `docker` with these words, and with a sleeping container that has the socket at `/api`.
 fn start(daemon: &Daemon, words: &str) {
@@ -25,6 +25,15 @@ fn served(daemon: &Daemon) -> usize {
     let mounts =
         processes(daemon).into_values().map(|pid| PathBuf::from(format!("/proc/{pid}/root/api")));
     mounts.filter(|mount| try_request(mount, "GET", "/_ping", b"") == Some(200)).count()
+}
+
+/// Runs another daemon with the same socket.
+fn start_rival(daemon: &Daemon) -> Output {
+    let directory = daemon.host().folder().join("rival");
+    let mut command = daemon.host().command(swarm_binary());
+    command.arg("daemon").arg(format!("--host=unix://{}", daemon.socket().display()));
+    command.arg("--data-root").arg(&directory).arg("--exec-root").arg(&directory);
+    Output::of(command.arg("--pidfile").arg(directory.with_extension("pid")))
 }
 
 fn hidden_link(daemon: &Daemon) -> PathBuf {
@@ -47,6 +56,7 @@ fn the_socket_stays_the_same_through_restarts_and_crashes() {
     start(daemon, "run --name first");
     let inode = fs::metadata(daemon.socket()).expect("the socket").ino();
 
+    assert!(start_rival(daemon).refused().contains("is served by another daemon"));
     assert_eq!(daemon.stop(), 0);
     assert!(daemon.docker(&["ps"]).refused().contains("Cannot connect to the Docker daemon"));
     daemon.restart();

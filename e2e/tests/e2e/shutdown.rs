@@ -87,6 +87,43 @@ fn a_task_that_a_shutdown_has_stopped_is_not_complete() {
 }
 
 #[test]
+fn a_reboot_of_the_only_node_uses_one_restart_attempt() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(1);
+    let create =
+        "service create --detach --no-resolve-image --name web --restart-max-attempts 1 --init";
+    run(&cluster[0], create, "exec sleep 1000");
+    await_running(&cluster[0], "web", 1);
+
+    assert_eq!(cluster[0].shut_down(), 0);
+    cluster[0].kill_machine();
+    cluster[0].restart();
+    await_output(&cluster[0], &["ps", "--quiet"], |running| running.lines().count() == 1);
+}
+
+#[test]
+fn a_slow_container_delays_neither_the_tasks_nor_clients() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(2);
+    let worker = &cluster[1];
+    run(worker, "run --detach --name slow --stop-timeout -1", "exec sleep 1000");
+    let pid = Pid::from_raw(worker.pid().try_into().expect("a process ID"));
+    kill(pid, Signal::SIGPWR).expect("signal the daemon");
+
+    await_state(&cluster[0], 1, "down");
+    let refusal = worker.docker(&["run", "--rm", IMAGE, "true"]).refused();
+    assert!(refusal.contains("the machine is shutting down"), "{refusal}");
+    assert_eq!(
+        worker.docker(&["ps", "--all", "--format", "{{.Names}} {{.State}}"]).ok(),
+        "slow running"
+    );
+}
+
+#[test]
 fn a_shim_outlives_sigterm() {
     if !can_run() {
         return;

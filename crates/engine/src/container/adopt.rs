@@ -141,6 +141,8 @@ impl Engine {
         let has_dead_socket = self.finds_dead_socket(container, pid);
         container.update_or_retry(false, |record| {
             record.state.has_dead_socket = has_dead_socket;
+            // If a shutdown had begun, the container has outlived it.
+            record.state.stopped_by_shutdown = false;
             if !record.is_running() || record.state.pid != pid {
                 record.state.started_at = timestamp::now_nanos();
             }

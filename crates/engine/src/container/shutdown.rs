@@ -8,7 +8,6 @@ use futures::future::join_all;
 use super::{Container, Record};
 use crate::StopOptions;
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result};
 
 impl Engine {
     /// Refuses to start containers from now on.
@@ -17,10 +16,15 @@ impl Engine {
     }
 
     /// Stops all containers at once, each as `docker stop` does, and then the plugins that they may have needed.
-    /// [`Engine::begin_shutdown`] must come first.
-    pub async fn stop_all(&self) {
-        let containers = self.containers();
-        join_all(containers.iter().map(|container| self.stop_for_shutdown(container))).await;
+    /// `after_tasks` runs as soon as the swarm's tasks have stopped. [`Engine::begin_shutdown`] must come first.
+    pub async fn stop_all(&self, after_tasks: impl Future<Output = ()>) {
+        let is_task = |container: &Arc<Container>| container.read(Record::is_task);
+        let (tasks, others): (Vec<_>, Vec<_>) = self.containers().into_iter().partition(is_task);
+        let stop_tasks = async {
+            self.stop_each(&tasks).await;
+            after_tasks.await;
+        };
+        tokio::join!(stop_tasks, self.stop_each(&others));
         self.stop_plugins().await;
     }
 
@@ -34,11 +38,8 @@ impl Engine {
         self.inner.is_shutting_down.load(Ordering::SeqCst)
     }
 
-    pub(super) fn check_not_shutting_down(&self) -> Result<()> {
-        if self.is_shutting_down() {
-            return Err(Error::new(ErrorClass::Unavailable, "the machine is shutting down"));
-        }
-        Ok(())
+    async fn stop_each(&self, containers: &[Arc<Container>]) {
+        join_all(containers.iter().map(|container| self.stop_for_shutdown(container))).await;
     }
 
     async fn stop_for_shutdown(&self, container: &Arc<Container>) {

@@ -73,7 +73,10 @@ impl Engine {
             return Err(Error::new(ErrorClass::NotModified, message));
         }
         check_not_removed(container)?;
-        self.check_not_shutting_down()?;
+        if self.is_shutting_down() {
+            self.remove_if_temporary(container).await?;
+            return Err(Error::new(ErrorClass::Unavailable, "the machine is shutting down"));
+        }
         match self.launch_container(container).await {
             Ok(()) => {
                 self.update_linking(container);
@@ -89,12 +92,18 @@ impl Engine {
                     record.state.exit_code = exit_code;
                     record.state.error = error.to_string();
                 });
-                if container.read(|record| record.host.auto_remove == Some(true)) {
-                    self.remove_stopped(container, true).await?;
-                }
+                self.remove_if_temporary(container).await?;
                 Err(error)
             }
         }
+    }
+
+    /// After a start has failed, `docker run --rm` waits for the container's removal.
+    async fn remove_if_temporary(&self, container: &Arc<Container>) -> Result<()> {
+        if container.read(|record| record.host.auto_remove == Some(true)) {
+            self.remove_stopped(container, true).await?;
+        }
+        Ok(())
     }
 
     async fn launch_container(
