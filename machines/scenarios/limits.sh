@@ -26,7 +26,6 @@ updated_memory=(
   '--memory 64m'
   '--memory 64m --memory-swap 64m'
   '--memory 64m --memory-swap 96m'
-  '--memory 80m'
   '--memory 128m'
   '--memory-reservation 32m'
   '--cpus 0.5'
@@ -119,10 +118,13 @@ done
 check_updates "${updated_memory[@]}"
 check_updates "${updated_others[@]}"
 
-# Stock Docker is no reference for these two: its runc refuses the first, and ignores the second.
+# Stock Docker is no reference for these three. Its runc refuses the first, exceeds the total of memory and swap after the
+# second, and ignores the third.
 docker run --detach --name limited --network none --memory 64m localhost/busybox
 docker update --memory-swap 96m limited
 check "update --memory-swap 96m" shows '^memory.swap.max:33554432$' cgroup_files docker limited
+docker update --memory 80m limited
+check "update --memory 80m" shows '^memory.swap.max:16777216$' cgroup_files docker limited
 docker update --memory-swap -1 limited
 check "update --memory-swap -1" shows '^memory.swap.max:max$' cgroup_files docker limited
 # Docker ignores this limit from API 1.42 on, which is newer than Debian 12's dockerd.
