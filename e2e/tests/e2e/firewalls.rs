@@ -251,6 +251,10 @@ fn containers_pass_ufw() {
         site.sh(change);
         site.await_closed(8080, "plain", change);
     }
+    // The ports above show only the repair for IPv4, and the one for IPv6 comes after it.
+    wait_until(PATIENCE, "our rules for IPv6", || {
+        site.sh("nft list chain ip6 filter FORWARD").contains("swarm bridge").then_some(())
+    });
     site.assert_at_rest();
 }
 
