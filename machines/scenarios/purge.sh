@@ -9,6 +9,9 @@ docker run --detach --network own --publish 8081:8080 --volume data:/data --memo
 start_socket_proxy proxy 2000
 eventually reaches_both "$machine_address"
 
+check "apt remove says that containers still run" shows 'containers still run' apt remove swarm-orchestrator
+check "their ports still answer" get "http://$machine_address:8081"
+
 machine 'echo swarm-orchestrator swarm-orchestrator/delete-data boolean true | debconf-set-selections'
 check "apt purge succeeds" apt purge swarm-orchestrator
 
