@@ -39,7 +39,7 @@ build_package() {
   [ "$wanted" = "$host_architecture" ] || options+=(--arch "$wanted")
   "$checkout/dev" package "${options[@]}" >/dev/null
   # The next build may empty the directory of this one.
-  cp "$cache"/../package/*_"$wanted".deb "$cache/packages/$wanted.deb"
+  cp "${CARGO_TARGET_DIR:-$checkout/target}"/package/*_"$wanted".deb "$cache/packages/$wanted.deb"
   built+=("$wanted")
 }
 

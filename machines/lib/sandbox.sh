@@ -50,7 +50,8 @@ sandbox_process() {
   for process in $(pgrep --full '^bash -c while :; do sleep infinity; done '); do
     if [ "$(tr '\0' '\n' <"/proc/$process/cmdline" | tail -n 1)" = "$state" ]; then
       echo "$process"
-      return
+      # In a trap, a bare `return` has the status of the command that failed before it.
+      return 0
     fi
   done
   return 1
