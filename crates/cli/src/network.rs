@@ -14,7 +14,7 @@ use crate::daemon::Daemon;
 /// `swarm network`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Compare each node's kernel and DNS server with the managers' state; this node must be a manager
+    /// Compare each node's kernel and DNS server with the managers' state, and send probes between nodes; this node must be a manager
     Check(CheckFlags),
 }
 

@@ -1,9 +1,11 @@
 //! `swarm network check` on the leader: sends each node a snapshot to compare itself with, and collects the reports.
+//! The node also sends probes to other nodes.
 //!
 //! The snapshot follows the frames of its round on the node's stream, so changes on the managers cause no differences.
 //! Containers that start or end on the node do, until the managers know. So a node that differs is asked again, and only
 //! what all its reports have in common counts.
 
+mod paths;
 mod questions;
 mod results;
 
@@ -11,14 +13,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use prost::Message as _;
-use swarm_proto::endpoints::{Frame, NodeCheck};
+use swarm_proto::endpoints::NodeCheck;
 use swarm_proto::id::NodeId;
+use swarm_proto::network::VXLAN_PORT;
 use swarm_proto::v1::Node;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
 use crate::endpoints::{Cursor, EncodedFrame};
 use crate::leadership::Leadership;
+use paths::Paths;
 pub(crate) use questions::Questions;
 
 /// The pauses before a node that differs is asked again. Together they exceed the time from a container's end to the
@@ -33,8 +37,12 @@ pub(crate) async fn run(leadership: &Leadership, repairs: bool) -> Result<Vec<No
     let deadline = Instant::now() + CHECK_MAX;
     let check_all = async {
         let _turn = leadership.questions.turn().await;
-        let nodes: Vec<_> = leadership.store.view().iter::<Node>().cloned().collect();
-        join_all(nodes.iter().map(|node| check_node(leadership, node, repairs, deadline))).await
+        let tables = leadership.store.view();
+        let nodes: Vec<&Node> = tables.iter::<Node>().map(|node| &**node).collect();
+        let port = tables.cluster().map_or(VXLAN_PORT, |cluster| cluster.vxlan_port());
+        let paths = Paths::new(&nodes, port);
+        join_all(nodes.iter().map(|node| check_node(leadership, &paths, node, repairs, deadline)))
+            .await
     };
     tokio::select! {
         nodes = check_all => Ok(results::arranged(nodes)),
@@ -50,15 +58,16 @@ pub(crate) fn frames(
     node_id: &NodeId,
     cursor: &mut Cursor,
 ) -> Option<Vec<EncodedFrame>> {
-    let (check_id, repairs) = leadership.questions.take_unsent(node_id)?;
+    let question = leadership.questions.take_unsent(node_id)?;
     let [next, snapshot] = leadership.publishing.next_frame_and_snapshot(cursor, node_id);
     let mut snapshot = snapshot?;
-    snapshot.parts.push(Frame { check_id, repairs, ..Frame::default() }.encode_to_vec().into());
+    snapshot.parts.push(question.encode_to_vec().into());
     Some(next.into_iter().chain([snapshot]).collect())
 }
 
 async fn check_node(
     leadership: &Leadership,
+    paths: &Paths<'_>,
     node: &Node,
     repairs: bool,
     deadline: Instant,
@@ -67,11 +76,10 @@ async fn check_node(
     if !result.error.is_empty() {
         return result;
     }
-    let node_id = NodeId::from(node.id.as_str());
     let compare = async {
-        result.differences = lasting_differences(leadership, &node_id, false).await?;
+        result.differences = lasting_differences(leadership, paths, node, false).await?;
         if repairs && !result.differences.is_empty() {
-            let left = lasting_differences(leadership, &node_id, true).await?;
+            let left = lasting_differences(leadership, paths, node, true).await?;
             result.repaired = std::mem::replace(&mut result.differences, left);
             result.repaired.retain(|text| !result.differences.contains(text));
         }
@@ -88,10 +96,17 @@ async fn check_node(
 /// The differences that are in each of several reports; `None` if the node does not answer.
 async fn lasting_differences(
     leadership: &Leadership,
-    node_id: &NodeId,
+    paths: &Paths<'_>,
+    node: &Node,
     repairs: bool,
 ) -> Option<Vec<String>> {
-    let ask = |repairs| leadership.questions.ask(&leadership.hub, node_id, repairs);
+    let node_id = &NodeId::from(node.id.as_str());
+    let ask = |repairs| async move {
+        let asked = leadership.questions.ask(&leadership.hub, node_id, repairs, &paths.absent);
+        let report = asked.await?;
+        let faults = paths.describe(node, &report);
+        Some([report.differences, faults].concat())
+    };
     let mut lasting = ask(repairs).await?;
     for pause in PAUSES {
         if lasting.is_empty() {

@@ -114,9 +114,8 @@ impl Endpoints for Calls {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
-        let ReportRequest { session_id, check_id, differences } = request.get_ref();
-        let (caller, leadership) = self.0.in_session(&request, session_id)?;
-        leadership.questions.answer(&caller.node_id, *check_id, differences);
+        let (caller, leadership) = self.0.in_session(&request, &request.get_ref().session_id)?;
+        leadership.questions.answer(&caller.node_id, request.into_inner());
         Ok(Response::new(ReportResponse {}))
     }
 }

@@ -40,6 +40,9 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
+    /// A socket for Ethernet frames could not be opened.
+    #[error("failed to open a packet socket")]
+    PacketSocket(#[source] io::Error),
     /// There is no `nft` command.
     #[error(
         "the nft command was not found: install the package nftables to publish ports and reach outside networks"

@@ -23,6 +23,7 @@ pub mod netlink;
 pub mod netns;
 mod nfnetlink;
 pub mod nft;
+pub mod packet;
 pub mod ports;
 pub mod proxy;
 pub mod resolv;

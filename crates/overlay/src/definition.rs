@@ -11,6 +11,13 @@ use crate::{Error, Result};
 /// An IPv6 address ends with the 32 bits of the IPv4 address.
 const IPV6_PREFIX_MAX: u8 = 96;
 
+/// The way that a network's packets take between nodes. Each has a UDP port, and can fail without the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Path {
+    Plain,
+    Encrypted,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Definition {
     pub(crate) vni: u32,
@@ -49,6 +56,10 @@ impl Definition {
             is_encrypted: network.is_encrypted(),
             mtu: network.option(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).filter(|mtu| *mtu > 0),
         })
+    }
+
+    pub(crate) fn path(&self) -> Path {
+        if self.is_encrypted { Path::Encrypted } else { Path::Plain }
     }
 
     pub(crate) fn has_ipv6(&self) -> bool {

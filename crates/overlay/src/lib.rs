@@ -16,7 +16,9 @@ mod kernel;
 mod local;
 mod node_number;
 mod overlays;
+mod path_check;
 mod plan;
+mod probe;
 mod shared;
 mod state;
 mod summary;
@@ -25,6 +27,7 @@ mod view;
 pub use error::Error;
 pub use kernel::support::Support;
 pub use overlays::Overlays;
+pub use path_check::PathReport;
 pub use summary::{ServiceSummary, Summary, TaskSummary};
 
 /// The result of every operation in this crate.

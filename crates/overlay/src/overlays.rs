@@ -16,6 +16,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::kernel::encryption::Encryption;
+use crate::node_number::NodeNumber;
+use crate::path_check::{self, PathReport};
 use crate::shared::Shared;
 use crate::state::State;
 use crate::{Error, Result, Summary, Support};
@@ -222,6 +224,15 @@ impl Overlays {
             );
         }
         Ok(all)
+    }
+
+    /// Sends probes to other nodes, except those with these numbers.
+    pub async fn check_paths(&self, absent: &[u32]) -> Result<PathReport> {
+        let absent = absent.iter().copied().map(NodeNumber::of).collect();
+        let (surveys, lacks_address) =
+            self.change(move |state| (state.surveys(&absent), state.lacks_address())).await?;
+        let probed = spawn_blocking(move || path_check::run(&surveys)).await;
+        Ok(PathReport { faults: probed.map_err(|_| Error::Interrupted)??, lacks_address })
     }
 
     /// Waits until a condition holds, or until the time is over.

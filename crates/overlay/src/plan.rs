@@ -20,7 +20,7 @@ use crate::definition::Definition;
 use crate::local::{Local, Locals};
 use crate::node_number::NodeNumber;
 use crate::view::{NetworkView, Part};
-pub(crate) use balancing::LostBackends;
+pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Entry, Key, Value};
 pub(crate) use ingress::{HostLink, Port, answering_ports};
 use sets::{Field, HAIRPINS};

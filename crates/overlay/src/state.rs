@@ -4,6 +4,7 @@
 
 mod attach;
 mod check;
+mod surveys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

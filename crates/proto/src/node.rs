@@ -1,5 +1,7 @@
 //! Reads what kind of engine a node is, which decides what it can do on overlay networks.
 
+use std::net::IpAddr;
+
 use crate::v1::node_status::Absence;
 use crate::v1::{DataPath, Node, NodeRole};
 
@@ -7,6 +9,13 @@ impl Node {
     /// What the node can do for overlay networks; `None` if it does not follow the managers' endpoints.
     pub fn data_path(&self) -> Option<&DataPath> {
         self.description.as_ref()?.data_path.as_deref()
+    }
+
+    /// The address at which other nodes reach its tunnels; empty if none is known.
+    pub fn tunnel_address(&self) -> &str {
+        let own = self.data_path().map(|path| &path.address);
+        let own = own.filter(|address| address.parse::<IpAddr>().is_ok());
+        own.or(self.status.as_ref().map(|status| &status.addr)).map_or("", String::as_str)
     }
 
     /// Whether the node is a stock Docker Engine. A node that has not described itself yet is not.

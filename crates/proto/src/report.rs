@@ -1,7 +1,7 @@
 //! The size of a node's report in a check of the networks. The node keeps to it, and the leader enforces it.
 
 /// The leader may hold a report of every node at once: 75 MB for 3,000 nodes.
-const DIFFERENCES_MAX: usize = 100;
+pub const DIFFERENCES_MAX: usize = 100;
 
 /// Enough for a name with a few addresses.
 const TEXT_BYTES_MAX: usize = 250;

@@ -124,15 +124,24 @@ impl Host {
     /// From now on silently drops all packets from these addresses, and accepts those of all others again. Packets that
     /// this host sends still arrive, so calling this on one host cuts the connection in one direction only.
     pub fn deafen(&self, to: &[Ipv4Addr]) {
+        let rules: Vec<String> =
+            to.iter().map(|address| format!("ip saddr {address} drop")).collect();
+        self.drop_packets(&rules.join("; "));
+    }
+
+    /// Applies rules of nftables, such as `udp dport 4789 drop`, to the packets that arrive. They replace earlier ones.
+    pub fn drop_packets(&self, rules: &str) {
         // A single transaction, so that no packet gets through in between.
-        let mut rules = format!("table ip {DEAF} {{}}; delete table ip {DEAF};");
-        if !to.is_empty() {
-            let to: Vec<String> = to.iter().map(ToString::to_string).collect();
-            let drop = format!("ip saddr {{ {} }} drop;", to.join(", "));
+        let mut script = format!("table ip {DEAF} {{}}; delete table ip {DEAF};");
+        if !rules.is_empty() {
             let hook = "type filter hook prerouting priority raw;";
-            rules.push_str(&format!(" table ip {DEAF} {{ chain hear {{ {hook} {drop}\n}}\n}}"));
+            script.push_str(&format!(
+                " table ip {DEAF} {{ chain hear {{ {hook} {rules};
+}}
+}}"
+            ));
         }
-        Output::of(self.command("nft").arg(rules)).ok();
+        Output::of(self.command("nft").arg(script)).ok();
     }
 }
 

@@ -12,6 +12,7 @@ mod truth;
 mod leaks;
 mod outages;
 mod partitions;
+mod paths;
 mod redeploys;
 mod restarts;
 mod updates;

@@ -1,6 +1,7 @@
 //! Follows the managers' stream of endpoints for the length of a session, and applies it to the node.
 
-use swarm_overlay::Overlays;
+use swarm_base::log::causes;
+use swarm_overlay::{Overlays, PathReport};
 use swarm_proto::Channel;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
 use swarm_proto::endpoints::{AcknowledgeRequest, FollowRequest, Frame, ReportRequest};
@@ -59,11 +60,7 @@ async fn apply(
 ) -> Result<(), Status> {
     while let Some(frame) = frames.message().await? {
         if frame.check_id != 0 {
-            let check_id = frame.check_id;
-            let found =
-                check(overlays, frame).await.unwrap_or_else(|error| vec![error.to_string()]);
-            let differences = report::bounded(&found);
-            checked.send_replace(ReportRequest { check_id, differences, ..Default::default() });
+            checked.send_replace(check(overlays, frame).await);
             continue;
         }
         let to_acknowledge = frame.wants_acknowledgement.then_some(frame.sequence);
@@ -76,7 +73,25 @@ async fn apply(
 }
 
 /// Later frames wait, since the snapshot describes exactly the earlier ones.
-async fn check(overlays: &Overlays, snapshot: Frame) -> swarm_overlay::Result<Vec<String>> {
+async fn check(overlays: &Overlays, mut snapshot: Frame) -> ReportRequest {
+    let check_id = snapshot.check_id;
+    let absent = std::mem::take(&mut snapshot.absent_peers);
+    let mut found =
+        compare(overlays, snapshot).await.unwrap_or_else(|error| vec![error.to_string()]);
+    let paths = overlays.check_paths(&absent).await.unwrap_or_else(|error| {
+        found.push(format!("the node can't send probes: {}", causes(&error)));
+        PathReport::default()
+    });
+    ReportRequest {
+        check_id,
+        differences: report::bounded(&found),
+        path_faults: paths.faults,
+        lacks_address: paths.lacks_address,
+        ..ReportRequest::default()
+    }
+}
+
+async fn compare(overlays: &Overlays, snapshot: Frame) -> swarm_overlay::Result<Vec<String>> {
     if snapshot.repairs {
         overlays.apply(snapshot.clone()).await?;
     }

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use swarm_proto::endpoints::{Frame, ReportRequest};
 use swarm_proto::id::NodeId;
-use swarm_proto::report;
+use swarm_proto::report::{DIFFERENCES_MAX, bounded};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::hub::Hub;
@@ -28,9 +29,9 @@ pub(crate) struct Questions {
 
 struct Question {
     id: u64,
-    repairs: bool,
-    is_sent: bool,
-    answer: oneshot::Sender<Vec<String>>,
+    /// The fields that turn a snapshot into this question, until it is sent.
+    unsent: Option<Frame>,
+    answer: oneshot::Sender<ReportRequest>,
 }
 
 /// Withdraws a question, also if the caller of the check goes away.
@@ -55,38 +56,40 @@ impl Questions {
         self.turn.lock().await
     }
 
-    /// The node's differences; `None` if it does not answer in time.
+    /// The node's report; `None` if it does not answer in time.
     pub(super) async fn ask(
         &self,
         hub: &Hub,
         node_id: &NodeId,
         repairs: bool,
-    ) -> Option<Vec<String>> {
+        absent_peers: &[u32],
+    ) -> Option<ReportRequest> {
         let _slot = self.slots.acquire().await.ok()?;
         let (answer, answered) = oneshot::channel();
         let id = self.id_last.fetch_add(1, Ordering::Relaxed) + 1;
-        self.open().insert(node_id.clone(), Question { id, repairs, is_sent: false, answer });
+        let absent_peers = absent_peers.to_vec();
+        let unsent = Some(Frame { check_id: id, repairs, absent_peers, ..Frame::default() });
+        self.open().insert(node_id.clone(), Question { id, unsent, answer });
         let _withdrawal = Withdrawal(self, node_id);
         // A node that has no stream yet gets the question when it opens one.
         hub.wake_follower(node_id);
         tokio::time::timeout(ANSWER_MAX, answered).await.ok()?.ok()
     }
 
-    /// The ID of a question that the node has yet to get, and whether it asks for a repair.
-    pub(super) fn take_unsent(&self, node_id: &NodeId) -> Option<(u64, bool)> {
-        let mut open = self.open();
-        let question = open.get_mut(node_id).filter(|question| !question.is_sent)?;
-        question.is_sent = true;
-        Some((question.id, question.repairs))
+    /// The fields of a question that the node has yet to get.
+    pub(super) fn take_unsent(&self, node_id: &NodeId) -> Option<Frame> {
+        self.open().get_mut(node_id)?.unsent.take()
     }
 
     /// Takes a node's report. One that comes too late is ignored.
-    pub(crate) fn answer(&self, node_id: &NodeId, id: u64, differences: &[String]) {
+    pub(crate) fn answer(&self, node_id: &NodeId, mut report: ReportRequest) {
         let mut open = self.open();
-        if open.get(node_id).is_some_and(|question| question.id == id)
+        if open.get(node_id).is_some_and(|question| question.id == report.check_id)
             && let Some(question) = open.remove(node_id)
         {
-            let _ = question.answer.send(report::bounded(differences));
+            report.differences = bounded(&report.differences);
+            report.path_faults.truncate(DIFFERENCES_MAX);
+            let _ = question.answer.send(report);
         }
     }
 

@@ -1,7 +1,6 @@
 //! The nodes that have a number, as ends of tunnels. Every follower of any network gets all of them.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use prost::bytes::Bytes;
 use swarm_proto::endpoints::{Frame, Peer};
@@ -97,13 +96,10 @@ impl Peers {
 }
 
 fn peer(node: &Node) -> Peer {
-    let path = node.description.as_ref().and_then(|description| description.data_path.as_ref());
-    let own = path.map(|path| &path.address).filter(|address| address.parse::<IpAddr>().is_ok());
-    let address = own.or(node.status.as_ref().map(|status| &status.addr));
-    let key = path.map(|path| &path.wireguard_key).filter(|key| key.len() == KEY_BYTES);
+    let key = node.data_path().map(|path| &path.wireguard_key).filter(|key| key.len() == KEY_BYTES);
     Peer {
         number: node.number,
-        address: address.cloned().unwrap_or_default(),
+        address: node.tunnel_address().to_owned(),
         wireguard_key: key.cloned().unwrap_or_default(),
     }
 }

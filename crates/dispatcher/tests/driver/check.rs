@@ -64,7 +64,12 @@ async fn only_lasting_differences_are_reported_and_repaired() {
             [(frame.check_id - 1, &["late"][..]), (frame.check_id, differences)]
         {
             let differences = differences.iter().map(|text| (*text).to_owned()).collect();
-            let report = ReportRequest { session_id: session_id.clone(), check_id, differences };
+            let report = ReportRequest {
+                session_id: session_id.clone(),
+                check_id,
+                differences,
+                ..Default::default()
+            };
             node.report(report).await.expect("taken");
         }
     }

@@ -39,9 +39,9 @@ pub(crate) struct Tunnel {
 
 /// The way from this node to the others.
 #[derive(Debug, Clone)]
-pub(super) struct Underlay {
+pub(crate) struct Underlay {
     /// Unspecified if the host does not have the data path's address, such as behind a NAT.
-    local: IpAddr,
+    pub(crate) local: IpAddr,
     interface: Option<String>,
     mtu: u32,
 }
@@ -71,7 +71,7 @@ impl Tunnel {
 }
 
 impl Underlay {
-    pub(super) fn find(view: &View) -> Result<Self> {
+    pub(crate) fn find(view: &View) -> Result<Self> {
         let address = view.peers.get(&view.own).and_then(|own| own.address.parse::<IpAddr>().ok());
         let address = address.ok_or(Error::NoAddress)?;
         let own = host_addresses()?;

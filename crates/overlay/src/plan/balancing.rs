@@ -40,7 +40,7 @@ impl Plan<'_> {
         let field =
             |address| Field::Address(self.definition.address(Ipv4Addr::from(address), is_ipv6));
         let backends = serving.iter().map(|record| vec![field(record.address)]).collect();
-        let refusal = vec![Field::Address(refusing_address(self.definition, is_ipv6))];
+        let refusal = vec![Field::Address(router_address(self.definition, is_ipv6))];
         let sets = [SIZES.of(is_ipv6), BACKENDS.of(is_ipv6)];
         balance(sets, &[field(service.virtual_ip)], backends, refusal)
     }
@@ -64,7 +64,7 @@ impl Plan<'_> {
         }
         let sets = [PORT_SIZES.of(is_ipv6), PORT_BACKENDS.of(is_ipv6)];
         let entries = backends.into_iter().flat_map(|(port, backends)| {
-            let router = refusing_address(self.definition, is_ipv6);
+            let router = router_address(self.definition, is_ipv6);
             let refusal = vec![Field::Address(router), Field::Port(port.number)];
             balance(sets, &port.fields(), backends, refusal)
         });
@@ -72,8 +72,8 @@ impl Plan<'_> {
     }
 }
 
-/// An address of the router.
-fn refusing_address(definition: &Definition, is_ipv6: bool) -> IpAddr {
+/// An address that the router has on every node.
+pub(crate) fn router_address(definition: &Definition, is_ipv6: bool) -> IpAddr {
     match definition.is_ingress {
         true => HostLink::of(is_ipv6).router.addr(),
         false => definition.gateway(is_ipv6),
@@ -104,7 +104,7 @@ pub(crate) struct LostBackends(BTreeSet<(Vec<u8>, Vec<u8>)>);
 impl LostBackends {
     pub(crate) fn between(old: &Entries, new: &Entries, definition: &Definition) -> Self {
         // No flow leads to the router itself. Looking for flows takes milliseconds, even if there are none.
-        let router = |is_ipv6| encode(&[Field::Address(refusing_address(definition, is_ipv6))]);
+        let router = |is_ipv6| encode(&[Field::Address(router_address(definition, is_ipv6))]);
         let is_router = |set: Set, backend: &[u8]| backend.starts_with(&router(set.is_ipv6));
         let kept: BTreeSet<_> = udp_backends(new).collect();
         let lost = udp_backends(old).filter(|it| !kept.contains(it) && !is_router(it.0, it.2));

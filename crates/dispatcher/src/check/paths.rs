@@ -1,0 +1,162 @@
+//! Explains the probes that got no answer: names the other node, the port and the likely cause. Pure.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use swarm_proto::endpoints::{PathFault, ReportRequest};
+use swarm_proto::report::shortened;
+use swarm_proto::v1::Node;
+
+use super::results::before_asking;
+
+/// What the managers know of the tunnels between nodes.
+pub(super) struct Paths<'a> {
+    /// The numbers of the nodes that can't answer.
+    pub(super) absent: Vec<u32>,
+    by_number: BTreeMap<u32, &'a Node>,
+    by_key: BTreeMap<&'a [u8], Vec<&'a Node>>,
+    vxlan_port: u32,
+}
+
+impl<'a> Paths<'a> {
+    pub(super) fn new(nodes: &[&'a Node], vxlan_port: u32) -> Self {
+        let mut paths = Self {
+            absent: Vec::new(),
+            by_number: BTreeMap::new(),
+            by_key: BTreeMap::new(),
+            vxlan_port,
+        };
+        for node in nodes.iter().copied().filter(|node| node.number != 0) {
+            paths.by_key.entry(key(node)).or_default().push(node);
+            if before_asking(node).error.is_empty() {
+                paths.by_number.insert(node.number, node);
+            } else {
+                paths.absent.push(node.number);
+            }
+        }
+        paths
+    }
+
+    /// A sentence for each fault in a node's report.
+    pub(super) fn describe(&self, own: &Node, report: &ReportRequest) -> Vec<String> {
+        let describe = |fault: &PathFault| {
+            let peer = *self.by_number.get(&fault.peer)?;
+            if fault.is_encrypted && !peer.data_path()?.encryption_error.is_empty() {
+                return None;
+            }
+            let port = self.vxlan_port + u32::from(fault.is_encrypted);
+            let end = format!("{} at {}, UDP port {port}", name(peer), peer.tunnel_address());
+            Some(shortened(&match fault.mtu {
+                0 => format!("no answer from {end}: {}", self.cause(own, peer, fault, report)),
+                mtu => format!(
+                    "only small packets reach {end}: the path is too narrow for a network with the MTU {mtu}"
+                ),
+            }))
+        };
+        report.path_faults.iter().filter_map(describe).collect()
+    }
+
+    fn cause(&self, own: &Node, peer: &Node, fault: &PathFault, report: &ReportRequest) -> String {
+        let twins = [own, peer].into_iter().find_map(|node| Some((node, self.twin(node)?)));
+        if let Some((node, twin)) = twins.filter(|_| fault.is_encrypted) {
+            return format!("{} has the same key as the node {}", name(node), twin.id);
+        }
+        if report.lacks_address {
+            let address = own.tunnel_address();
+            return format!(
+                "this machine does not have its data path address {address}, and no NAT passes the port on"
+            );
+        }
+        let seen = peer.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
+        match seen.filter(|seen| !seen.is_loopback() && seen.to_string() != peer.tunnel_address()) {
+            Some(seen) => format!(
+                "a firewall drops the packets, or the address is wrong: that node connects from {seen}"
+            ),
+            None => "a firewall probably drops the packets".to_owned(),
+        }
+    }
+
+    /// Another node with the same key for encrypted networks.
+    fn twin(&self, node: &Node) -> Option<&'a Node> {
+        let holders = self.by_key.get(key(node)).filter(|_| !key(node).is_empty())?;
+        holders.iter().copied().find(|other| other.id != node.id)
+    }
+}
+
+fn key(node: &Node) -> &[u8] {
+    node.data_path().map_or(&[], |path| &path.wireguard_key)
+}
+
+fn name(node: &Node) -> &str {
+    let hostname = node.description.as_ref().map(|description| description.hostname.as_str());
+    hostname.filter(|name| !name.is_empty()).unwrap_or(&node.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::v1::{DataPath, NodeDescription, NodeStatus, node_status};
+
+    use super::*;
+
+    fn node(number: u32, address: &str, key: u8, state: node_status::State) -> Node {
+        let path = DataPath {
+            address: address.into(),
+            wireguard_key: vec![key; 32],
+            ..Default::default()
+        };
+        Node {
+            id: format!("id{number}"),
+            number,
+            description: Some(NodeDescription {
+                hostname: format!("n{number}"),
+                data_path: Some(path.into()),
+                ..Default::default()
+            }),
+            status: Some(NodeStatus {
+                state: state.into(),
+                addr: format!("10.0.0.{number}"),
+                ..Default::default()
+            }),
+            ..Node::default()
+        }
+    }
+
+    #[test]
+    fn names_the_node_the_port_and_the_cause() {
+        let ready = node_status::State::Ready;
+        let nodes = [
+            node(1, "", 1, ready),
+            node(2, "", 2, ready),
+            node(3, "10.9.0.3", 3, ready),
+            node(4, "", 3, ready),
+            node(5, "", 5, node_status::State::Down),
+        ];
+        let paths = Paths::new(&nodes.each_ref(), 4789);
+        assert_eq!(paths.absent, [5]);
+        for (peer, is_encrypted, mtu, lacks_address, expect) in [
+            (
+                2,
+                false,
+                0,
+                false,
+                "no answer from n2 at 10.0.0.2, UDP port 4789: a firewall probably",
+            ),
+            (2, true, 0, false, "UDP port 4790: a firewall probably"),
+            (2, false, 1450, false, "only small packets reach n2 at 10.0.0.2, UDP port 4789: "),
+            (2, false, 0, true, "does not have its data path address 10.0.0.1"),
+            (
+                3,
+                false,
+                0,
+                false,
+                "at 10.9.0.3, UDP port 4789: a firewall drops the packets, or the address",
+            ),
+            (3, true, 0, false, "n3 has the same key as the node id4"),
+        ] {
+            let path_faults = [peer, 5, 9].map(|peer| PathFault { peer, is_encrypted, mtu }).into();
+            let report = ReportRequest { path_faults, lacks_address, ..Default::default() };
+            let lines = paths.describe(&nodes[0], &report);
+            assert!(lines.len() == 1 && lines[0].contains(expect), "{lines:?}");
+        }
+    }
+}

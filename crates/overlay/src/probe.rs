@@ -1,0 +1,84 @@
+//! The frames that routers exchange through their tunnels. Pure.
+//!
+//! A probe is an ARP request for an address that every router has. The other node's kernel answers it, so the answer
+//! depends neither on a daemon nor on its version.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use swarm_network::MacAddress;
+
+use crate::definition::Definition;
+use crate::node_number::NodeNumber;
+use crate::plan::router_address;
+
+/// Enough for every frame but a probe of full size, which only the kernel reads.
+pub(crate) const FRAME_BYTES_MAX: usize = 1024;
+
+const ETHERNET_BYTES: usize = 14;
+/// The EtherType of ARP, and how every ARP packet for IPv4 over Ethernet begins.
+const ARP: [u8; 8] = [8, 6, 0, 1, 8, 0, 6, 4];
+const REQUEST: u16 = 1;
+const REPLY: u16 = 2;
+
+/// The size of a probe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Size {
+    Small,
+    /// As large as the network's MTU.
+    Full,
+}
+
+/// What another node has sent.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Received {
+    /// The answer to a probe.
+    Echo(Size),
+}
+
+/// A probe from one node's router to another's.
+pub(crate) fn probe(
+    definition: &Definition,
+    from: NodeNumber,
+    to: NodeNumber,
+    size: Size,
+    mtu: u32,
+) -> Vec<u8> {
+    // The answer repeats the sender's address, and so tells the size. Neither address makes the kernel learn a neighbour.
+    let sender = match size {
+        Size::Small => Ipv4Addr::UNSPECIFIED,
+        Size::Full => from.next_hop_v4(),
+    };
+    let target = match router_address(definition, false) {
+        IpAddr::V4(address) => address,
+        IpAddr::V6(_) => Ipv4Addr::UNSPECIFIED,
+    };
+    let mut frame = frame(from, to, REQUEST, sender, target);
+    if size == Size::Full {
+        frame.resize(ETHERNET_BYTES + mtu as usize, 0);
+    }
+    frame
+}
+
+/// The sender and the content of a frame, if it is meant for this node.
+pub(crate) fn parse(own: NodeNumber, frame: &[u8]) -> Option<(NodeNumber, Received)> {
+    let (source, rest) = frame.strip_prefix(&own.mac().0)?.split_first_chunk()?;
+    let (operation, rest) = rest.strip_prefix(&ARP)?.split_first_chunk()?;
+    let (addresses, _) = rest.split_first_chunk::<20>()?;
+    let received = match u16::from_be_bytes(*operation) {
+        REPLY if addresses.ends_with(&[0; 4]) => Received::Echo(Size::Small),
+        REPLY => Received::Echo(Size::Full),
+        _ => return None,
+    };
+    Some((NodeNumber::of_mac(MacAddress(*source))?, received))
+}
+
+fn frame(
+    from: NodeNumber,
+    to: NodeNumber,
+    operation: u16,
+    sender: Ipv4Addr,
+    target: Ipv4Addr,
+) -> Vec<u8> {
+    let header = [&to.mac().0[..], &from.mac().0, &ARP, &operation.to_be_bytes()].concat();
+    [&header[..], &from.mac().0, &sender.octets(), &to.mac().0, &target.octets()].concat()
+}
