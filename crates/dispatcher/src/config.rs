@@ -91,6 +91,12 @@ impl Timing {
         self.suspect_grace.mul_f64(scale)
     }
 
+    /// How long datagrams count for a node whose connection is silent. Our agents use the connection at least once in
+    /// three timeouts. With the timeout that follows, that makes SwarmKit's 15 s.
+    pub(crate) fn connection_silence_max(&self) -> Duration {
+        self.grace(true) * 4
+    }
+
     /// The timeout after an announced restart. It is never shorter than that of a stock agent.
     pub(crate) fn restart_grace(&self) -> Duration {
         self.restart_grace.max(self.grace(false))

@@ -22,6 +22,7 @@ use crate::clones::{Claim, Holder};
 use crate::config::Timing;
 use crate::error::SessionError;
 
+mod datagrams;
 mod grace;
 
 /// Identifies a session stream, to distinguish the end of an old stream from the end of the latest.
@@ -51,8 +52,15 @@ pub enum Event {
     Configure(Duration),
     /// A node requests a session.
     Register(Registration),
-    /// A node sent a heartbeat.
+    /// A node sent a heartbeat over its connection.
     Heartbeat {
+        /// The node.
+        node_id: NodeId,
+        /// Its session.
+        session_id: SessionId,
+    },
+    /// A node sent a heartbeat over UDP, which says nothing about its connection.
+    Datagram {
         /// The node.
         node_id: NodeId,
         /// Its session.
@@ -167,6 +175,10 @@ struct Session {
     /// Whether its daemon has announced a restart. Its last heartbeats and the end of its stream then move no deadline.
     is_restarting: bool,
     registered_at: Instant,
+    /// When it last registered, or sent a heartbeat over its connection.
+    called_at: Instant,
+    /// Whether only its datagrams arrive, and no longer count.
+    is_cut_off: bool,
     attempts: u32,
     holder: Holder,
 }
@@ -226,7 +238,11 @@ impl Core {
             }
             Event::Register(registration) => self.register(now, registration),
             Event::Heartbeat { node_id, session_id } => {
+                self.record_call(now, &node_id, &session_id);
                 vec![self.heartbeat(now, &node_id, &session_id)]
+            }
+            Event::Datagram { node_id, session_id } => {
+                vec![self.datagram(now, &node_id, &session_id)]
             }
             Event::SignOfLife(node_id) => {
                 self.record_sign_of_life(now, &node_id);
@@ -332,6 +348,8 @@ impl Core {
                 *deadline = now + grace;
                 *known_addr = addr;
                 session.stream = stream;
+                session.called_at = now;
+                session.is_cut_off = false;
                 session.is_suspect = false;
                 session.is_restarting = false;
                 session.is_swift = is_swift;
@@ -359,6 +377,8 @@ impl Core {
             is_suspect: false,
             is_restarting: false,
             registered_at: now,
+            called_at: now,
+            is_cut_off: false,
             attempts,
             holder: Holder::after(replaced.clone()),
         };
@@ -491,11 +511,12 @@ impl Core {
             .map(|(node_id, _)| node_id.clone())
             .collect();
         for node_id in dead {
-            let has_session = self.alive.get(&node_id).is_some_and(|node| node.session.is_some());
-            let message = if has_session {
-                "heartbeat failure"
-            } else {
-                "heartbeat failure for node in \"unknown\" state"
+            let message = match self.alive.get(&node_id).and_then(|node| node.session.as_ref()) {
+                Some(session) if session.is_cut_off => {
+                    "heartbeats arrive over UDP, but the node has no TCP connection to a manager"
+                }
+                Some(_) => "heartbeat failure",
+                None => "heartbeat failure for node in \"unknown\" state",
             };
             commands.extend(self.declare_down(now, node_id, message));
         }

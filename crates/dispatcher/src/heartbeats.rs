@@ -8,7 +8,7 @@ use std::{fmt, io};
 use swarm_heartbeat::{HeartbeatHandler, INVITATION_HEADER, Listener, Sessions};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::Dispatcher;
+use crate::{Dispatcher, Event};
 
 /// The sessions that may send heartbeats, and the address to send them to. Clones share the state. No node is invited
 /// until there is a listener.
@@ -70,7 +70,7 @@ impl fmt::Debug for Heartbeats {
 
 impl HeartbeatHandler for Dispatcher {
     fn heartbeat(&self, node_id: &str, session_id: &str) -> Option<Duration> {
-        self.heard(node_id.into(), session_id.into()).ok()
+        self.heard(Event::Datagram { node_id: node_id.into(), session_id: session_id.into() }).ok()
     }
 
     fn unregistered(&self, node_id: &str) {

@@ -20,6 +20,7 @@
 //!   load on the manager. If the cluster's period is longer than the default of 5 s, period and timeout grow with it.
 //!   If three of the cluster's periods are shorter than 3 s, the timeout is shorter too. Stock engines use the
 //!   cluster's period, spread by half a second, and are dead after three of them.
+//! - Datagrams alone keep a node alive for 15 s. Without a connection it would be ready, but get no tasks.
 //! - When a session stream ends, the node becomes *suspect*, whichever agent it runs: the kernel closes the connections
 //!   of a killed daemon at once. The node is dead after 3 s without a new session or a heartbeat. A daemon that
 //!   restarts within that time keeps all its tasks. So does one that only lost its connection, since agents reconnect

@@ -106,12 +106,8 @@ impl Dispatcher {
     }
 
     /// Records a node's heartbeat. Returns the time until the next one.
-    pub(crate) fn heard(
-        &self,
-        node_id: NodeId,
-        session_id: SessionId,
-    ) -> Result<Duration, SessionError> {
-        match self.leadership()?.step(Event::Heartbeat { node_id, session_id }) {
+    pub(crate) fn heard(&self, heartbeat: Event) -> Result<Duration, SessionError> {
+        match self.leadership()?.step(heartbeat) {
             Some(Command::NextHeartbeat(period)) => Ok(period),
             Some(Command::Refuse(error)) => Err(error),
             _ => Err(SessionError::Stopped),
@@ -330,7 +326,7 @@ impl dispatcher_server::Dispatcher for Dispatcher {
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let node_id = Caller::of(&request, &self.shared.store.view())?.node_id;
         let session_id = request.into_inner().session_id.into();
-        let period = self.heard(node_id, session_id)?;
+        let period = self.heard(Event::Heartbeat { node_id, session_id })?;
         Ok(Response::new(HeartbeatResponse { period: Some(from_duration(period)) }))
     }
 

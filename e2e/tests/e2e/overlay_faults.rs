@@ -15,6 +15,7 @@ mod partitions;
 mod paths;
 mod redeploys;
 mod restarts;
+mod sessions;
 mod updates;
 
 /// Reads a setting of a long run from the environment.

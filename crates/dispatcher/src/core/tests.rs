@@ -47,6 +47,7 @@ fn trace(script: &str) -> Vec<String> {
                 })
             }
             "heartbeat" => Event::Heartbeat { node_id, session_id: session(3) },
+            "datagram" => Event::Datagram { node_id, session_id: session(3) },
             "sign" => Event::SignOfLife(node_id),
             "broken" => Event::StreamEnded { node_id, stream: words[3].parse().expect("a stream") },
             "restarting" => Event::Restarting(node_id),
@@ -635,4 +636,35 @@ fn a_new_leader_waits_for_a_node_that_restarts() {
 #[test]
 fn a_machine_that_has_shut_down_is_down_at_once() {
     assert_eq!(downs("0 swift a\n1 shut-down a\n5 tick"), ["1 a Down: the machine was shut down"]);
+}
+
+#[test]
+fn datagrams_keep_a_node_alive_only_while_its_connection_works() {
+    let states = |calls: &[u32]| {
+        let second = |second: u32| {
+            let kind = if calls.contains(&second) { "heartbeat" } else { "datagram" };
+            format!("{second} {kind} n s1\n{second} tick\n")
+        };
+        let mut trace = trace(&format!("0 swift n\n{}", (1..30).map(second).collect::<String>()));
+        trace.retain(|line| line.contains("Down"));
+        trace
+    };
+    let down =
+        "16 n Down: heartbeats arrive over UDP, but the node has no TCP connection to a manager";
+    assert_eq!(states(&[]), [down]);
+    assert_eq!(states(&[9, 18, 27]), [""; 0]);
+    assert_eq!(states(&[15]), [""; 0], "a late call is in time");
+}
+
+#[test]
+fn a_stalled_manager_reads_the_calls_before_it_doubts_a_connection() {
+    check(
+        "0 swift n
+         60 datagram n s1
+         60 datagram n s1
+         60.1 tick
+         60.2 heartbeat n s1
+         63.1 tick",
+        &["0 accept n s1", "60 heartbeat 500ms", "60 heartbeat 500ms", "60.2 heartbeat 500ms"],
+    );
 }
