@@ -1,7 +1,6 @@
-//! Queues task statuses for the manager. It keeps the newest one of each task until the manager has accepted it, and
-//! sends them in batches.
+//! Queues task statuses for the manager. It keeps the newest one of each task, and sends them in batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use swarm_proto::v1::TaskStatus;
@@ -11,21 +10,44 @@ use tokio::sync::Notify;
 /// The maximum number of statuses in a request. It keeps the request far below gRPC's 4 MiB.
 const BATCH_MAX: usize = 1000;
 
-/// Statuses that the manager does not have yet. A newer status of a task replaces the older one.
+/// The statuses of the node's tasks, and which of them the manager does not have yet. A newer status of a task replaces the older one.
 #[derive(Debug, Default)]
 pub(crate) struct Reporter {
-    waiting: Mutex<BTreeMap<String, TaskStatus>>,
+    statuses: Mutex<Statuses>,
     reported: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Statuses {
+    /// The newest status of each task.
+    newest: BTreeMap<String, TaskStatus>,
+    /// The tasks whose newest status has yet to be sent.
+    waiting: BTreeSet<String>,
 }
 
 impl Reporter {
     pub(crate) fn report(&self, task: &str, status: TaskStatus) {
-        self.waiting().insert(task.to_owned(), status);
+        let mut statuses = self.statuses();
+        statuses.newest.insert(task.to_owned(), status);
+        statuses.waiting.insert(task.to_owned());
         self.reported.notify_one();
     }
 
+    /// Sends a task's status again if the manager has another one. It may have been restored from a backup, or have lost
+    /// the end of its log to `--force-new-cluster`.
+    pub(crate) fn correct(&self, task: &str, known: Option<&TaskStatus>) {
+        let version = |status: &TaskStatus| (status.state, status.timestamp);
+        let mut statuses = self.statuses();
+        if statuses.newest.get(task).is_some_and(|own| Some(version(own)) != known.map(version)) {
+            statuses.waiting.insert(task.to_owned());
+            self.reported.notify_one();
+        }
+    }
+
     pub(crate) fn remove(&self, task: &str) {
-        self.waiting().remove(task);
+        let mut statuses = self.statuses();
+        statuses.newest.remove(task);
+        statuses.waiting.remove(task);
     }
 
     /// Waits for statuses and takes a batch. Dropping the future loses none.
@@ -41,29 +63,30 @@ impl Reporter {
     }
 
     fn batch(&self) -> Vec<TaskStatusUpdate> {
-        let mut waiting = self.waiting();
+        let mut statuses = self.statuses();
         let mut batch = Vec::new();
         while batch.len() < BATCH_MAX
-            && let Some((task_id, status)) = waiting.pop_first()
+            && let Some(task_id) = statuses.waiting.pop_first()
         {
-            batch.push(TaskStatusUpdate { task_id, status: Some(status) });
+            let status = statuses.newest.get(&task_id).cloned();
+            batch.push(TaskStatusUpdate { task_id, status });
         }
         batch
     }
 
-    /// Puts back statuses that could not be sent, unless a newer one is waiting.
+    /// Puts back the tasks of a batch that could not be sent.
     pub(crate) fn put_back(&self, batch: Vec<TaskStatusUpdate>) {
-        let mut waiting = self.waiting();
+        let mut statuses = self.statuses();
         for update in batch {
-            if let Some(status) = update.status {
-                waiting.entry(update.task_id).or_insert(status);
+            if statuses.newest.contains_key(&update.task_id) {
+                statuses.waiting.insert(update.task_id);
             }
         }
         self.reported.notify_one();
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, TaskStatus>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn statuses(&self) -> MutexGuard<'_, Statuses> {
+        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -90,5 +113,22 @@ mod tests {
         let again = reporter.take().await;
         assert_eq!(again[0].status, Some(status(TaskState::Failed)));
         assert_eq!(again[1].status, Some(status(TaskState::Preparing)));
+    }
+
+    #[test]
+    fn repeats_only_what_the_manager_has_forgotten() {
+        let reporter = Reporter::default();
+        for task in ["known", "forgotten"] {
+            reporter.report(task, status(TaskState::Shutdown));
+        }
+        assert_eq!(reporter.batch().len(), 2);
+        reporter.correct("known", Some(&status(TaskState::Shutdown)));
+        reporter.correct("forgotten", Some(&status(TaskState::Running)));
+        reporter.correct("new", Some(&status(TaskState::Assigned)));
+        let update = TaskStatusUpdate {
+            task_id: "forgotten".into(),
+            status: Some(status(TaskState::Shutdown)),
+        };
+        assert_eq!(reporter.batch(), [update]);
     }
 }

@@ -137,6 +137,7 @@ impl Worker {
     /// Starts a task, or applies its new version if it is already running.
     fn start_or_update(&self, managers: &mut BTreeMap<String, TaskManager>, task: Task) {
         if let Some(manager) = managers.get(&task.id) {
+            self.reporter.correct(&task.id, task.status.as_ref());
             self.measured.update(&task, manager.controller());
             return manager.update(task);
         }
@@ -159,8 +160,12 @@ impl Worker {
         let (worker, id) = (self.clone(), id.to_owned());
         tokio::spawn(async move {
             manager.remove().await;
-            worker.database.delete(&id);
-            worker.reporter.remove(&id);
+            // Restored managers may have assigned the task again meanwhile.
+            let managers = worker.managers.lock().await;
+            if !managers.contains_key(&id) {
+                worker.database.delete(&id);
+                worker.reporter.remove(&id);
+            }
         });
     }
 

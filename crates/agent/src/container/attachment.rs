@@ -19,8 +19,9 @@ use swarm_proto::v1::{
     NetworkAttachmentConfig, PortStatus, Task, TaskState,
 };
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
+use tracing::warn;
 
 use super::networks;
 use crate::controller::{Controller, ControllerError, LogSink};
@@ -33,6 +34,9 @@ const DETACH_MAX: Duration = Duration::from_secs(2);
 
 /// The pause before the managers are asked again, such as during an election.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The same for a container that already runs. Nobody waits for it, and the managers may be away for long.
+const RECLAIM_DELAY: Duration = Duration::from_secs(1);
 
 /// The node's attachments.
 #[derive(Default)]
@@ -99,6 +103,43 @@ impl Attachments {
             let _ = client.detach_network(DetachNetworkRequest { attachment_id }).await;
         }
         Ok(lease)
+    }
+
+    /// Asks again for an address that a container uses although the managers have no task for it, as after a restore.
+    /// If another container has it by now, this one is disconnected.
+    async fn reclaim(self: Arc<Self>, engine: Engine, container_id: String, lease: Lease) {
+        let request = LeaseRequest {
+            network: lease.network_id.clone(),
+            container_id,
+            names: Vec::new(),
+            address: Some(lease.address),
+        };
+        let id = &request.container_id;
+        let mut refused_at = None;
+        while self.channel.borrow().is_some()
+            && engine.with_lease(id, &lease, |names| names.is_some()).await
+            && !self.leases.borrow().values().flatten().any(|held| *held == lease)
+        {
+            match timeout(ATTACH_MAX, self.attach(&request)).await {
+                Ok(Ok(Some(_))) => return,
+                // The address may belong to a task whose end the managers have yet to learn.
+                Ok(Err(status))
+                    if is_final(&status)
+                        && refused_at.get_or_insert_with(Instant::now).elapsed() > ATTACH_MAX =>
+                {
+                    warn!(
+                        container.id = id,
+                        error = status.message(),
+                        "the managers no longer give a container its address"
+                    );
+                    if status.code() == Code::FailedPrecondition {
+                        engine.end_lease(id, &lease).await;
+                    }
+                    return;
+                }
+                _ => sleep(RECLAIM_DELAY).await,
+            }
+        }
     }
 
     /// Gives up all attachments of a node that leaves. Otherwise they keep their networks until the node is removed.
@@ -207,6 +248,14 @@ impl Controller for AttachmentController {
             sleep(ATTACH_MAX).await;
             attachments.leases.send_modify(|leases| drop(leases.remove(&task_id)));
         });
+        if let Some(lease) = self.lease.clone().filter(|lease| !lease.address.is_unspecified()) {
+            let attachments = self.attachments.clone();
+            tokio::spawn(attachments.reclaim(
+                self.engine.clone(),
+                self.container_id.clone(),
+                lease,
+            ));
+        }
         Ok(())
     }
 

@@ -89,10 +89,19 @@ impl Engine {
     /// Disconnects all running containers from overlay networks.
     pub async fn end_leases(&self) {
         for container in self.containers() {
-            for name in container.read(|record| record.sandbox.leases.clone()).keys() {
-                if let Err(error) = self.disconnect_network(name, container.id.as_str()).await {
-                    tracing::warn!(container.id = %container.id, %error, "disconnecting failed");
-                }
+            for lease in container.read(|record| record.sandbox.leases.clone()).values() {
+                self.end_lease(container.id.as_str(), lease).await;
+            }
+        }
+    }
+
+    /// Disconnects a container from the network of a lease, if it still uses that.
+    pub async fn end_lease(&self, container_id: &str, lease: &Lease) {
+        let Ok(container) = self.container(container_id) else { return };
+        let leases = container.read(|record| record.sandbox.leases.clone());
+        for (name, _) in leases.iter().filter(|(_, own)| *own == lease) {
+            if let Err(error) = self.disconnect_network(name, container_id).await {
+                tracing::warn!(container.id = container_id, %error, "disconnecting failed");
             }
         }
     }
