@@ -187,3 +187,32 @@ fn networks_are_kept_apart() {
     assert!(hasty(Place::container(worker, &db)).ask(published).is_err());
     assert!(hasty(insider).ask(published).is_err());
 }
+
+#[test]
+fn the_networks_of_a_containers_own_project_answer_first() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 0);
+    let node = &cluster[0];
+    for (shared, own, driver, label) in [
+        ("a", "b", "-d overlay --attachable", "--label com.docker.stack.namespace"),
+        ("c", "d", "", "--label com.docker.compose.project"),
+    ] {
+        docker(node, &format!("network create {label}=other {driver} {shared}")).ok();
+        docker(node, &format!("network create {label}=own {driver} {own}")).ok();
+        for network in [shared, own] {
+            client(
+                node,
+                &format!("db-{network}"),
+                &format!("--network {network} --network-alias db"),
+            );
+        }
+        let name = format!("app-{own}");
+        let app = client(node, &name, &format!("--network {shared} {label}=own"));
+        docker(node, &format!("network connect {own} {name}")).ok();
+        assert_eq!(await_addresses(&app, "db", 1), [address_of(node, &format!("db-{own}"), own)]);
+        let other = address_of(node, &format!("db-{shared}"), shared);
+        assert_eq!(await_addresses(&app, &format!("db.{shared}"), 1), [other]);
+    }
+}

@@ -19,6 +19,9 @@ use crate::engine::Engine;
 use crate::error::{Result, io as io_error};
 use crate::network::is_predefined;
 
+/// The labels that `docker stack` and Compose give to their containers and networks.
+const PROJECT_LABELS: [&str; 2] = ["com.docker.stack.namespace", "com.docker.compose.project"];
+
 impl Engine {
     /// Takes over the DNS server for the containers that run.
     pub(super) fn start_resolver(&self, running: &[Record]) -> &Supervisor {
@@ -82,11 +85,23 @@ impl Engine {
         };
         let chosen = files::overrides(record, &self.inner.config).servers;
         let of_host = resolv::host_servers(&files::host_resolv_conf(&self.inner.config));
+        let mut networks = self.ordered_networks(record);
+        networks.sort_by_key(|name| !self.is_of_own_project(record, name));
         Sandbox {
             netns: self.inner.config.netns_path(record.id.as_str()),
-            endpoints: self.ordered_networks(record).into_iter().filter_map(endpoint).collect(),
+            endpoints: networks.into_iter().filter_map(endpoint).collect(),
             upstreams: upstreams(chosen, &of_host, record.sandbox.gateway.is_some()),
         }
+    }
+
+    /// Whether the network belongs to the container's stack or Compose project. Those answer first, since a shared network
+    /// may have the same names from other projects.
+    fn is_of_own_project(&self, record: &Record, network: &str) -> bool {
+        let Ok(network) = self.network_of(record, network) else { return false };
+        PROJECT_LABELS.iter().any(|label| {
+            let own = record.config.labels.as_ref().and_then(|labels| labels.get(*label));
+            own.is_some() && own == network.definition.labels.get(*label)
+        })
     }
 }
 
