@@ -37,10 +37,9 @@ pub(super) fn mode(task: &Task) -> Result<String, String> {
 
 /// The task's endpoints. On a bridge of the swarm, the service's names lead to its tasks on the same node.
 pub(super) fn endpoints(task: &Task) -> Option<NetworkingConfig> {
-    let service = task
-        .service_annotations
-        .iter()
-        .flat_map(|service| [service.name.clone(), format!("tasks.{}", service.name)]);
+    let service = task.service_annotations.iter().flat_map(|service| {
+        ["", "tasks.", "peers."].map(|prefix| format!("{prefix}{}", service.name))
+    });
     let endpoints = attached(task).map(|(network, attachment)| {
         let (options, lease) = (&attachment.driver_attachment_opts, lease(network, attachment));
         let settings = EndpointSettings {

@@ -62,6 +62,8 @@ pub(super) fn endpoint(task: &Task, place: &Place<'_>, node: u32, state: State) 
         record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
         return record;
     }
+    record.has_started =
+        state == State::Starting && self::state(task) >= TaskState::Starting as i32;
     record.names = task.status.as_ref().map(|status| status.dns_names.clone()).unwrap_or_default();
     // The aliases of a service's task belong to the service.
     for alias in place.aliases.iter().filter(|_| task.service_id.is_empty()) {

@@ -3,8 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_dns::{Record, Zone, ZoneChange};
+use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::endpoints::endpoint_record::State;
 
 use super::Plan;
+use crate::node_number::NodeNumber;
 use crate::view::Part;
 
 impl Plan<'_> {
@@ -29,9 +32,10 @@ impl Plan<'_> {
                 Part::Peer(_) => {}
                 Part::Endpoint(address) => set(address.to_string(), self.endpoint_record(*address)),
                 Part::Service(id) => {
-                    let (service, tasks) = self.service_records(id).unzip();
-                    set(format!("service {id}"), service);
-                    set(format!("tasks {id}"), tasks);
+                    let mut records = self.service_records(id).into_iter().flatten();
+                    for kind in ["service", "tasks", "peers"] {
+                        set(format!("{kind} {id}"), records.next());
+                    }
                 }
             }
         }
@@ -47,8 +51,21 @@ impl Plan<'_> {
         })
     }
 
-    /// A virtual IP resolves even while its service has no task, so that clients can start first.
-    fn service_records(&self, id: &str) -> Option<(Record, Record)> {
+    /// Whether a task runs and is wanted, healthy or not.
+    fn has_started(&self, record: &EndpointRecord) -> bool {
+        match record.state() {
+            State::Draining => false,
+            _ if NodeNumber::of(record.node) == self.own => {
+                self.locals.contains_key(&record.address.into())
+            }
+            State::Starting => record.has_started,
+            State::Serving => true,
+        }
+    }
+
+    /// The records of `SERVICE`, `tasks.SERVICE` and `peers.SERVICE`. A virtual IP resolves even while its service has no
+    /// task, so that clients can start first.
+    fn service_records(&self, id: &str) -> Option<[Record; 3]> {
         // A removed service has no name while its tasks stop.
         let service = self.network.services.get(id).filter(|service| !service.name.is_empty())?;
         let names = || std::iter::once(&service.name).chain(&service.aliases);
@@ -60,9 +77,12 @@ impl Plan<'_> {
             address => addresses(address).collect(),
         };
         let record = |names, addresses| Record { names, addresses, has_reverse: false };
-        Some((
+        let started = self.network.endpoints_of(id).filter(|record| self.has_started(record));
+        let peers = started.flat_map(|record| addresses(record.address)).collect();
+        Some([
             record(names().cloned().collect(), own),
             record(names().map(|name| format!("tasks.{name}")).collect(), tasks),
-        ))
+            record(names().map(|name| format!("peers.{name}")).collect(), peers),
+        ])
     }
 }

@@ -66,6 +66,7 @@ fn endpoint(last: u8, of: u8, node: u32, state: State) -> EndpointRecord {
         state: state.into(),
         names: vec![format!("task{last}")],
         ports: service(of).ports,
+        ..EndpointRecord::default()
     }
 }
 

@@ -10,7 +10,7 @@ use swarm_testkit::{Engine, require_command, wait_until};
 
 use super::{address_of, await_addresses, client, seen_by, serve, task_on};
 use crate::networks::{dig, docker, pid, shell};
-use crate::probe::{self, Place};
+use crate::probe::{self, IMAGE, Place};
 
 #[test]
 fn services_have_names_and_virtual_ips() {
@@ -215,4 +215,24 @@ fn the_networks_of_a_containers_own_project_answer_first() {
         let other = address_of(node, &format!("db-{shared}"), shared);
         assert_eq!(await_addresses(&app, &format!("db.{shared}"), 1), [other]);
     }
+}
+
+#[test]
+fn tasks_find_their_peers_before_they_are_healthy() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 1);
+    let manager = &cluster[0];
+    docker(manager, "network create -d overlay --attachable net").ok();
+    let caller = client(manager, "caller", "--network net");
+    let health = "--health-cmd=false --health-interval 1s --health-start-period 10m";
+    let flags = format!("-d --no-resolve-image --name db --mode global --network net {health}");
+    docker(manager, &format!("service create {flags} {IMAGE} probe --tcp 80")).ok();
+    for address in await_addresses(&caller, "peers.db", 2) {
+        caller.await_answer((address, 80));
+    }
+    assert!(caller.resolve("tasks.db").expect("the name exists").is_empty());
+    docker(manager, "node update --availability drain node2").ok();
+    await_addresses(&caller, "peers.db", 1);
 }
