@@ -22,6 +22,9 @@ pub enum Error {
     /// The tunnel of encrypted networks could not be set up.
     #[error("failed to set up WireGuard")]
     Encryption(#[source] io::Error),
+    /// The port of VXLAN is not free.
+    #[error("another program uses UDP port {0}, which overlay networks need")]
+    PortInUse(u16),
     /// The managers sent a network that this node can't use.
     #[error("the network has no valid {0}")]
     Definition(&'static str),

@@ -1,6 +1,7 @@
 //! Creates the parts of a router that never change. Every step may be repeated, so the next daemon completes a router
 //! that a killed one began, and a damaged router is set up again.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -11,11 +12,11 @@ use swarm_network::{netns, nft, sysctl};
 
 use super::tunnel::Tunnel;
 use super::{GATEWAY_MAC, faults};
-use crate::Result;
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
 use crate::plan::ruleset::{self, RETURN_LINK};
 use crate::plan::{HostLink, TUNNEL};
+use crate::{Error, Result};
 
 /// The routing tables of the ingress router, for answers to the host and to other nodes. They are also the priorities
 /// of their rules.
@@ -55,7 +56,15 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
         let link = NewLink { name: TUNNEL, mac: tunnel.own.mac(), netns: namespace.as_raw_fd() };
         let Tunnel { vni, port, local, mtu, .. } = *tunnel;
         outside.add_vxlan(&Vxlan { link, vni, port, local, mtu })?;
-        let index = netlink.start_link(TUNNEL)?;
+        // The device opens its socket when it starts.
+        let index = netlink.start_link(TUNNEL).map_err(|error| match error {
+            swarm_network::Error::Netlink { source, .. }
+                if source.kind() == ErrorKind::AddrInUse =>
+            {
+                Error::PortInUse(port)
+            }
+            other => other.into(),
+        })?;
         if definition.is_ingress {
             add_return_path(&mut netlink, definition, link, mtu)?;
         } else {

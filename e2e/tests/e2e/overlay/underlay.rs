@@ -1,9 +1,9 @@
 //! Overlay networks on different kinds of hosts: IPv6, other MTUs, several addresses, encryption, missing features.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
-use swarm_e2e::{PATIENCE, await_output, can_run};
+use swarm_e2e::{PATIENCE, await_output, await_running, can_run};
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, require_command, wait_until};
 
 use super::{address_of, await_addresses, client, seen_by, serve};
@@ -179,4 +179,22 @@ fn a_node_says_what_it_lacks_and_gets_no_such_task() {
     await_output(manager, &["service", "ps", "--no-trunc", "web"], |text| {
         text.contains("encrypted networks not available on 1 node") && text.contains("/dev/net/tun")
     });
+}
+
+#[test]
+fn a_port_that_another_program_has_is_named() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 0);
+    let node = &cluster[0];
+    let socket = node.host().in_network(|| UdpSocket::bind("0.0.0.0:4789")).expect("a free port");
+    docker(node, "network create -d overlay net").ok();
+    let flags = "-d --no-resolve-image --name web --network net";
+    docker(node, &format!("service create {flags} {} probe", probe::IMAGE)).ok();
+    await_output(node, &["service", "ps", "--no-trunc", "web"], |text| {
+        text.contains("another program uses UDP port 4789")
+    });
+    drop(socket);
+    await_running(node, "web", 1);
 }
