@@ -120,6 +120,11 @@ pub trait Executor: Send + Sync {
         std::future::pending().await
     }
 
+    /// Returns when the subnet of the gateway bridge differs from that in a description.
+    async fn gateway_changed(&self, _described: &str) {
+        std::future::pending().await
+    }
+
     /// Applies what the managers say about this node.
     async fn configure(&self, node: &Node);
 

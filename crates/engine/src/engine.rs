@@ -43,6 +43,7 @@ pub(crate) struct Inner {
     pub(crate) networks: NetworkStore,
     pub(crate) overlays: swarm_overlay::Overlays,
     pub(crate) leases: Leases,
+    pub(crate) gateway_subnet: tokio::sync::watch::Sender<Option<ipnet::Ipv4Net>>,
     /// Set once the running containers are known.
     pub(crate) dns: OnceLock<swarm_dns::Supervisor>,
     pub(crate) cgroups: CgroupLayout,

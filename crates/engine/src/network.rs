@@ -7,6 +7,7 @@ mod adopt;
 mod config_only;
 mod create;
 mod definition;
+mod gateway_bridge;
 mod inspect;
 mod lan_options;
 mod options;

@@ -61,6 +61,7 @@ impl Engine {
             networks,
             overlays,
             leases: Default::default(),
+            gateway_subnet: Default::default(),
             dns: OnceLock::new(),
             limit_support: LimitSupport::detect(&cgroups),
             cgroups,

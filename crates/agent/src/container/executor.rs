@@ -159,6 +159,7 @@ impl Executor for ContainerExecutor {
             overlay_error: support.overlay_error,
             ipv6_error: support.ipv6_error,
             encryption_error: support.encryption_error,
+            gateway_subnet: text_of(&self.engine.gateway_subnet().borrow()),
         };
         NodeDescription {
             data_path: Some(Box::new(data_path)),
@@ -181,6 +182,11 @@ impl Executor for ContainerExecutor {
 
     async fn plugins_changed(&self) {
         self.plugins.changed(&self.engine).await;
+    }
+
+    async fn gateway_changed(&self, described: &str) {
+        // The engine outlives the executor.
+        let _ = self.engine.gateway_subnet().wait_for(|subnet| text_of(subnet) != described).await;
     }
 
     async fn configure(&self, _node: &Node) {}
@@ -234,6 +240,10 @@ impl Executor for ContainerExecutor {
         );
         Arc::new(controller.allowing(self.config.policy.clone()))
     }
+}
+
+fn text_of(subnet: &Option<impl ToString>) -> String {
+    subnet.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
 /// The machine's memory from `/proc/meminfo`; 0 if it is not listed.

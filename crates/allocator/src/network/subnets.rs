@@ -19,7 +19,8 @@ const INGRESS_SHARE_BITS: u8 = 4;
 const INGRESS_PREFIX_MIN: u8 = 16;
 
 /// A subnet of the cluster's pools that no network uses and in which no node has its own address: the first one, or a
-/// larger one from the end of a pool for the ingress network.
+/// larger one from the end of a pool for the ingress network. The subnets of the nodes' gateway bridges come last, since
+/// a node that has not created its bridge yet can still choose another.
 pub(super) fn choose(
     tables: &Tables,
     usage: &Usage<'_>,
@@ -31,18 +32,23 @@ pub(super) fn choose(
         IpNet::V6(_) => None,
     };
     let nodes = tables.iter::<Node>().flat_map(|node| own_addresses(node)).map(Ipv4Net::from);
-    let taken = Ipv4Net::aggregate(&usage.subnets().filter_map(ipv4).chain(nodes).collect());
-    let large = |pool: &Ipv4Net| {
-        let size = (pool.prefix_len() + INGRESS_SHARE_BITS).min(size).max(INGRESS_PREFIX_MIN);
-        free(*pool, size, &taken).last()
+    let taken: Vec<_> = usage.subnets().filter_map(ipv4).chain(nodes).collect();
+    let gateways =
+        tables.iter::<Node>().filter_map(|node| node.data_path()?.gateway_subnet.parse().ok());
+    let avoided = taken.iter().copied().chain(gateways).collect();
+    let outside = |taken: &Vec<Ipv4Net>| {
+        let taken = Ipv4Net::aggregate(taken);
+        let large = |pool: &Ipv4Net| {
+            let size = (pool.prefix_len() + INGRESS_SHARE_BITS).min(size).max(INGRESS_PREFIX_MIN);
+            free(*pool, size, &taken).last()
+        };
+        let chosen = pools.iter().filter(|_| is_ingress).find_map(large);
+        chosen.or_else(|| pools.iter().find_map(|pool| free(*pool, size, &taken).next()))
     };
-    let chosen = pools.iter().filter(|_| is_ingress).find_map(large);
-    chosen.or_else(|| pools.iter().find_map(|pool| free(*pool, size, &taken).next())).ok_or_else(
-        || {
-            let pools = pools.iter().map(Ipv4Net::to_string).collect::<Vec<_>>().join(", ");
-            NetworkError::PoolsExhausted { pools, size }
-        },
-    )
+    outside(&avoided).or_else(|| outside(&taken)).ok_or_else(|| {
+        let pools = pools.iter().map(Ipv4Net::to_string).collect::<Vec<_>>().join(", ");
+        NetworkError::PoolsExhausted { pools, size }
+    })
 }
 
 /// A prefix of unique local addresses (RFC 4193). It is as random as the network's ID, of which it is the FNV-1a hash.

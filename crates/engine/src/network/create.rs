@@ -6,14 +6,14 @@ use std::path::Path;
 use bollard_stubs::models::{IpamConfig, NetworkCreateRequest};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_network::netlink::Netlink;
-use swarm_network::{Bridge, BridgeConfig, free_subnet};
+use swarm_network::{Bridge, BridgeConfig};
 
 use super::addressing::{self, Subnet};
 use super::config_only;
 use super::definition::{BRIDGE, Definition, HOST, VERSION, is_predefined};
+use super::gateway_bridge::GATEWAY_INTERFACE;
 use super::lan_options::{IPVLAN, MACVLAN};
 use super::options::ENABLE_IPV6;
-use super::overlay::GATEWAY_INTERFACE;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::timestamp;
@@ -52,6 +52,13 @@ impl Engine {
     /// The IPv4 subnets of this node's bridges.
     pub fn subnets(&self) -> Vec<Ipv4Net> {
         self.prefixes(|network| !network.is_lan()).into_iter().filter_map(ipv4).collect()
+    }
+
+    /// The subnets of this node's networks, overlay networks included.
+    pub(super) fn taken_prefixes(&self) -> Vec<IpNet> {
+        let overlays = self.overlay_networks();
+        let subnets = overlays.iter().flat_map(|network| &network.definition.subnets);
+        self.prefixes(|_| true).into_iter().chain(subnets.map(|subnet| subnet.prefix)).collect()
     }
 
     fn prefixes(&self, is_wanted: impl Fn(&Definition) -> bool) -> Vec<IpNet> {
@@ -93,7 +100,9 @@ impl Engine {
                 )));
             }
         }
-        store.add(definition).await?.publish(&self.inner.events, "create", None);
+        let network = store.add(definition).await?;
+        self.note_gateway_subnet(&network.definition);
+        network.publish(&self.inner.events, "create", None);
         Ok(())
     }
 
@@ -106,18 +115,14 @@ impl Engine {
 
     /// Checks that the subnets are free, and chooses those that are missing.
     fn complete_subnets(&self, definition: &mut Definition) -> Result<()> {
-        let mut taken = self.prefixes(|_| true);
-        if taken.iter().any(|taken| definition.subnets.iter().any(|own| own.overlaps(*taken))) {
+        let local = self.prefixes(|_| true);
+        if local.iter().any(|taken| definition.subnets.iter().any(|own| own.overlaps(*taken))) {
             return Err(Error::forbidden("Pool overlaps with other one on this address space"));
         }
-        let overlays = self.overlay_networks();
-        taken.extend(
-            overlays.iter().flat_map(|network| &network.definition.subnets).map(|own| own.prefix),
-        );
+        let taken = self.taken_prefixes();
         let pools = &self.inner.config.address_pools;
         if definition.subnets.iter().all(Subnet::is_ipv6) {
-            let taken: Vec<_> = taken.iter().copied().filter_map(ipv4).collect();
-            let prefix = free_subnet(&taken, pools)?;
+            let prefix = self.choose_subnet(&definition.name, &taken)?;
             definition.subnets.push(Subnet::new(prefix.into(), &IpamConfig::default())?);
         }
         if definition.enable_ipv6 && !definition.subnets.iter().any(Subnet::is_ipv6) {
@@ -132,7 +137,7 @@ impl Engine {
     }
 }
 
-fn ipv4(prefix: IpNet) -> Option<Ipv4Net> {
+pub(super) fn ipv4(prefix: IpNet) -> Option<Ipv4Net> {
     match prefix {
         IpNet::V4(prefix) => Some(prefix),
         IpNet::V6(_) => None,

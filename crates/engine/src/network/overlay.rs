@@ -5,22 +5,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bollard_stubs::models::{
-    IpamConfig, NetworkCreateRequest, NetworkInspect, NetworkTaskInfo, PeerInfo, ServiceInfo,
-};
+use bollard_stubs::models::{IpamConfig, NetworkInspect, NetworkTaskInfo, PeerInfo, ServiceInfo};
 use swarm_overlay::{Overlays, ServiceSummary, TaskSummary};
-use swarm_proto::network::{GATEWAY_BRIDGE, OVERLAY};
+use swarm_proto::network::OVERLAY;
 use swarm_proto::v1;
 
 use super::addressing::Subnet;
 use super::definition::Definition;
 use super::store::Network;
 use crate::engine::Engine;
-use crate::error::{ErrorClass, Result};
+use crate::error::Result;
 use crate::timestamp;
-
-/// The interface of [`GATEWAY_BRIDGE`]. It has a name of our own, since a dockerd on the same host may have such a bridge.
-pub(super) const GATEWAY_INTERFACE: &str = "swarm_gwbridge";
 
 impl Engine {
     /// This node's part of overlay networks.
@@ -74,22 +69,6 @@ impl Engine {
                 .map(|own| convert(own))
                 .ok_or(error)
         })
-    }
-
-    /// Creates [`GATEWAY_BRIDGE`] unless it exists. Users may create it first, to choose its subnet.
-    pub(crate) async fn ensure_gateway_bridge(&self) -> Result<()> {
-        if self.inner.networks.named(GATEWAY_BRIDGE).is_ok() {
-            return Ok(());
-        }
-        let request = NetworkCreateRequest {
-            name: GATEWAY_BRIDGE.to_owned(),
-            options: Some(super::options::of_gateway_bridge(GATEWAY_INTERFACE)),
-            ..NetworkCreateRequest::default()
-        };
-        match self.create_network(request).await {
-            Err(error) if error.class() != ErrorClass::Conflict => Err(error),
-            _ => Ok(()),
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_e2e::{await_output, can_run};
-use swarm_testkit::Engine;
+use swarm_testkit::{Daemon, Engine, Lab};
 
 use super::{address_of, await_addresses, client, serve};
 use crate::networks::docker;
@@ -131,4 +131,28 @@ fn the_gateway_bridge_keeps_its_subnet_and_overlaps_with_no_network() {
         refusal.contains("overlaps with the subnet 172.30.5.0/24 of network same"),
         "{refusal}"
     );
+}
+
+#[test]
+fn new_networks_avoid_the_gateway_bridge() {
+    if !can_run() {
+        return;
+    }
+    let lab = Lab::new();
+    let pool = "10.74.64.0/18";
+    let node = Daemon::start(
+        lab.host("node"),
+        &["--default-address-pool", &format!("base={pool},size=24")],
+    );
+    let archive = lab.folder().join("probe.tar");
+    std::fs::write(&archive, probe::image_tar()).expect("written");
+    docker(&node, &format!("load --input {}", archive.display())).ok();
+    let address = node.host().address();
+    docker(&node, &format!("swarm init --advertise-addr {address} --default-addr-pool {pool}"))
+        .ok();
+    docker(&node, "network create local").ok();
+    for name in ["one", "two", "three", "four"] {
+        docker(&node, &format!("network create -d overlay --attachable {name}")).ok();
+        docker(&node, &format!("run --rm --network {name} {IMAGE} true")).ok();
+    }
 }
