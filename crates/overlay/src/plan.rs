@@ -4,6 +4,7 @@ mod balancing;
 pub(crate) mod entry;
 mod ingress;
 mod names;
+mod recipients;
 pub(crate) mod ruleset;
 pub(crate) mod senders;
 pub(crate) mod sets;
@@ -91,18 +92,16 @@ impl<'a> Plan<'a> {
     /// If the managers have given the address of a container here to another node, their word counts.
     fn endpoint_entries(&self, address: Ipv4Addr) -> Vec<Entry> {
         let record = self.network.endpoints.get(&address);
-        let remote = record.map(|record| NodeNumber::of(record.node)).filter(|n| *n != self.own);
-        let addresses = self.definition.addresses(address);
-        match (remote, self.locals.get(&address)) {
-            (Some(node), _) => addresses
-                .map(|ip| {
-                    (Key::Route(ip), Value::Hop(TUNNEL.into(), Some(node.next_hop(ip.is_ipv6()))))
-                })
-                .collect(),
-            (None, Some(local)) => {
-                addresses.flat_map(|ip| self.local_entries(ip, local, record)).collect()
+        match (record, self.locals.get(&address)) {
+            (Some(record), _) if NodeNumber::of(record.node) != self.own => {
+                self.remote_entries(record)
             }
-            (None, None) => Vec::new(),
+            (_, Some(local)) => {
+                let addresses = self.definition.addresses(address);
+                let entries = addresses.flat_map(|ip| self.local_entries(ip, local, record));
+                entries.chain([recipients::acceptance(local, record)]).collect()
+            }
+            (_, None) => Vec::new(),
         }
     }
 

@@ -79,11 +79,15 @@ impl View {
         }
         let is_all = frame.is_snapshot || self.own_settings() != own_before;
         self.peers_version += u64::from(is_all || !changed_peers.is_empty());
-        for id in self.networks.keys() {
+        for (id, network) in &self.networks {
             if is_all {
                 changes.add_all(id);
-            } else if !changed_peers.is_empty() {
-                changes.add(id, changed_peers.iter().copied().map(Part::Peer));
+                continue;
+            }
+            for node in &changed_peers {
+                let endpoints =
+                    network.endpoints_on(*node).map(|it| Part::Endpoint(it.address.into()));
+                changes.add(id, endpoints.chain([Part::Peer(*node)]));
             }
         }
         changes
@@ -177,9 +181,14 @@ impl NetworkView {
         keys.filter_map(|(_, address)| self.endpoints.get(address))
     }
 
-    pub(crate) fn has_endpoints_on(&self, node: NodeNumber) -> bool {
+    /// The endpoints of a node, by address.
+    pub(crate) fn endpoints_on(&self, node: NodeNumber) -> impl Iterator<Item = &EndpointRecord> {
         let all = (node, Ipv4Addr::UNSPECIFIED)..=(node, Ipv4Addr::BROADCAST);
-        self.by_node.range(all).next().is_some()
+        self.by_node.range(all).filter_map(|(_, address)| self.endpoints.get(address))
+    }
+
+    pub(crate) fn has_endpoints_on(&self, node: NodeNumber) -> bool {
+        self.endpoints_on(node).next().is_some()
     }
 
     /// The parts that depend on the endpoint with this address.

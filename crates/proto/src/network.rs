@@ -20,6 +20,12 @@ pub const ENCRYPTED_OPTION: &str = "encrypted";
 /// The option that limits the size of packets.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
+/// The `recipient` in the endpoints of a service or an attached container: the FNV-1a hash of its ID.
+pub fn recipient(id: &str) -> u64 {
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    id.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+}
+
 impl Network {
     /// Whether the network has the driver `overlay`, which is the default in a swarm.
     pub fn is_overlay(&self) -> bool {

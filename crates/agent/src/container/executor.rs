@@ -159,6 +159,7 @@ impl Executor for ContainerExecutor {
             overlay_error: support.overlay_error,
             ipv6_error: support.ipv6_error,
             encryption_error: support.encryption_error,
+            checks_recipients: true,
             gateway_subnet: text_of(&self.engine.gateway_subnet().borrow()),
         };
         NodeDescription {

@@ -181,9 +181,9 @@ impl Directory {
         round: &mut Round,
     ) {
         let stored = tables.get::<Task>(&task_id).filter(|task| task.node_id == **node_id);
-        let new = stored.zip(self.peers.standing(node_id)).and_then(|(task, node)| {
-            Some((task, node.number, endpoint_state(task, node.is_serving)?))
-        });
+        let new = stored
+            .zip(self.peers.standing(node_id))
+            .and_then(|(task, node)| Some((task, node, endpoint_state(task, node.is_serving)?)));
         let old = self.members.get_mut(node_id).and_then(|member| member.tasks.remove(&task_id));
         let mut endpoints = BTreeMap::new();
         if let Some((task, before)) = &old {
@@ -194,10 +194,10 @@ impl Directory {
                 round.hold(task);
             }
         }
-        if let Some((task, number, state)) = new {
+        if let Some((task, node, state)) = new {
             for at in places(task) {
                 self.open(usable_network(tables, &at.network.id).unwrap_or(at.network));
-                let record = records::endpoint(task, &at, number, state);
+                let record = records::endpoint(task, &at, node, state);
                 endpoints.insert((at.network.id.as_str(), at.address), Some(record));
             }
         }

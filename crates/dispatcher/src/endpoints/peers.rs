@@ -20,6 +20,7 @@ pub(super) struct Standing {
     pub(super) is_live: bool,
     /// Whether its tasks may get new connections: it is live, and its machine does not shut down.
     pub(super) is_serving: bool,
+    pub(super) checks_recipients: bool,
 }
 
 /// The table of peers.
@@ -65,7 +66,11 @@ impl Peers {
         let Some(node) = node else { return is_changed };
         let is_live = node.status.as_ref().is_none_or(|s| s.state() != node_status::State::Down);
         let is_serving = is_live && node.absence() != node_status::Absence::ShuttingDown;
-        self.nodes.insert(node_id.clone(), Standing { number: node.number, is_live, is_serving });
+        let checks_recipients = node.data_path().is_some_and(|path| path.checks_recipients);
+        self.nodes.insert(
+            node_id.clone(),
+            Standing { number: node.number, is_live, is_serving, checks_recipients },
+        );
         let record = (node_id.clone(), peer(node));
         if self.records.get(&node.number) != Some(&record) {
             self.records.insert(node.number, record);

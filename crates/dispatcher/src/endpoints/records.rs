@@ -5,11 +5,14 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
+use swarm_proto::network::recipient;
 use swarm_proto::v1::port_config::PublishMode;
+use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     Endpoint, Network, NetworkAttachmentConfig, PortConfig, Service, Task, TaskState,
 };
 
+use super::peers::Standing;
 use crate::assignments::state;
 
 /// A task's place on an overlay network.
@@ -50,11 +53,17 @@ pub(super) fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State
     }
 }
 
-pub(super) fn endpoint(task: &Task, place: &Place<'_>, node: u32, state: State) -> EndpointRecord {
+pub(super) fn endpoint(
+    task: &Task,
+    place: &Place<'_>,
+    node: Standing,
+    state: State,
+) -> EndpointRecord {
     let mut record = EndpointRecord {
         address: place.address,
         service_id: task.service_id.clone(),
-        node,
+        node: node.number,
+        recipient: if node.checks_recipients { recipient(owner(task)) } else { 0 },
         state: state.into(),
         ..EndpointRecord::default()
     };
@@ -72,6 +81,14 @@ pub(super) fn endpoint(task: &Task, place: &Place<'_>, node: u32, state: State) 
         }
     }
     record
+}
+
+/// The ID of the task's service, or of the container that it attaches.
+fn owner(task: &Task) -> &str {
+    match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
+        Some(Runtime::Attachment(attachment)) => &attachment.container_id,
+        _ => &task.service_id,
+    }
 }
 
 /// The IDs of the networks that a service is on, given that of the ingress network.

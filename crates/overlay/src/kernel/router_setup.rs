@@ -45,17 +45,18 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
     };
     netns::run_in(path, || {
         let mut netlink = Netlink::open()?;
-        nft::apply(&ruleset::router(definition))?;
+        let load_rules = || nft::apply(&(ruleset::router(definition) + &ruleset::arrivals()));
         if netlink.link_alias(TUNNEL)? == Some(tunnel.description())
             && faults::of_router(definition, tunnel)?.is_empty()
         {
-            return Ok(());
+            return Ok(load_rules()?);
         }
         configure(definition)?;
         netlink.delete_link(TUNNEL)?;
         let link = NewLink { name: TUNNEL, mac: tunnel.own.mac(), netns: namespace.as_raw_fd() };
         let Tunnel { vni, port, local, mtu, .. } = *tunnel;
         outside.add_vxlan(&Vxlan { link, vni, port, local, mtu })?;
+        load_rules()?;
         // The device opens its socket when it starts.
         let index = netlink.start_link(TUNNEL).map_err(|error| match error {
             swarm_network::Error::Netlink { source, .. }

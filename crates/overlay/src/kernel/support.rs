@@ -91,6 +91,6 @@ fn try_parts(path: &Path) -> Result<(), String> {
         is_encrypted: false,
         mtu: None,
     };
-    let script = ruleset::router(&definition) + &ruleset::return_path();
+    let script = ruleset::router(&definition) + &ruleset::arrivals() + &ruleset::return_path();
     nft::apply(&script).map_err(lacks("nftables with NAT, zones and the family netdev"))
 }

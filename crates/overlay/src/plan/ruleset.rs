@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use super::balancing::INDEX_BITS_MAX;
 use super::senders::Scope;
 use super::sets::{
-    BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS,
-    SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE, ZONES,
+    ARRIVALS_TABLE, BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS,
+    PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -36,12 +36,15 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
-    pairs.chain(others.iter().copied()).collect()
+    pairs.chain(others.iter().copied()).chain([RECIPIENTS]).collect()
 }
 
 /// The rules of a router.
 pub(crate) fn router(definition: &Definition) -> String {
-    let mut script = Script::new(TABLE, sets(definition).into_iter().filter(|set| *set != NODES));
+    let mut script = Script::new(
+        TABLE,
+        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS].contains(set)),
+    );
     let policy = if definition.is_ingress { "drop" } else { "accept" };
     script.hook("balance", "nat hook prerouting priority -100", "accept");
     script.hook("forward", "filter hook forward priority 0", policy);
@@ -58,6 +61,18 @@ pub(crate) fn router(definition: &Definition) -> String {
         false => script.virtual_ips(definition),
     }
     script.text
+}
+
+/// The rule that accepts the frames for this node's containers. The kernel drops other frames that do not have the
+/// tunnel's own address. The tunnel must exist.
+pub(crate) fn arrivals() -> String {
+    let table = format!("netdev {ARRIVALS_TABLE}");
+    format!(
+        "add table {table}\nflush table {table}\n{}\
+         add chain {table} arrivals {{ type filter hook ingress device \"{TUNNEL}\" priority 0; policy accept; }}\n\
+         add rule {table} arrivals ether daddr set ether daddr map @recipients meta pkttype set host\n",
+        RECIPIENTS.declaration()
+    )
 }
 
 /// The rule that sends an answer to the node where its connection came in. It refers to links by their indexes, so this

@@ -9,6 +9,8 @@ use super::entry::{Entry, Key, Value};
 
 /// The name of the tables in a router.
 pub(crate) const TABLE: &str = "swarm";
+/// The name of a router's table for the frames that arrive through its tunnel.
+pub(crate) const ARRIVALS_TABLE: &str = "swarm-arrivals";
 /// The names of the tables in the host's namespace.
 pub(crate) const HOST_TABLE: &str = "swarm-ingress";
 pub(crate) const VXLAN_TABLE: &str = "swarm-vxlan";
@@ -47,6 +49,13 @@ pub(crate) const MARKS: Set = Shape::new(["marks"; 2], &[Type::Mac], &[Type::Mar
 pub(crate) const NODES: Set =
     Shape { family: Family::Netdev, ..Shape::new(["nodes"; 2], &[Type::Mark], &[Type::Mac]) }
         .of(false);
+/// For the Ethernet address under which other nodes send to a container here: the one that stands for it as a next hop.
+pub(crate) const RECIPIENTS: Set = Shape {
+    family: Family::Netdev,
+    table: ARRIVALS_TABLE,
+    ..Shape::new(["recipients"; 2], &[Type::Mac], &[Type::Mac])
+}
+.of(false);
 /// In the host's namespace: the published ports.
 pub(crate) const PORTS: Set =
     Shape { table: HOST_TABLE, ..Shape::new(["ports"; 2], &[Type::Protocol, Type::Port], &[]) }

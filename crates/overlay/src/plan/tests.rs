@@ -5,7 +5,7 @@ use proptest::test_runner::{Config, RngSeed};
 use swarm_network::conntrack::Flow;
 use swarm_network::{Attachment, MacAddress};
 use swarm_proto::endpoints::{Frame, NetworkUpdate, ServiceRecord};
-use swarm_proto::network::VNI_OPTION;
+use swarm_proto::network::{VNI_OPTION, recipient};
 use swarm_proto::v1::port_config::Protocol;
 use swarm_proto::v1::{Driver, IpamConfig, IpamOptions, Network, NetworkSpec, PortConfig};
 
@@ -167,6 +167,25 @@ fn differences_are_sentences() {
 }
 
 #[test]
+fn a_node_accepts_only_what_is_sent_to_the_present_holder_of_an_address() {
+    let sent = |of: u8| {
+        let record = EndpointRecord {
+            recipient: recipient(&service(of).id),
+            ..endpoint(5, of, 2, State::Serving)
+        };
+        let entries =
+            planned(snapshot(network(false, false), vec![record]), &Locals::new(), all_entries);
+        match entries[&Key::Neighbour(TUNNEL.into(), address(5).into())] {
+            Value::Mac(mac) => Key::Element(sets::RECIPIENTS, mac.0.into()),
+            ref other => panic!("{other:?}"),
+        }
+    };
+    let frame = snapshot(network(false, false), vec![endpoint(5, 1, 1, State::Serving)]);
+    let accepted = planned(frame, &[local(5, None)].into(), all_entries);
+    assert!(accepted.contains_key(&sent(1)) && !accepted.contains_key(&sent(2)));
+}
+
+#[test]
 fn only_flows_to_a_lost_backend_are_stale() {
     for (is_ingress, frontend) in [(false, "10.0.0.101:80"), (true, "169.254.254.2:8001")] {
         let entries = |lasts: &[u8]| {
@@ -199,7 +218,9 @@ fn answering_ports_form_ranges() {
 
 fn change() -> impl Strategy<Value = Frame> {
     let state = prop_oneof![Just(State::Starting), Just(State::Serving), Just(State::Draining)];
-    let endpoints = (2..9u8, 1..4u8, 1..5u32, state).prop_map(|(a, b, c, d)| endpoint(a, b, c, d));
+    let endpoints = (2..9u8, 1..4u8, 1..5u32, state, 0..3u64).prop_map(|(a, b, c, d, owner)| {
+        EndpointRecord { recipient: owner << 32, ..endpoint(a, b, c, d) }
+    });
     let some = |range: std::ops::Range<u8>| proptest::collection::vec(range, 0..2);
     let parts = (proptest::collection::vec(endpoints, 0..4), some(2..9), some(1..4), some(1..4));
     (parts, some(2..5), some(2..5)).prop_map(|((endpoints, gone, set, unset), joined, left)| {

@@ -16,7 +16,7 @@ use crate::kernel::router::Router;
 use crate::local::Locals;
 use crate::node_number::NodeNumber;
 use crate::plan::entry::compare;
-use crate::plan::sets::TABLE;
+use crate::plan::sets::{ARRIVALS_TABLE, TABLE};
 use crate::plan::{Plan, ruleset};
 use crate::view::View;
 use crate::{Error, Result};
@@ -99,6 +99,7 @@ fn fixed_parts(router: &Router, locals: &Locals) -> Result<Vec<String>> {
     let Router { definition, tunnel, .. } = router;
     let mut found = netns::run_in(&router.netns, || -> Result<_> {
         let mut found = faults::of_rules(Family::Inet, TABLE, &ruleset::router(definition))?;
+        found.extend(faults::of_rules(Family::Netdev, ARRIVALS_TABLE, &ruleset::arrivals())?);
         found.extend(faults::of_router(definition, tunnel)?);
         let mut netlink = Netlink::open()?;
         for local in locals.values() {

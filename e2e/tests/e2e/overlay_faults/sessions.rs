@@ -1,5 +1,7 @@
 //! Nodes and managers that know different things.
 
+use std::time::Duration;
+
 use swarm_e2e::{await_nodes, await_spread, can_run};
 use swarm_testkit::Engine;
 
@@ -48,4 +50,33 @@ fn after_a_restore_the_managers_learn_what_has_changed_on_a_worker() {
         ensure(found.as_ref().is_ok_and(|found| found.len() == 1), || format!("{found:?}"))
     });
     caller.await_answer(([10, 9, 0, 99], 80));
+}
+
+#[test]
+fn a_node_without_its_daemon_reaches_no_other_service_at_a_reused_address() {
+    if !can_run() {
+        return;
+    }
+    // The gateway, two callers and a virtual IP leave two addresses for tasks.
+    let mut site = Site::start(1, 1, "--subnet 10.9.0.0/29");
+    let here = "--constraint node.role==manager";
+    create(&site.cluster[0], "shop", &format!("{here} -p 8080:80"));
+    let shop = site.await_service("shop", 1);
+    site.cluster[1].kill();
+    site.run("service scale --detach shop=0");
+    create(&site.cluster[0], "billing", &format!("{here} --endpoint-mode dnsrr --replicas 2"));
+    let reused = (shop.addresses()[0], 80);
+    eventually(|| {
+        let answer = site.callers[0].with_timeout(Duration::from_secs(1)).ask(reused);
+        ensure(answer.as_ref().is_ok_and(|it| it.host.starts_with("billing")), || {
+            format!("{answer:?}")
+        })
+    });
+    let stale = site.callers[1].with_timeout(Duration::from_secs(1));
+    for to in [reused, (shop.vip, 80)] {
+        stale.ask(to).expect_err("billing must not answer");
+        stale.udp(to).and_then(|socket| socket.ask(1)).expect_err("billing must not answer");
+    }
+    site.cluster[1].restart();
+    assert!(site.callers[1].await_answer(reused).host.starts_with("billing"));
 }

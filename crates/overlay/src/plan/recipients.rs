@@ -1,0 +1,57 @@
+//! Keeps a packet from reaching a later holder of its address.
+//!
+//! A node that is away from its managers keeps its routes, and the managers give the addresses to others. So a packet in
+//! the tunnel has an Ethernet address that stands for both its IP address and its service. A router accepts only those of
+//! its own containers.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use swarm_network::MacAddress;
+use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::network::recipient;
+
+use super::entry::{Entry, Key, Value};
+use super::sets::{Field, RECIPIENTS};
+use super::{Plan, TUNNEL};
+use crate::local::Local;
+use crate::node_number::NodeNumber;
+
+/// How the Ethernet address begins that stands for a container as a next hop. Its IPv4 address follows.
+pub(super) const NEXT_HOP_PREFIX: u16 = 0x0353;
+
+impl Plan<'_> {
+    /// The entries that lead to an endpoint on another node.
+    pub(super) fn remote_entries(&self, record: &EndpointRecord) -> Vec<Entry> {
+        let node = NodeNumber::of(record.node);
+        let addresses = self.definition.addresses(record.address.into());
+        let Some(end) = self.tunnel_end(node).filter(|_| record.recipient != 0) else {
+            let hop = |ip: IpAddr| Value::Hop(TUNNEL.into(), Some(node.next_hop(ip.is_ipv6())));
+            return addresses.map(|ip| (Key::Route(ip), hop(ip))).collect();
+        };
+        let mac = mac(record.recipient, record.address.into());
+        let entries = addresses.flat_map(|ip| {
+            [
+                (Key::Neighbour(TUNNEL.into(), ip), Value::Mac(mac)),
+                (Key::Route(ip), Value::Hop(TUNNEL.into(), None)),
+            ]
+        });
+        entries.chain([(Key::TunnelEnd(mac), Value::Address(end))]).collect()
+    }
+}
+
+/// The entry that lets the packets for a container of this node in. It does not depend on the record's `recipient`, which
+/// an older leader leaves out while other nodes still use it.
+pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> Entry {
+    let service = record.map(|record| &record.service_id).filter(|id| !id.is_empty());
+    let address = local.attachment.ipv4;
+    let own = mac(recipient(service.unwrap_or(&local.container_id)), address);
+    let [high, low] = NEXT_HOP_PREFIX.to_be_bytes();
+    let [a, b, c, d] = address.octets();
+    RECIPIENTS.element(&[Field::Mac(own)], &[Field::Mac(MacAddress([high, low, a, b, c, d]))])
+}
+
+/// The first byte ends in 0b110: a local unicast address, unlike that of any node. That leaves 45 bits.
+fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
+    let [_, _, first, b, c, d, e, f] = (recipient ^ u64::from(address.to_bits())).to_be_bytes();
+    MacAddress([first & 0xf8 | 0b110, b, c, d, e, f])
+}
