@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 16] = [
     "swarmkit/watch.proto",
     "swarm/absences.proto",
     "swarm/endpoints.proto",
+    "swarm/liveness.proto",
     "swarm/load.proto",
     "swarm/tunnels.proto",
 ];

@@ -6,6 +6,7 @@ pub(crate) mod faults;
 pub(crate) mod host;
 pub(crate) mod router;
 mod router_setup;
+pub(crate) mod sockets;
 pub(crate) mod support;
 pub(crate) mod tunnel;
 pub(crate) mod vxlan_filter;

@@ -2,17 +2,19 @@
 //!
 //! ```text
 //! frames from the managers ──> View ──> plan ──> entries ──> kernel (routes, neighbours, nftables elements)
-//! containers that attach ────> Locals ──┘  └───> records ──> DNS server
+//! containers that attach ────> Locals ──┤  └───> records ──> DNS server
+//! probes and answers ──> Suspensions ───┘
 //! ```
 //!
 //! Each network has a *router* on each node that needs it: a network namespace with a VXLAN device and one link to
-//! each container. Its packet rules never change; only the elements of their maps do. `view` and `plan` are pure.
+//! each container. Its packet rules never change; only the elements of their maps do. `view`, `liveness` and `plan` are pure.
 //! `docs/decisions/0005-overlay-networks.md` describes the path of a packet.
 
 mod definition;
 mod error;
 mod journal;
 mod kernel;
+mod liveness;
 mod local;
 mod node_number;
 mod overlays;
@@ -22,6 +24,7 @@ mod probe;
 mod shared;
 mod state;
 mod summary;
+mod suspensions;
 mod view;
 
 pub use error::Error;

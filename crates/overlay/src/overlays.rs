@@ -1,5 +1,7 @@
 //! The handle of a node's overlay networks. It runs one change at a time, each to its end even if its caller gives up.
 
+mod watcher;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -262,6 +264,7 @@ impl Overlays {
             if state.has_failures() {
                 inner.failed.notify_one();
             }
+            watcher::ensure(&inner, &mut state);
             inner.changed.send_replace(());
             Ok(result)
         };

@@ -9,7 +9,7 @@ pub(crate) mod ruleset;
 pub(crate) mod senders;
 pub(crate) mod sets;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,6 +20,7 @@ use swarm_proto::endpoints::{EndpointRecord, Peer};
 use crate::definition::Definition;
 use crate::local::{Local, Locals};
 use crate::node_number::NodeNumber;
+use crate::suspensions::Suspended;
 use crate::view::{NetworkView, Part};
 pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Entry, Key, Value};
@@ -37,6 +38,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) network: &'a NetworkView,
     pub(crate) locals: &'a Locals,
+    pub(crate) suspended: Suspended<'a>,
 }
 
 impl<'a> Plan<'a> {
@@ -127,13 +129,18 @@ impl<'a> Plan<'a> {
 
     /// The endpoints of a service that get new connections, by address.
     pub(crate) fn serving(&self, service: &str) -> Vec<&'a EndpointRecord> {
-        self.network.endpoints_of(service).filter(|record| self.is_serving(record)).collect()
+        let mut serving =
+            self.network.endpoints_of(service).filter(|record| self.is_serving(record)).collect();
+        if !service.is_empty() {
+            self.suspended.keep_reachable(&mut serving);
+        }
+        serving
     }
 
     /// The node knows its own containers better than the managers do, whom it may be unable to reach.
     fn is_serving(&self, record: &EndpointRecord) -> bool {
         if NodeNumber::of(record.node) != self.own {
-            return record.state() == State::Serving;
+            return record.state() == State::Serving && !self.suspended.has_ended(record);
         }
         self.locals.get(&record.address.into()).is_some_and(|local| match record.state() {
             State::Starting => local.is_ready == Some(true),

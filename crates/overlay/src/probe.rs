@@ -1,11 +1,14 @@
 //! The frames that routers exchange through their tunnels. Pure.
 //!
 //! A probe is an ARP request for an address that every router has. The other node's kernel answers it, so the answer
-//! depends neither on a daemon nor on its version.
+//! depends neither on a daemon nor on its version. Messages between daemons are ARP packets too, so that one socket serves both.
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use prost::Message as _;
 use swarm_network::MacAddress;
+use swarm_proto::liveness::Message;
+use swarm_proto::liveness::message::Kind;
 
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
@@ -19,6 +22,8 @@ const ETHERNET_BYTES: usize = 14;
 const ARP: [u8; 8] = [8, 6, 0, 1, 8, 0, 6, 4];
 const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
+/// RFC 5494 leaves this operation to experiments, and the kernel ignores it. The message follows the addresses.
+const MESSAGE: u16 = 24;
 
 /// The size of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +38,7 @@ pub(crate) enum Size {
 pub(crate) enum Received {
     /// The answer to a probe.
     Echo(Size),
+    Message(Kind),
 }
 
 /// A probe from one node's router to another's.
@@ -59,14 +65,21 @@ pub(crate) fn probe(
     frame
 }
 
+/// A message from one node's daemon to another's.
+pub(crate) fn message(from: NodeNumber, to: NodeNumber, kind: Kind) -> Vec<u8> {
+    let header = frame(from, to, MESSAGE, Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED);
+    [header, Message { kind: Some(kind) }.encode_to_vec()].concat()
+}
+
 /// The sender and the content of a frame, if it is meant for this node.
 pub(crate) fn parse(own: NodeNumber, frame: &[u8]) -> Option<(NodeNumber, Received)> {
     let (source, rest) = frame.strip_prefix(&own.mac().0)?.split_first_chunk()?;
     let (operation, rest) = rest.strip_prefix(&ARP)?.split_first_chunk()?;
-    let (addresses, _) = rest.split_first_chunk::<20>()?;
+    let (addresses, payload) = rest.split_first_chunk::<20>()?;
     let received = match u16::from_be_bytes(*operation) {
         REPLY if addresses.ends_with(&[0; 4]) => Received::Echo(Size::Small),
         REPLY => Received::Echo(Size::Full),
+        MESSAGE => Received::Message(Message::decode(payload).ok()?.kind?),
         _ => return None,
     };
     Some((NodeNumber::of_mac(MacAddress(*source))?, received))

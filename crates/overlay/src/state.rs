@@ -5,6 +5,7 @@
 mod attach;
 mod check;
 mod surveys;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -25,6 +26,7 @@ use crate::kernel::vxlan_filter::VxlanFilter;
 use crate::local::{self, Locals};
 use crate::plan::Plan;
 use crate::shared::Shared;
+use crate::suspensions::Suspensions;
 use crate::view::{Changes, Outdated, Part, View, is_valid_id};
 use crate::{Error, Result, Summary, error};
 
@@ -34,6 +36,9 @@ pub(crate) struct State {
     folder: PathBuf,
     journal: Journal,
     view: View,
+    suspensions: Suspensions,
+    /// Whether the thread of the module `overlays::watcher` runs.
+    pub(crate) is_watched: bool,
     pub(crate) shared: Shared,
     routers: BTreeMap<String, Router>,
     host: Option<Host>,
@@ -67,6 +72,8 @@ impl State {
             folder,
             journal,
             view,
+            suspensions: Suspensions::default(),
+            is_watched: false,
             shared,
             routers,
             host,
@@ -98,6 +105,7 @@ impl State {
     pub(crate) fn apply(&mut self, frame: Frame) {
         self.has_left = false;
         let changes = self.journal.apply(&mut self.view, frame);
+        self.suspensions.follow(&self.view);
         self.reconcile(changes);
     }
 
@@ -128,11 +136,11 @@ impl State {
 
     pub(crate) fn summary(&self, id: &str) -> Option<Summary> {
         let locals = self.shared.locals(id);
-        plan(&self.view, id, &self.routers.get(id)?.definition, &locals)
+        plan(&self.view, &self.suspensions, id, &self.routers.get(id)?.definition, &locals)
             .map(|plan| Summary::of(&plan))
     }
 
-    fn reconcile(&mut self, changes: Changes) {
+    pub(crate) fn reconcile(&mut self, changes: Changes) {
         // Removals come first, since a new network may have the identifier of an old one.
         let (unused, used): (Vec<_>, Vec<_>) =
             changes.0.into_iter().partition(|(id, _)| self.is_unused(id));
@@ -176,7 +184,9 @@ impl State {
     fn update(&mut self, id: &str, parts: &BTreeSet<Part>) -> Result<()> {
         let Some(router) = self.routers.get_mut(id) else { return self.synchronize(id) };
         let (definition, locals) = (router.definition.clone(), self.shared.locals(id));
-        let Some(plan) = plan(&self.view, id, &definition, &locals) else { return Ok(()) };
+        let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
+            return Ok(());
+        };
         if !plan.network.is_retired {
             encrypt(&mut self.encryption, &self.view, &definition)?;
         }
@@ -193,7 +203,9 @@ impl State {
     fn synchronize(&mut self, id: &str) -> Result<()> {
         let Some(network) = self.view.networks.get(id) else { return Ok(()) };
         let (definition, locals) = (Definition::of(&network.definition)?, self.shared.locals(id));
-        let Some(plan) = plan(&self.view, id, &definition, &locals) else { return Ok(()) };
+        let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
+            return Ok(());
+        };
         let change = plan.zone_change(id, &plan.parts());
         self.zone_changes.push(ZoneChange { is_complete: true, removed: Vec::new(), ..change });
         let tunnel = encrypt(&mut self.encryption, &self.view, &definition)
@@ -222,7 +234,10 @@ impl State {
         let (Some(router), locals) = (self.routers.get(id), self.shared.locals(id)) else {
             return Ok(());
         };
-        let Some(plan) = plan(&self.view, id, &router.definition, &locals) else { return Ok(()) };
+        let Some(plan) = plan(&self.view, &self.suspensions, id, &router.definition, &locals)
+        else {
+            return Ok(());
+        };
         let is_own = self.host.as_ref().is_none_or(|host| host.netns == router.netns);
         let ports = if self.is_ingress_closed { BTreeSet::new() } else { plan.ports() };
         match &mut self.host {
@@ -272,12 +287,14 @@ impl State {
 
 fn plan<'a>(
     view: &'a View,
+    suspensions: &'a Suspensions,
     id: &str,
     definition: &'a Definition,
     locals: &'a Locals,
 ) -> Option<Plan<'a>> {
     let network = view.networks.get(id)?;
-    Some(Plan { own: view.own, peers: &view.peers, definition, network, locals })
+    let suspended = suspensions.on(id, definition.path());
+    Some(Plan { own: view.own, peers: &view.peers, definition, network, locals, suspended })
 }
 
 /// Makes WireGuard follow the peers if the network is encrypted, and returns the namespace where its tunnel ends.

@@ -187,6 +187,11 @@ impl NetworkView {
         self.by_node.range(all).filter_map(|(_, address)| self.endpoints.get(address))
     }
 
+    /// The lowest node from this number on that has an endpoint.
+    pub(crate) fn first_node_from(&self, node: NodeNumber) -> Option<NodeNumber> {
+        self.by_node.range((node, Ipv4Addr::UNSPECIFIED)..).next().map(|(node, _)| *node)
+    }
+
     pub(crate) fn has_endpoints_on(&self, node: NodeNumber) -> bool {
         self.endpoints_on(node).next().is_some()
     }

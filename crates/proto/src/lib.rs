@@ -49,6 +49,9 @@ mod swarm {
     pub mod absences {
         tonic::include_proto!("swarm.absences.v1");
     }
+    pub mod liveness {
+        tonic::include_proto!("swarm.liveness.v1");
+    }
     pub mod load {
         tonic::include_proto!("swarm.load.v1");
 
@@ -69,6 +72,9 @@ pub use swarm::v1 as endpoints;
 
 /// Our own protocol for nodes that are about to go away, package `swarm.absences.v1`.
 pub use swarm::absences;
+
+/// What nodes tell each other of their tasks, package `swarm.liveness.v1`.
+pub use swarm::liveness;
 
 /// Our own protocol for the load of tasks, package `swarm.load.v1`.
 pub use swarm::load;

@@ -37,6 +37,13 @@ impl PrivateKey {
         PublicKey::from(&self.secret()).to_bytes()
     }
 
+    /// A secret that only this node and the owner of a public key can compute; `None` if that is no usable key.
+    pub fn shared_secret(&self, public_key: &[u8]) -> Option<[u8; 32]> {
+        let other = PublicKey::from(<[u8; 32]>::try_from(public_key).ok()?);
+        let shared = self.secret().diffie_hellman(&other);
+        shared.was_contributory().then(|| shared.to_bytes())
+    }
+
     pub(crate) fn generate() -> Self {
         Self(rand::random())
     }

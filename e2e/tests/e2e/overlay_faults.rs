@@ -16,6 +16,7 @@ mod paths;
 mod redeploys;
 mod restarts;
 mod sessions;
+mod suspensions;
 mod updates;
 
 /// Reads a setting of a long run from the environment.

@@ -1,6 +1,7 @@
 //! A network's router: reads its entries, and changes them by difference.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use swarm_network::netlink::{MAIN_TABLE, Neighbour, NeighbourTable, Netlink, Route, link_name};
@@ -20,6 +21,8 @@ use crate::view::Part;
 #[derive(Debug)]
 pub(crate) struct Router {
     pub(crate) netns: PathBuf,
+    /// Tells the namespace from an earlier one at the same path.
+    pub(crate) inode: u64,
     pub(crate) definition: Definition,
     pub(crate) tunnel: Tunnel,
     /// These connections stay in the router's namespace, whichever thread uses them.
@@ -38,7 +41,8 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let (netlink, elements) = (netlink?, elements?);
         let (links, entries) = Default::default();
-        Ok(Self { netns, definition, tunnel, netlink, elements, links, entries })
+        let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
+        Ok(Self { netns, inode, definition, tunnel, netlink, elements, links, entries })
     }
 
     /// Removes whatever exists of a router.
@@ -70,6 +74,11 @@ impl Router {
     pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> Result<()> {
         let old = parts.iter().filter_map(|part| self.entries.remove(part)).flatten().collect();
         self.replan(plan, parts, old)
+    }
+
+    /// The index of the tunnel, if it exists.
+    pub(crate) fn tunnel_index(&self) -> Option<u32> {
+        self.links.get(TUNNEL).copied()
     }
 
     /// Starts to use a new link to a container.

@@ -23,7 +23,7 @@ pub struct Support {
     pub ipv6_error: String,
     /// For encrypted ones.
     pub encryption_error: String,
-    /// The public key for encrypted networks; empty if the machine can't run them.
+    /// The public key for encrypted networks, and for what the node says of its tasks; empty if it has none.
     pub wireguard_key: Vec<u8>,
 }
 
@@ -48,10 +48,8 @@ impl Support {
         let tried = made.and_then(|()| netns::run_in(&path, || try_parts(&path)));
         let _ = netns::remove(&path);
         let has_ipv6 = sysctl::exists("ipv6");
-        let key = swarm_wireguard::check_support().and_then(|()| {
-            PrivateKey::load_or_create(key_path)
-                .map_err(|error| format!("no key for WireGuard: {error}"))
-        });
+        let key = PrivateKey::load_or_create(key_path)
+            .map_err(|error| format!("no key for WireGuard: {error}"));
         Self {
             overlay_error: tried
                 .map_err(|error| causes(&error))
@@ -60,7 +58,7 @@ impl Support {
                 .unwrap_or_default(),
             ipv6_error: if has_ipv6 { "" } else { "the kernel has no IPv6" }.to_owned(),
             wireguard_key: key.iter().flat_map(PrivateKey::public_key).collect(),
-            encryption_error: key.err().unwrap_or_default(),
+            encryption_error: swarm_wireguard::check_support().and(key).err().unwrap_or_default(),
         }
     }
 }

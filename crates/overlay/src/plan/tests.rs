@@ -12,15 +12,16 @@ use swarm_proto::v1::{Driver, IpamConfig, IpamOptions, Network, NetworkSpec, Por
 use super::entry::{Entries, compare};
 use super::*;
 use crate::journal::Journal;
+use crate::suspensions::Suspensions;
 use crate::view::{Outdated, View};
 
-const ID: &str = "net";
+pub(crate) const ID: &str = "net";
 
 fn address(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, last)
 }
 
-fn network(ingress: bool, ipv6_enabled: bool) -> Network {
+pub(crate) fn network(ingress: bool, ipv6_enabled: bool) -> Network {
     let config = |(subnet, gateway): (&str, &str)| IpamConfig {
         subnet: subnet.into(),
         gateway: gateway.into(),
@@ -74,7 +75,7 @@ fn peer(number: u32) -> Peer {
     Peer { number, address: format!("192.0.2.{number}"), wireguard_key: Vec::new() }
 }
 
-fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
+pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
     let attachment = Attachment {
         endpoint_id: String::new(),
         ipv4: address(last),
@@ -110,7 +111,14 @@ fn snapshot(definition: Network, endpoints: Vec<EndpointRecord>) -> Frame {
 fn with_plan<T>(view: &View, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -> T {
     let network = &view.networks[ID];
     let definition = &Definition::of(&network.definition).expect("a definition");
-    work(Plan { own: view.own, peers: &view.peers, definition, network, locals })
+    work(Plan {
+        own: view.own,
+        peers: &view.peers,
+        definition,
+        network,
+        locals,
+        suspended: Suspensions::default().on(ID, definition.path()),
+    })
 }
 
 fn all_entries(plan: Plan<'_>) -> Entries {

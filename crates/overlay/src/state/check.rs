@@ -68,7 +68,9 @@ impl State {
         let (id, locals) = (&checked.id, self.shared.locals(&checked.id));
         let Some(network) = view.networks.get(id) else { return Ok(()) };
         let definition = Definition::of(&network.definition)?;
-        let Some(plan) = plan(view, id, &definition, &locals) else { return Ok(()) };
+        let Some(plan) = plan(view, &self.suspensions, id, &definition, &locals) else {
+            return Ok(());
+        };
         if let Some(failure) = self.failures.get(id) {
             return Err(Error::Unavailable(failure.clone()));
         }

@@ -1,0 +1,101 @@
+//! The sockets through which the monitor talks to other nodes: one on the tunnel of each router.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use swarm_base::log::causes;
+use swarm_network::netns;
+use swarm_network::packet::{self, ArpSocket};
+
+use super::router::Router;
+use crate::definition::Path;
+use crate::node_number::NodeNumber;
+use crate::probe::{self, FRAME_BYTES_MAX, Received};
+
+/// The most frames that one step reads from a socket, so that a flood does not hold up changes.
+const FRAMES_MAX: usize = 4096;
+
+/// How long a new encrypted network carries no probes. The other nodes may not have this node's key yet, and WireGuard
+/// repeats a failed handshake only after 5 s.
+const SETTLING: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Sockets {
+    /// By network. A router whose socket can't be opened has none, and its network carries no frames.
+    by_network: BTreeMap<String, (Identity, Option<Link>)>,
+    /// Closing a socket takes milliseconds, which must not be spent while the state is locked.
+    unused: Vec<Link>,
+}
+
+/// The inode of a router's namespace, and the index of its tunnel.
+type Identity = (u64, u32);
+
+#[derive(Debug)]
+pub(crate) struct Link {
+    socket: ArpSocket,
+    opened_at: Instant,
+    has_frames: bool,
+}
+
+impl Sockets {
+    /// Keeps a socket for exactly these routers.
+    pub(crate) fn follow<'a>(
+        &mut self,
+        now: Instant,
+        routers: impl Iterator<Item = (&'a String, &'a Router)>,
+    ) {
+        let mut old = std::mem::take(&mut self.by_network);
+        for (id, router) in routers {
+            let Some(index) = router.tunnel_index() else { continue };
+            let identity = (router.inode, index);
+            if old.get(id).is_some_and(|(known, _)| *known == identity) {
+                self.by_network.extend(old.remove_entry(id));
+                continue;
+            }
+            let socket = netns::run_in(&router.netns, || ArpSocket::open(index)).flatten();
+            let socket = socket.inspect_err(|error| {
+                tracing::warn!(network.id = id, error = causes(error), "can't probe other nodes");
+            });
+            let link = socket.ok().map(|socket| Link { socket, opened_at: now, has_frames: false });
+            self.by_network.insert(id.clone(), (identity, link));
+        }
+        self.unused.extend(old.into_values().filter_map(|(_, link)| link));
+    }
+
+    /// The open sockets, by network.
+    pub(crate) fn links_mut(&mut self) -> impl Iterator<Item = (&String, &mut Link)> {
+        self.by_network.iter_mut().filter_map(|(id, (_, link))| Some((id, link.as_mut()?)))
+    }
+
+    /// Blocks until a frame arrives, or until the deadline.
+    pub(crate) fn wait(&mut self, deadline: Instant) {
+        self.unused.clear();
+        self.poll(deadline.saturating_duration_since(Instant::now()));
+    }
+
+    /// Notes which sockets have frames.
+    pub(crate) fn poll(&mut self, time_max: Duration) {
+        let ready = packet::wait(self.links_mut().map(|(_, link)| &link.socket), time_max);
+        self.links_mut().zip(ready).for_each(|((_, link), is_ready)| link.has_frames = is_ready);
+    }
+}
+
+impl Link {
+    pub(crate) fn is_settled(&self, now: Instant, path: Path) -> bool {
+        path == Path::Plain || now >= self.opened_at + SETTLING
+    }
+
+    pub(crate) fn take_frames(&mut self, own: NodeNumber) -> Vec<(NodeNumber, Received)> {
+        if !std::mem::take(&mut self.has_frames) {
+            return Vec::new();
+        }
+        let mut buffer = [0; FRAME_BYTES_MAX];
+        let next = || self.socket.receive(&mut buffer).map(|frame| probe::parse(own, frame));
+        std::iter::from_fn(next).take(FRAMES_MAX).flatten().collect()
+    }
+
+    pub(crate) fn send(&self, frame: &[u8]) {
+        // A frame that can't be sent is like one that is lost on its way.
+        let _ = self.socket.send(frame);
+    }
+}
