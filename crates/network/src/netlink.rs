@@ -3,6 +3,7 @@
 //! Each request gets its response in well under a millisecond, so there is no event loop. Callers on an async runtime
 //! do all of their work in one blocking task. The messages are those of the `rtnetlink` crate.
 
+mod changes;
 mod lan_links;
 mod routing;
 mod virtual_links;
@@ -30,6 +31,7 @@ use rtnetlink::{
 
 use crate::{Error, MacAddress, Result};
 
+pub use changes::RoutingChanges;
 pub use lan_links::LanKind;
 pub use routing::{MAIN_TABLE, Neighbour, NeighbourTable, Route, Selector};
 pub use virtual_links::{NewLink, Vxlan, delete_link_promptly, link_mtu};

@@ -18,6 +18,7 @@ mod liveness;
 mod local;
 mod node_number;
 mod overlays;
+mod own_routing;
 mod path_check;
 mod plan;
 mod probe;

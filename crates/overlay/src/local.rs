@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use swarm_network::Attachment;
 
+use crate::own_routing::OwnRouting;
 use crate::{Result, error};
 
 /// The version of the format. Files with another version are ignored.
@@ -32,6 +33,11 @@ pub(crate) struct Local {
     /// know yet.
     #[serde(default)]
     pub(crate) is_ready: Option<bool>,
+    /// The container's network namespace. None if an older daemon has connected it.
+    #[serde(default)]
+    pub(crate) netns: Option<PathBuf>,
+    #[serde(default)]
+    pub(crate) routing: OwnRouting,
 }
 
 impl Local {

@@ -1,5 +1,6 @@
 //! The handle of a node's overlay networks. It runs one change at a time, each to its end even if its caller gives up.
 
+mod routing_watch;
 mod watcher;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use crate::path_check::{self, PathReport};
 use crate::shared::Shared;
 use crate::state::State;
 use crate::{Error, Result, Summary, Support};
+use routing_watch::RoutingWatches;
 
 /// How long a container waits until its address is free and its network works.
 const ADDRESS_MAX: Duration = Duration::from_secs(5);
@@ -56,6 +58,7 @@ struct Inner {
     changed: watch::Sender<()>,
     /// Signals that a network has failed.
     failed: Arc<Notify>,
+    routing_watches: RoutingWatches,
 }
 
 impl Overlays {
@@ -72,6 +75,7 @@ impl Overlays {
             support: OnceCell::new(),
             changed: watch::Sender::default(),
             failed: Arc::default(),
+            routing_watches: RoutingWatches::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -87,7 +91,9 @@ impl Overlays {
         self.inner.dns.get_or_init(|| dns);
         tokio::spawn(retry(Arc::downgrade(&self.inner), self.inner.failed.clone()));
         let encryption = Encryption::new(&self.inner.folder, self.inner.key_path.clone(), launch);
-        self.change(move |state| state.restore(&kept, encryption)).await
+        self.change(move |state| state.restore(&kept, encryption)).await?;
+        self.watch_all_routing().await;
+        Ok(())
     }
 
     /// What this machine lacks. The first call starts the probe, which runs to its end even if the caller gives up.
@@ -186,13 +192,20 @@ impl Overlays {
         request: AttachRequest,
     ) -> Result<Attachment> {
         let network = network.to_owned();
-        self.change(move |state| state.attach(&network, address, &request)).await?
+        let container = request.container_id.clone();
+        let netns = request.netns.clone();
+        let attachment =
+            self.change(move |state| state.attach(&network, address, &request)).await??;
+        self.watch_routing(container, netns, false).await;
+        Ok(attachment)
     }
 
     /// Disconnects a container. Does nothing if it is not connected.
     pub async fn detach(&self, network: &str, container: &str) -> Result<()> {
-        let (network, container) = (network.to_owned(), container.to_owned());
-        match self.change(move |state| state.detach(&network, &container)).await? {
+        let (network, id) = (network.to_owned(), container.to_owned());
+        let unused = self.change(move |state| state.detach(&network, &id)).await?;
+        self.unwatch_routing(container);
+        match unused {
             Some(link) => spawn_blocking(|| link.delete()).await.map_err(|_| Error::Interrupted)?,
             None => Ok(()),
         }

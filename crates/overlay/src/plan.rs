@@ -44,7 +44,8 @@ pub(crate) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// All parts of the network.
     pub(crate) fn parts(&self) -> BTreeSet<Part> {
-        let addresses = self.network.endpoints.keys().chain(self.locals.keys());
+        let second = self.locals.values().flat_map(|local| &local.routing.second_addresses);
+        let addresses = self.network.endpoints.keys().chain(self.locals.keys()).chain(second);
         let services = self.network.services.keys().cloned().map(Part::Service);
         let peers = self.peers.keys().copied().map(Part::Peer);
         addresses.copied().map(Part::Endpoint).chain(services).chain(peers).collect()
@@ -103,7 +104,14 @@ impl<'a> Plan<'a> {
                 let entries = addresses.flat_map(|ip| self.local_entries(ip, local, record));
                 entries.chain([recipients::acceptance(local, record)]).collect()
             }
-            (_, None) => Vec::new(),
+            (Some(_), None) => Vec::new(),
+            (None, None) => {
+                let holder = self
+                    .locals
+                    .values()
+                    .find(|local| local.routing.second_addresses.contains(&address));
+                holder.into_iter().flat_map(|local| route_to(address.into(), local)).collect()
+            }
         }
     }
 
@@ -113,11 +121,7 @@ impl<'a> Plan<'a> {
         local: &Local,
         record: Option<&EndpointRecord>,
     ) -> Vec<Entry> {
-        let link = &local.attachment.host_interface;
-        let mut entries = vec![
-            (Key::Neighbour(link.clone(), ip), Value::Mac(local.attachment.mac)),
-            (Key::Route(ip), Value::Hop(link.clone(), None)),
-        ];
+        let mut entries = route_to(ip, local).to_vec();
         if self.definition.is_ingress {
             entries.extend(ingress::task(ip, local, record));
         } else {
@@ -148,4 +152,13 @@ impl<'a> Plan<'a> {
             State::Draining => false,
         })
     }
+}
+
+/// The entries that lead to an address of a container on this node.
+fn route_to(ip: IpAddr, local: &Local) -> [Entry; 2] {
+    let link = &local.attachment.host_interface;
+    [
+        (Key::Neighbour(link.clone(), ip), Value::Mac(local.attachment.mac)),
+        (Key::Route(ip), Value::Hop(link.clone(), None)),
+    ]
 }

@@ -3,6 +3,7 @@
 mod attachable;
 mod ingress;
 mod names;
+mod own_routing;
 mod sctp;
 mod underlay;
 

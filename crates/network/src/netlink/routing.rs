@@ -21,6 +21,9 @@ use crate::{MacAddress, Result};
 /// The routing table that applies unless a rule names another.
 pub const MAIN_TABLE: u8 = 254;
 
+/// Any metric above the default of zero would do.
+const FALLBACK_METRIC: u32 = 1000;
+
 /// A route through a link. Its gateway need not be in a subnet of the link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
@@ -71,6 +74,15 @@ impl Netlink {
     /// Adds a route, or replaces the one to the same destination.
     pub fn set_route(&mut self, route: &Route) -> Result<()> {
         self.change(Message::NewRoute(route.message()), NLM_F_CREATE | NLM_F_REPLACE, || {
+            format!("add a route to {}", route.destination)
+        })
+    }
+
+    /// Adds a route that counts only where another one to the same destination does not.
+    pub fn set_fallback_route(&mut self, route: &Route) -> Result<()> {
+        let mut message = route.message();
+        message.attributes.push(RouteAttribute::Priority(FALLBACK_METRIC));
+        self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
             format!("add a route to {}", route.destination)
         })
     }

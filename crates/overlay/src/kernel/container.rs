@@ -7,23 +7,32 @@ use std::ops::RangeInclusive;
 use std::os::fd::AsRawFd;
 
 use ipnet::{IpNet, Ipv4Net};
-use swarm_network::addresses::host_addresses;
+use swarm_network::addresses::{host_addresses, source_towards};
+use swarm_network::firewall::{Family, rule_counts};
 use swarm_network::netlink::{
     MAIN_TABLE, Neighbour, NeighbourTable, Netlink, NewLink, Route, Selector,
 };
-use swarm_network::{AttachRequest, Attachment, Ipv6Attachment, MacAddress, netns, sysctl};
+use swarm_network::{AttachRequest, Attachment, Ipv6Attachment, MacAddress, netns, nft, sysctl};
 
 use super::GATEWAY_MAC;
 use super::router::Router;
 use super::router_setup::add_default_route;
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
-use crate::plan::ruleset::LINK_PREFIX;
+use crate::own_routing::Observation;
+use crate::plan::ruleset::{self, LINK_PREFIX};
+use crate::plan::sets::ANSWERS_TABLE;
 use crate::{Error, Result};
 
 /// A task's routing table for answers to the clients of ingress ports, and the priority of the first rule for it.
 const INGRESS_TABLE: u8 = 83;
 const INGRESS_PRIORITY: u32 = 83;
+
+/// The bit in the mark of a forwarded answer. Kubernetes, Tailscale and WireGuard use lower ones.
+const ANSWER_MARK: u32 = 1 << 30;
+
+/// An address outside that is reserved for documentation, so that only a default route leads to it.
+const OUTSIDE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 83);
 
 /// What a container gets.
 pub(crate) fn attachment(
@@ -69,6 +78,11 @@ pub(crate) fn connect(
     )?;
     router.start_link(&attachment.host_interface)?;
     let definition = &router.definition;
+    if !definition.is_ingress {
+        // The router answers ARP for other containers, by default after a random delay of up to 0.8 s.
+        let delay = format!("ipv4/neigh/{}/proxy_delay", attachment.host_interface);
+        netns::run_in(&router.netns, || sysctl::set_if_present(&delay, "0"))??;
+    }
     netns::run_in(&request.netns, || {
         let mut netlink = Netlink::open()?;
         let link = add_addresses(&mut netlink, request, attachment)?;
@@ -77,8 +91,72 @@ pub(crate) fn connect(
         }
         route_answers(&mut netlink, link, attachment, answering_ports)?;
         let addresses = host_addresses()?.into_iter().filter(|own| own.interface != "lo");
-        Ok(addresses.map(|own| own.address).collect())
+        let addresses: Vec<IpNet> = addresses.map(|own| own.address).collect();
+        route_gateway(&mut netlink, link, definition, attachment, &addresses)?;
+        Ok(addresses)
     })?
+}
+
+/// Reads what the container in the calling thread's namespace has done to its routing. Sends no packet.
+pub(crate) fn observe() -> Result<Observation> {
+    let addresses = host_addresses()?.into_iter().filter_map(|own| match own.address.addr() {
+        IpAddr::V4(address) => Some(address).filter(|address| !address.is_loopback()),
+        IpAddr::V6(_) => None,
+    });
+    // The first rule is the kernel's, for local addresses.
+    let tables = Netlink::open()?.tables_with_rule(false)?;
+    Ok(Observation {
+        addresses: addresses.collect(),
+        way_out: source_towards(OUTSIDE.into()),
+        has_earlier_rule: tables.get(1) != Some(&INGRESS_TABLE),
+    })
+}
+
+/// Makes the task in the calling thread's namespace send the answers of its guests through the ingress network. They get the
+/// task's address only after they were routed, so their connection must decide the route.
+pub(crate) fn route_forwarded_answers(own: &Attachment) -> Result<()> {
+    if rule_counts(Family::Inet, ANSWERS_TABLE)?.is_some_and(|chains| !chains.is_empty()) {
+        return Ok(());
+    }
+    // The strict check would drop a client's packet once its destination is the guest.
+    sysctl::set(&format!("ipv4/conf/{}/rp_filter", own.interface), "2")?;
+    let mut netlink = Netlink::open()?;
+    for address in own.addresses() {
+        netlink.add_rule(
+            address.is_ipv6(),
+            INGRESS_PRIORITY,
+            &Selector::MarkBit(ANSWER_MARK),
+            INGRESS_TABLE,
+        )?;
+    }
+    Ok(nft::apply(&ruleset::forwarded_answers(&own.addresses(), ANSWER_MARK))?)
+}
+
+/// VPN clients and their firewalls leave the routes to local addresses alone. So a task with one can answer connections
+/// that come from the ingress network's gateway.
+fn route_gateway(
+    netlink: &mut Netlink,
+    link: u32,
+    definition: &Definition,
+    own: &Attachment,
+    addresses: &[IpNet],
+) -> Result<()> {
+    for is_ipv6 in definition.families() {
+        let address = definition.gateway(is_ipv6);
+        let mut others = addresses.iter().filter(|other| !own.addresses().contains(&other.addr()));
+        if others.any(|other| other.contains(&address)) {
+            continue;
+        }
+        netlink
+            .set_neighbour(NeighbourTable::Ip, &Neighbour { link, address, mac: GATEWAY_MAC })?;
+        netlink.set_route(&Route {
+            destination: address.into(),
+            link,
+            gateway: None,
+            table: MAIN_TABLE,
+        })?;
+    }
+    Ok(())
 }
 
 fn add_addresses(netlink: &mut Netlink, request: &AttachRequest, own: &Attachment) -> Result<u32> {
@@ -112,6 +190,15 @@ fn add_routes(
             .set_neighbour(NeighbourTable::Ip, &Neighbour { link, address, mac: GATEWAY_MAC })?;
         let (destination, gateway) = (subnet.trunc(), Some(address));
         netlink.set_route(&Route { destination, link, gateway, table: MAIN_TABLE })?;
+        // The kernel accepts another container as a gateway only if a route says that it is on the link.
+        if address.is_ipv4() {
+            netlink.set_fallback_route(&Route {
+                destination,
+                link,
+                gateway: None,
+                table: MAIN_TABLE,
+            })?;
+        }
     }
     Ok(())
 }

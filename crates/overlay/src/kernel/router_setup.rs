@@ -45,18 +45,17 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
     };
     netns::run_in(path, || {
         let mut netlink = Netlink::open()?;
-        let load_rules = || nft::apply(&(ruleset::router(definition) + &ruleset::arrivals()));
         if netlink.link_alias(TUNNEL)? == Some(tunnel.description())
             && faults::of_router(definition, tunnel)?.is_empty()
         {
-            return Ok(load_rules()?);
+            return load_rules(definition);
         }
         configure(definition)?;
         netlink.delete_link(TUNNEL)?;
         let link = NewLink { name: TUNNEL, mac: tunnel.own.mac(), netns: namespace.as_raw_fd() };
         let Tunnel { vni, port, local, mtu, .. } = *tunnel;
         outside.add_vxlan(&Vxlan { link, vni, port, local, mtu })?;
-        load_rules()?;
+        load_rules(definition)?;
         // The device opens its socket when it starts.
         let index = netlink.start_link(TUNNEL).map_err(|error| match error {
             swarm_network::Error::Netlink { source, .. }
@@ -77,6 +76,17 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
         // The description marks the router as complete.
         Ok(netlink.set_link_alias(index, &tunnel.description())?)
     })?
+}
+
+/// A kernel that lacks the ARP family or `dup` has everything but containers as gateways.
+fn load_rules(definition: &Definition) -> Result<()> {
+    let required = ruleset::router(definition) + &ruleset::arrivals();
+    let Err(error) = nft::apply(&(required.clone() + &ruleset::next_hops(definition))) else {
+        return Ok(());
+    };
+    nft::apply(&required)?;
+    tracing::warn!(%error, "containers can't be gateways on overlay networks");
+    Ok(())
 }
 
 fn configure(definition: &Definition) -> Result<()> {

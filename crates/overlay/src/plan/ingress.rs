@@ -160,7 +160,9 @@ pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -
             let is_direct = ROUTED_BY_PORT.contains(&protocol) && own.addr() != ip;
             if is_direct { own.trunc() } else { own.addr().into() }
         });
-        entries.extend(IpNet::aggregate(&clients.collect()).into_iter().map(|clients| {
+        let all = local.routing.is_diverted.then(|| IpNet::new_assert(ip, 0).trunc());
+        let clients = all.map_or_else(|| IpNet::aggregate(&clients.collect()), |all| vec![all]);
+        entries.extend(clients.into_iter().map(|clients| {
             let key = |client| [task, Field::Protocol(protocol), Field::Address(client)];
             CLASHES.of(is_ipv6).interval(&key(clients.network()), &key(clients.broadcast()))
         }));

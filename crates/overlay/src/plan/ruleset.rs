@@ -6,11 +6,15 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+use ipnet::Ipv4Net;
+
 use super::balancing::INDEX_BITS_MAX;
+use super::recipients::NEXT_HOP_PREFIX;
 use super::senders::Scope;
 use super::sets::{
-    ARRIVALS_TABLE, BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS,
-    PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE, ZONES,
+    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES,
+    PORT_BACKENDS, PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE,
+    ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -75,6 +79,34 @@ pub(crate) fn arrivals() -> String {
     )
 }
 
+/// The rules that let a container use another one as its gateway. The ingress network has none.
+///
+/// The router answers ARP with an Ethernet address that contains the next hop. It is a multicast address, since the kernel
+/// would drop a frame for a foreign unicast address before any rule of IP sees it.
+pub(crate) fn next_hops(definition: &Definition) -> String {
+    if definition.is_ingress {
+        return String::new();
+    }
+    let list = |show: fn(&Ipv4Net) -> String| {
+        definition.gateways.iter().map(show).collect::<Vec<_>>().join(", ")
+    };
+    let gateways = list(|gateway| gateway.addr().to_string());
+    let subnets = list(|gateway| gateway.trunc().to_string());
+    let has_next_hop = format!("@ll,0,16 {NEXT_HOP_PREFIX}");
+    // The sender's Ethernet address is at bit 64 of an ARP packet, and its IP address at bit 112.
+    format!(
+        "add table arp {TABLE}\nflush table arp {TABLE}\n\
+         add chain arp {TABLE} answers {{ type filter hook output priority 0; policy accept; }}\n\
+         add rule arp {TABLE} answers oifname \"{LINK_PREFIX}*\" arp operation reply arp saddr ip != {{ {gateways} }} \
+         @nh,64,16 set {NEXT_HOP_PREFIX} @nh,80,32 set @nh,112,32\n\
+         add table ip {TABLE}\nflush table ip {TABLE}\n\
+         add chain ip {TABLE} next_hop {{ type filter hook prerouting priority -300; policy accept; }}\n\
+         add rule ip {TABLE} next_hop {has_next_hop} ip daddr {{ {subnets} }} meta pkttype set host accept\n\
+         add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 dup to @ll,16,32\n\
+         add rule ip {TABLE} next_hop {has_next_hop} drop\n"
+    )
+}
+
 /// The rule that sends an answer to the node where its connection came in. It refers to links by their indexes, so this
 /// script replaces the table with its elements.
 pub(crate) fn return_path() -> String {
@@ -86,6 +118,17 @@ pub(crate) fn return_path() -> String {
          add rule {table} answers ether daddr set meta mark map @nodes meta mark set 0 fwd to \"{TUNNEL}\"\n",
         NODES.declaration()
     )
+}
+
+/// The rules in a task that mark its guests' answers on connections to its ingress addresses.
+pub(crate) fn forwarded_answers(addresses: &[IpAddr], mark: u32) -> String {
+    let mut script = Script::new(ANSWERS_TABLE, []);
+    script.hook("answers", "filter hook prerouting priority -140", "accept");
+    for address in addresses {
+        let (ip, _) = family(address.is_ipv6());
+        script.rule("answers", &format!("ct direction reply ct original {ip} daddr {address} meta mark set meta mark | {mark}"));
+    }
+    script.text
 }
 
 /// The rules that pass the host's published ports to the ingress router.

@@ -91,7 +91,15 @@ pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
     let addresses = vec!["172.18.0.2/16".parse().expect("a prefix")];
     (
         address(last),
-        Local { version: 1, container_id: String::new(), attachment, addresses, is_ready },
+        Local {
+            version: 1,
+            container_id: String::new(),
+            attachment,
+            addresses,
+            is_ready,
+            netns: None,
+            routing: Default::default(),
+        },
     )
 }
 

@@ -1,5 +1,6 @@
 //! Connects containers to networks, and disconnects them.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use swarm_network::netlink::delete_link_promptly;
@@ -10,8 +11,9 @@ use super::State;
 use crate::kernel::container;
 use crate::local::{Local, VERSION};
 use crate::node_number::NodeNumber;
+use crate::own_routing::OwnRouting;
 use crate::plan::answering_ports;
-use crate::view::Changes;
+use crate::view::{Changes, Part};
 use crate::{Error, Result};
 
 /// A link that leads nowhere any more. Deleting it takes long, so it is done without the lock of the state.
@@ -63,8 +65,15 @@ impl State {
         let connected = container::connect(router, request, &attachment, &ports);
         let local = connected.and_then(|addresses| {
             let (container_id, attachment) = (request.container_id.clone(), attachment.clone());
-            let local =
-                Local { version: VERSION, container_id, attachment, addresses, is_ready: None };
+            let local = Local {
+                version: VERSION,
+                container_id,
+                attachment,
+                addresses,
+                is_ready: None,
+                netns: Some(request.netns.clone()),
+                routing: OwnRouting::default(),
+            };
             local.save(&self.folder.join(id)).map(|()| local)
         });
         let local = local.inspect_err(|_| drop(self.unused_link(id, &attachment).delete()))?;
@@ -82,7 +91,7 @@ impl State {
             // The link must be gone from the container at once, and a removed router lasts a little longer.
             let _ = self.unused_link(id, &local.attachment).delete();
         }
-        self.reconcile_address(id, address);
+        self.reconcile_addresses(id, address, &local.routing.second_addresses);
         Some(self.unused_link(id, &local.attachment))
     }
 
@@ -91,17 +100,33 @@ impl State {
         let networks: Vec<String> = self.routers.keys().cloned().collect();
         for id in networks {
             let Some(address) = self.address_of(&id, container_id) else { continue };
-            let changed = self.shared.change_locals(&id, |locals| {
-                let local = locals.get_mut(&address)?;
-                local.is_ready = Some(is_ready);
-                Some(local.clone())
-            });
-            // The next daemon may have no manager to ask.
-            if let Some(Err(error)) = changed.map(|local| local.save(&self.folder.join(&id))) {
-                let error = swarm_base::log::causes(&error);
-                tracing::warn!(container.id = container_id, error, "can't save an endpoint");
-            }
+            self.change_local(&id, address, |local| local.is_ready = Some(is_ready));
             self.reconcile_address(&id, address);
+        }
+    }
+
+    /// Follows what a container has done to its own routing.
+    pub(crate) fn set_routing(&mut self, id: &str, container_id: &str, routing: OwnRouting) {
+        let Some(address) = self.address_of(id, container_id) else { return };
+        let mut second = routing.second_addresses.clone();
+        self.change_local(id, address, |local| {
+            second.extend(std::mem::replace(&mut local.routing, routing).second_addresses)
+        });
+        self.reconcile_addresses(id, address, &second);
+    }
+
+    fn change_local(&self, id: &str, address: Ipv4Addr, change: impl FnOnce(&mut Local)) {
+        let changed = self.shared.change_locals(id, |locals| {
+            let local = locals.get_mut(&address)?;
+            change(local);
+            Some(local.clone())
+        });
+        // The next daemon may have no manager to ask.
+        if let Some(local) = changed
+            && let Err(error) = local.save(&self.folder.join(id))
+        {
+            let error = swarm_base::log::causes(&error);
+            tracing::warn!(container.id = local.container_id, error, "can't save an endpoint");
         }
     }
 
@@ -111,9 +136,15 @@ impl State {
     }
 
     fn reconcile_address(&mut self, id: &str, address: Ipv4Addr) {
+        self.reconcile_addresses(id, address, &BTreeSet::new());
+    }
+
+    /// Plans a container's address again, with these second addresses.
+    fn reconcile_addresses(&mut self, id: &str, address: Ipv4Addr, second: &BTreeSet<Ipv4Addr>) {
         let parts = self.view.networks.get(id).map(|network| network.parts_of(address));
         let mut changes = Changes::default();
         changes.add(id, parts.unwrap_or_default());
+        changes.add(id, second.iter().copied().map(Part::Endpoint));
         self.reconcile(changes);
     }
 
