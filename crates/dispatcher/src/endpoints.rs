@@ -13,6 +13,7 @@
 mod directory;
 mod frame;
 mod journal;
+mod keys;
 mod network;
 mod peers;
 mod records;

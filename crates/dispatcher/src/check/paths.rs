@@ -27,8 +27,8 @@ impl<'a> Paths<'a> {
             vxlan_port,
         };
         for node in nodes.iter().copied().filter(|node| node.number != 0) {
-            paths.by_key.entry(key(node)).or_default().push(node);
             if before_asking(node).error.is_empty() {
+                paths.by_key.entry(key(node)).or_default().push(node);
                 paths.by_number.insert(node.number, node);
             } else {
                 paths.absent.push(node.number);
@@ -76,7 +76,7 @@ impl<'a> Paths<'a> {
         }
     }
 
-    /// Another node with the same key for encrypted networks.
+    /// Another node that is not down, and has the same key for encrypted networks.
     fn twin(&self, node: &Node) -> Option<&'a Node> {
         let holders = self.by_key.get(key(node)).filter(|_| !key(node).is_empty())?;
         holders.iter().copied().find(|other| other.id != node.id)

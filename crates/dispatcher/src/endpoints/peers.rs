@@ -8,6 +8,7 @@ use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, node_status};
 
 use super::journal::Journal;
+use super::keys::KeyOwners;
 
 /// The length of a WireGuard key. Anything else is not passed on to other nodes.
 const KEY_BYTES: usize = 32;
@@ -28,12 +29,18 @@ pub(super) struct Standing {
 pub(super) struct Peers {
     nodes: BTreeMap<NodeId, Standing>,
     records: BTreeMap<u32, (NodeId, Peer)>,
+    keys: KeyOwners,
     journal: Journal<u32>,
 }
 
 impl Default for Peers {
     fn default() -> Self {
-        Self { nodes: BTreeMap::new(), records: BTreeMap::new(), journal: Journal::new(0) }
+        Self {
+            nodes: BTreeMap::new(),
+            records: BTreeMap::new(),
+            keys: KeyOwners::default(),
+            journal: Journal::new(0),
+        }
     }
 }
 
@@ -54,6 +61,11 @@ impl Peers {
     pub(super) fn set(&mut self, sequence: u64, node_id: &NodeId, node: Option<&Node>) -> bool {
         let node = node.filter(|node| node.number != 0);
         let mut is_changed = false;
+        let claim = node.map(|node| (peer(node).wireguard_key, node));
+        for number in self.keys.set(node_id, claim) {
+            self.journal.record(sequence, number, self.records.len());
+            is_changed = true;
+        }
         // Another node may have taken the old number in the same round.
         if let Some(Standing { number, .. }) = self.nodes.remove(node_id)
             && node.is_none_or(|node| node.number != number)
@@ -91,7 +103,12 @@ impl Peers {
             let mut frame = Frame::default();
             for number in numbers.unwrap_or_else(|| self.records.keys().collect()) {
                 match self.records.get(number) {
-                    Some((_, peer)) => frame.peers.push(peer.clone()),
+                    Some((_, peer)) if self.keys.owner(&peer.wireguard_key) == Some(*number) => {
+                        frame.peers.push(peer.clone())
+                    }
+                    Some((_, peer)) => {
+                        frame.peers.push(Peer { wireguard_key: Vec::new(), ..peer.clone() })
+                    }
                     None => frame.removed_peers.push(*number),
                 }
             }

@@ -80,3 +80,20 @@ fn a_node_without_its_daemon_reaches_no_other_service_at_a_reused_address() {
     site.cluster[1].restart();
     assert!(site.callers[1].await_answer(reused).host.starts_with("billing"));
 }
+
+#[test]
+fn a_node_that_joins_again_reaches_an_encrypted_network() {
+    if !can_run() {
+        return;
+    }
+    let mut site = Site::start(1, 1, "--opt encrypted");
+    create(&site.cluster[0], "web", "--constraint node.role==manager");
+    site.await_service("web", 1);
+    let worker = &site.cluster[1];
+    run(worker, "rm --force caller");
+    run(worker, "swarm leave");
+    let token = site.run("swarm join-token --quiet worker");
+    run(worker, &format!("swarm join --token {token} {}", site.cluster[0].host().address()));
+    site.callers[1] = start_caller(&site.cluster[1]);
+    site.await_service("web", 1);
+}

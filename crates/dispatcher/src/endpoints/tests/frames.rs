@@ -1,5 +1,8 @@
 //! What followers are sent.
 
+use std::time::UNIX_EPOCH;
+
+use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Cluster, ClusterSpec, DataPath, Driver, NodeDescription};
 
 use super::*;
@@ -137,4 +140,27 @@ fn followers_share_updates_and_a_slow_one_gets_a_single_frame() {
     let frame = slow.pull(&mut world.publisher).expect("a frame");
     assert!(frame.networks[0].definition.is_some(), "the journal is bounded");
     assert_eq!(slow.view, world.follower("n3").view);
+}
+
+#[test]
+fn a_key_that_two_nodes_have_goes_to_the_one_that_was_alive_last() {
+    let mut world = World::new();
+    world.put(service("web", &["ingress"]));
+    world.publish();
+    let mut follower = world.follower("n1");
+    for (number, down_since, owner) in
+        [(2, None, 2), (3, None, 2), (2, Some(10), 3), (3, Some(20), 3), (2, None, 2)]
+    {
+        let mut node = node(number, down_since.map_or(NodeState::Ready, |_| NodeState::Down));
+        let path = DataPath { wireguard_key: vec![7; 32], ..Default::default() };
+        node.description =
+            Some(NodeDescription { data_path: Some(path.into()), ..Default::default() });
+        node.status.get_or_insert_default().down_since =
+            down_since.map(|seconds| from_system_time(UNIX_EPOCH + Duration::from_secs(seconds)));
+        world.put(node);
+        world.publish();
+        follower.pull(&mut world.publisher);
+        let with_key = follower.view.peers.values().filter(|peer| !peer.wireguard_key.is_empty());
+        assert_eq!(with_key.map(|peer| peer.number).collect::<Vec<_>>(), [owner]);
+    }
 }
