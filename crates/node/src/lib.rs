@@ -7,6 +7,7 @@
 //! The crates `manager` and `agent` implement those components; the crate `api` handles requests.
 //! Mirrors SwarmKit's package `node` and moby's `daemon/cluster`.
 
+mod address_moves;
 mod address_watch;
 mod addresses;
 mod backups;

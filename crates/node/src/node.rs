@@ -64,9 +64,7 @@ impl Node {
                 node.clear();
             }
             Ok(Some(mut saved)) => {
-                let config = &node.shared.config;
-                let (default, managed) = (&config.default_advertise, &(config.managed_subnets)());
-                address_watch::update_at_start(&mut saved, default, managed);
+                address_watch::update_at_start(&mut saved, &node.shared.config);
                 let files = node.files();
                 if matches!(files.load(), Err(CaError::Locked)) {
                     info!("this manager is locked; it starts after \"docker swarm unlock\"");
@@ -98,15 +96,16 @@ impl Node {
     }
 
     /// Retries until a user gives up the membership: the disk may have free space again, for example.
-    async fn retry_start(self, saved: SavedMembership, files: CertificateFiles) {
+    async fn retry_start(self, mut saved: SavedMembership, files: CertificateFiles) {
         let mut pause = RESTART_FIRST;
         loop {
-            tokio::time::sleep(pause).await;
+            let _ = tokio::time::timeout(pause, address_watch::interface_returns(&saved)).await;
             pause = (pause * 2).min(RESTART_MAX);
             let _changing = self.shared.changing.lock().await;
             if self.current().error.is_empty() {
                 return;
             }
+            address_watch::update_at_start(&mut saved, &self.shared.config);
             match self.start(saved.clone(), files.clone(), StartMode::Resume).await {
                 Ok(()) => return info!("this node's membership has started"),
                 Err(error) => {

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,6 +28,12 @@ pub(crate) struct SavedMembership {
     pub(crate) advertise_interface: String,
     /// The data path's address; empty for the advertised one.
     pub(crate) data_path_addr: String,
+    /// The interface that had the data path's address; empty if this machine does not have the address.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) data_path_interface: String,
+    /// Where the node belongs, while it advertises another interface because its own had no address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) home: Option<Home>,
     /// The first manager's Raft ID until the cluster exists. If the daemon ends before that, the next start deletes the
     /// membership, since no node can depend on it yet. Otherwise 0, as a Raft ID is stored beside its log.
     pub(crate) raft_id: u64,
@@ -38,6 +44,14 @@ pub(crate) struct SavedMembership {
     pub(crate) force_new_cluster: bool,
 }
 
+/// An address that a node returns to as soon as its machine has it again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Home {
+    pub(crate) address: IpAddr,
+    /// The node also returns to another address of this interface. Empty if the user has chosen the node's present address.
+    pub(crate) interface: String,
+}
+
 impl SavedMembership {
     pub(crate) fn new(listen_addr: String, advertise_addr: String, data_path_addr: String) -> Self {
         Self {
@@ -46,6 +60,8 @@ impl SavedMembership {
             advertise_addr,
             advertise_interface: String::new(),
             data_path_addr,
+            data_path_interface: String::new(),
+            home: None,
             raft_id: 0,
             managers: Vec::new(),
             force_new_cluster: false,
@@ -53,7 +69,7 @@ impl SavedMembership {
     }
 
     /// The data path's address, or else the advertised one; empty if neither is known.
-    fn tunnel_address(&self) -> String {
+    pub(crate) fn tunnel_address(&self) -> String {
         match self.advertise_addr.parse::<SocketAddr>() {
             Ok(advertised) if self.data_path_addr.is_empty() => advertised.ip().to_string(),
             _ => self.data_path_addr.clone(),
@@ -155,6 +171,11 @@ impl Record {
     /// The address at which other nodes reach this one's tunnels.
     pub(crate) fn data_path_addr(&self) -> watch::Receiver<String> {
         self.data_path_addr.subscribe()
+    }
+
+    /// Makes the agent register again, and with that set up its tunnels anew.
+    pub(crate) fn renew_tunnels(&self) {
+        self.data_path_addr.send_modify(|_| {});
     }
 
     pub(crate) fn get(&self) -> SavedMembership {

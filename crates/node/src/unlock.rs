@@ -8,6 +8,7 @@ use swarm_proto::v1::GetUnlockKeyRequest;
 use swarm_proto::v1::ca_client::CaClient;
 use tracing::info;
 
+use crate::address_watch;
 use crate::error::NodeError;
 use crate::manager_supervisor::StartMode;
 use crate::membership::Membership;
@@ -20,7 +21,7 @@ impl Node {
     /// Docker's errors. The manager then stays locked.
     pub async fn unlock(&self, key: &str) -> Result<(), NodeError> {
         let _changing = self.shared.changing.lock().await;
-        let Some(saved) = self.current().locked.clone() else {
+        let Some(mut saved) = self.current().locked.clone() else {
             return Err(self.control().err().unwrap_or_else(NodeError::not_locked));
         };
         let key: UnlockKey =
@@ -30,6 +31,7 @@ impl Node {
             CaError::InvalidUnlockKey => NodeError::wrong_key(),
             other => NodeError::system(other.to_string()),
         })?;
+        address_watch::update_at_start(&mut saved, &self.shared.config);
         self.start(saved, files, StartMode::Resume).await.map_err(|error| {
             NodeError::system(format!("swarm component could not be started: {error}"))
         })?;

@@ -5,6 +5,7 @@ use swarm_testkit::{
 };
 
 use crate::managers::create;
+use crate::networks::shell;
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, processes};
 
 /// Changes the address of the machine's only interface.
@@ -153,4 +154,50 @@ fn a_copy_of_a_managers_data_is_refused_while_the_manager_runs() {
         assert_eq!(cluster[2].stop(), 0);
         assert_eq!(own.join("raft").exists(), has_folder, "nothing must be changed");
     }
+}
+
+#[test]
+fn a_manager_stays_with_an_interface_that_is_late() {
+    if !can_run() {
+        return;
+    }
+    let vpn = "ip link add vpn type veth; ip address add 10.78.0.1/24 dev vpn; ip link set vpn up";
+    let mut cluster = Cluster::start(2);
+    for (node, listen) in [(0, "10.78.0.1"), (1, "0.0.0.0")] {
+        let node = &mut cluster[node];
+        shell(node.host(), vpn).ok();
+        node.docker(&["swarm", "init", "--advertise-addr", "10.78.0.1", "--listen-addr", listen])
+            .ok();
+        node.kill_machine();
+        shell(node.host(), "ip link delete vpn").ok();
+        node.restart();
+        let listeners = || shell(node.host(), "ss -Hltn sport = :2377").ok();
+        node.docker(&["info"]).ok();
+        assert!(!listeners().contains("10.77."), "{}", listeners());
+        shell(node.host(), vpn).ok();
+        await_address(&*node, node.host().name(), "10.78.0.1:2377", 1);
+        assert!(!listeners().contains("10.77."), "{}", listeners());
+    }
+}
+
+#[test]
+fn the_data_path_follows_its_interface() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    let (manager, worker) = (&cluster[0], &cluster[1]);
+    manager.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
+    let token = manager.docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
+    worker
+        .docker(&["swarm", "join", "--data-path-addr", "eth0", "--token", &token, "10.77.0.1"])
+        .ok();
+    cluster.load(&busybox_image_tar(IMAGE));
+    manager.docker(&["network", "create", "--driver", "overlay", "--attachable", "net"]).ok();
+    worker.docker(&["run", "-d", "--name", "far", "--network", "net", IMAGE, "sleep", "1000"]).ok();
+    change_address(worker, "10.77.0.2/24", "10.77.0.22/24");
+    wait_until(PATIENCE, "an answer from the new address", || {
+        let ping = ["run", "--rm", "--network", "net", IMAGE, "ping", "-c", "1", "-W", "1", "far"];
+        manager.docker(&ping).success().then_some(())
+    });
 }
