@@ -16,9 +16,14 @@ use crate::{Config, sys};
 pub const DEVICE: &str = "wireguard0";
 const TUN_PATH: &str = "/dev/net/tun";
 
-/// Checks that this host can create TUN devices. The error is a reason to show to users.
+/// Checks that this process can create a TUN device in the calling thread's namespace, which SELinux may forbid. The error
+/// is a reason to show to users.
 pub fn check_support() -> Result<(), String> {
-    open_tun().map(drop).map_err(|error| error.to_string())
+    let tun = open_tun().map_err(|error| error.to_string())?;
+    sys::attach(&tun, DEVICE).map_err(|error| format!("can't create a TUN device: {error}"))?;
+    // Closing the file deletes the device, which takes tens of milliseconds.
+    let _ = std::thread::Builder::new().spawn(|| drop(tun));
+    Ok(())
 }
 
 /// The open device.
@@ -33,7 +38,8 @@ impl Device {
     pub(crate) fn open(config: &Config) -> io::Result<Self> {
         let file = in_namespace(&config.netns, || {
             let file = open_tun()?;
-            sys::attach_persistent(&file, DEVICE)?;
+            sys::attach(&file, DEVICE)?;
+            sys::set_persistent(&file, true)?;
             Ok(file)
         })?;
         let file = sys::watch(file)?;

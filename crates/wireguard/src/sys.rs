@@ -21,11 +21,10 @@ pub(crate) fn watch<T: AsRawFd + Into<OwnedFd>>(file: T) -> io::Result<AsyncFd<T
     unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }.map_err(io::Error::from)
 }
 
-/// Attaches `tun` to the device with this name, which is created if it is missing and stays when the file is closed.
-pub(crate) fn attach_persistent(tun: &File, name: &str) -> io::Result<()> {
+/// Attaches `tun` to the device with this name, which is created if it is missing.
+pub(crate) fn attach(tun: &File, name: &str) -> io::Result<()> {
     let flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
-    request(tun, libc::TUNSETIFF, name, &flags.to_ne_bytes())?;
-    set_persistent(tun, true)
+    request(tun, libc::TUNSETIFF, name, &flags.to_ne_bytes())
 }
 
 /// Sets whether the device stays when `tun` is closed.

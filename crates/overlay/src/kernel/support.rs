@@ -46,6 +46,8 @@ impl Support {
         let path = folder.join("probe.netns");
         let made = netns::remove(&path).and_then(|()| netns::create(&path));
         let tried = made.and_then(|()| netns::run_in(&path, || try_parts(&path)));
+        let tun =
+            netns::run_in(&path, swarm_wireguard::check_support).map_err(|error| causes(&error));
         let _ = netns::remove(&path);
         let has_ipv6 = sysctl::exists("ipv6");
         let key = PrivateKey::load_or_create(key_path)
@@ -58,7 +60,7 @@ impl Support {
                 .unwrap_or_default(),
             ipv6_error: if has_ipv6 { "" } else { "the kernel has no IPv6" }.to_owned(),
             wireguard_key: key.iter().flat_map(PrivateKey::public_key).collect(),
-            encryption_error: swarm_wireguard::check_support().and(key).err().unwrap_or_default(),
+            encryption_error: tun.flatten().and(key).err().unwrap_or_default(),
         }
     }
 }

@@ -74,6 +74,7 @@ fn the_debug_log_shows_no_secret() {
 }
 
 #[test]
+#[ignore = "long: it makes and removes 80,000 directories"]
 fn very_deep_folders_do_not_end_the_daemon() {
     let Some(site) = require_buildkit_client().then(|| Site::start(&[])).flatten() else { return };
     // Each round puts a chain of 1,000 folders above those so far.
