@@ -11,6 +11,7 @@ use swarm_proto::v1::{AssignmentsMessage, Task, TaskState, task_spec};
 
 use crate::checks::ports::published;
 use crate::env::{Env, Timer};
+use crate::options::Bug;
 use crate::worker::{Driven, Worker};
 
 impl Worker {
@@ -53,6 +54,12 @@ impl Worker {
         let id = task.id.clone();
         match agent.driven.get_mut(&id) {
             Some(driven) => {
+                // The managers may have been restored from a backup.
+                let is_known =
+                    task.status.as_ref().is_some_and(|known| known.state == driven.status.state);
+                if !is_known && env.options.bug != Some(Bug::KeepStatuses) {
+                    agent.reports.report(&id, driven.status.clone());
+                }
                 let is_changed = driven.task.desired_state != task.desired_state
                     || driven.task.spec != task.spec;
                 driven.task = task;

@@ -5,6 +5,7 @@ mod addresses;
 mod apart;
 mod converged;
 mod cron;
+mod deliveries;
 mod leaders;
 mod log;
 pub(crate) mod moves;
@@ -29,6 +30,7 @@ use crate::follower::View;
 
 pub(crate) use acknowledged::{Acknowledged, Key, Mark, REVISION_LABEL};
 pub(crate) use converged::{difference, unconverged};
+pub(crate) use deliveries::deliveries;
 pub(crate) use leaders::Leaders;
 pub(crate) use log::CommittedLog;
 pub(crate) use running::Running;
@@ -100,6 +102,15 @@ impl Checks {
         self.version = tables.version();
         self.published.see(tables);
         addresses::check(tables).and_then(|()| self.withdrawn.see(now, tables, &self.views))
+    }
+
+    /// Forgets the managers' history, since a restored cluster begins another. What concerns the workers stays.
+    pub(crate) fn forget_managers(&mut self) {
+        self.leaders = Leaders::default();
+        self.log = CommittedLog::default();
+        self.acknowledged = Acknowledged::default();
+        self.withdrawn = withdrawn::Withdrawn::default();
+        self.version = 0;
     }
 
     /// The first violation, if any.

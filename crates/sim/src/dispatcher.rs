@@ -22,6 +22,7 @@ use crate::env::{Answer, Call, Effect, Env};
 use crate::net::ConnId;
 use crate::options::Bug;
 use crate::publishing::Publishing;
+use crate::worker::{address_of, machine_of_node};
 
 /// The same limit as in `swarm_dispatcher`.
 const CHANGES_PER_TRANSACTION_MAX: usize = 200;
@@ -176,6 +177,20 @@ impl Dispatcher {
         }
     }
 
+    /// Processes a heartbeat over UDP. Returns whether the node still has its session.
+    pub(crate) fn datagram(
+        &mut self,
+        env: &mut Env,
+        node_id: NodeId,
+        session_id: SessionId,
+    ) -> bool {
+        let event = match env.options.bug {
+            Some(Bug::TrustDatagrams) => Event::Heartbeat { node_id, session_id },
+            _ => Event::Datagram { node_id, session_id },
+        };
+        matches!(self.step(env, event), Some(Command::NextHeartbeat(_)))
+    }
+
     /// Returns the node itself, unless the injected bug is active.
     fn node_to_assign(&self, env: &mut Env, node_id: &str) -> String {
         if env.options.bug == Some(Bug::SendToWrongNode) && env.random.chance(200) {
@@ -210,7 +225,7 @@ impl Dispatcher {
             other => return Some(refused(other)),
         };
         env.note(format_args!("{} registers {node_id}", self.applied_by));
-        let description = Some(describe(node_id));
+        let description = Some(describe(env, node_id));
         let ready = NodeUpdate {
             state: State::Ready,
             message: String::new(),
@@ -350,13 +365,18 @@ impl Dispatcher {
 }
 
 /// A worker that can use overlay networks.
-fn describe(node_id: &str) -> NodeDescription {
-    let address = format!("192.0.2.{}", node_id.trim_start_matches('w'));
+fn describe(env: &Env, node_id: &str) -> NodeDescription {
+    let data_path = DataPath {
+        address: address_of(node_id),
+        wireguard_key: vec![machine_of_node(node_id); 32],
+        checks_recipients: env.options.bug != Some(Bug::IgnoreRecipients),
+        ..DataPath::default()
+    };
     let plugins = vec![PluginDescription { r#type: "Network".into(), name: OVERLAY.into() }];
     NodeDescription {
         hostname: node_id.to_owned(),
         engine: Some(EngineDescription { plugins, ..EngineDescription::default() }),
-        data_path: Some(DataPath { address, ..DataPath::default() }.into()),
+        data_path: Some(data_path.into()),
         ..NodeDescription::default()
     }
 }

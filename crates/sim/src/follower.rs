@@ -1,7 +1,7 @@
 //! Simulates how a node follows the endpoints of its overlay networks: it applies frames in order, which takes time,
 //! and acknowledges them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::endpoints::{EndpointRecord, Frame, ServiceRecord};
 
@@ -17,6 +17,8 @@ pub(crate) struct View {
     pub(crate) own_number: u32,
     /// The addresses of nodes, by number.
     pub(crate) peers: BTreeMap<u32, String>,
+    /// The nodes whose key for encrypted networks is known.
+    pub(crate) with_key: BTreeSet<u32>,
     pub(crate) networks: BTreeMap<String, NetworkView>,
 }
 
@@ -43,6 +45,14 @@ impl View {
         }
         self.networks.retain(|id, _| !frame.removed_networks.contains(id));
         self.peers.retain(|number, _| !frame.removed_peers.contains(number));
+        for peer in &frame.peers {
+            if peer.wireguard_key.is_empty() {
+                self.with_key.remove(&peer.number);
+            } else {
+                self.with_key.insert(peer.number);
+            }
+        }
+        self.with_key.retain(|number| !frame.removed_peers.contains(number));
         self.peers.extend(frame.peers.into_iter().map(|peer| (peer.number, peer.address)));
         for update in frame.networks {
             if update.definition.is_some() {

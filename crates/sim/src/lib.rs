@@ -31,6 +31,7 @@ mod maintenance;
 mod manager;
 mod membership;
 mod net;
+mod night;
 mod operator;
 mod operator_plan;
 mod options;

@@ -20,6 +20,7 @@ Usage: swarm-sim [--seeds FROM..[TO] | --seed N] [--seconds N] [--bug NAME] [--l
   --labels          Let clients use features that Docker doesn't have, such as schedules
   --lose-admissions Lose the answers to new managers that join
   --expire          Let certificates expire, and restore old backups
+  --night           Continue with a half-open session, a stopped daemon, a restore and a rejoin
   --keep-going      Continue after a failure
   --quiet           Don't print events in a replay";
 
@@ -82,6 +83,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
             }
             "--labels" => parsed.options.has_labels = true,
             "--lose-admissions" => parsed.options.loses_admissions = true,
+            "--night" => parsed.options.has_night = true,
             "--expire" => parsed.options.expires_certificates = true,
             "--keep-going" => parsed.continues = true,
             "--quiet" => parsed.options.is_verbose = false,

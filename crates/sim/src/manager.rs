@@ -16,6 +16,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::checks::Mark;
 use crate::clock;
 use crate::disk::Disk;
+use crate::dispatcher::Dispatcher;
 use crate::env::{Answer, Call, Effect, Env, Outcome};
 use crate::group::Peers;
 use crate::membership::Membership;
@@ -263,6 +264,11 @@ impl Process {
                 env.effects.push(Effect::Answer { conn, answer });
             }
         }
+    }
+
+    /// The dispatcher, while this manager leads.
+    pub(crate) fn dispatcher(&mut self) -> Option<&mut Dispatcher> {
+        self.term.as_mut().map(|term| &mut term.dispatcher)
     }
 
     /// A connection broke.

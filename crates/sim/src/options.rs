@@ -37,11 +37,17 @@ pub enum Bug {
     BlindToPrevious,
     /// Every task reports the load of its whole service. Needs [`Options::has_labels`].
     ReportServiceLoad,
+    /// Nodes accept every packet for an address of theirs.
+    IgnoreRecipients,
+    /// Heartbeats over UDP count although the node has no connection. Needs [`Options::has_night`].
+    TrustDatagrams,
+    /// Agents don't repeat the statuses that the managers have forgotten. Needs [`Options::has_night`].
+    KeepStatuses,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::AcknowledgeBeforeFlush,
         Self::ForgetVote,
         Self::DropStatus,
@@ -57,6 +63,9 @@ impl Bug {
         Self::ReuseAtOnce,
         Self::BlindToPrevious,
         Self::ReportServiceLoad,
+        Self::IgnoreRecipients,
+        Self::TrustDatagrams,
+        Self::KeepStatuses,
     ];
 }
 
@@ -86,6 +95,8 @@ pub struct Options {
     pub loses_admissions: bool,
     /// Whether machines are offline until their certificates expire, and are restored from old backups.
     pub expires_certificates: bool,
+    /// Whether a bad night follows: a half-open session, a stopped daemon, a restore, and a node that joins again.
+    pub has_night: bool,
     /// Whether to print the trace while running.
     pub is_verbose: bool,
 }
@@ -99,6 +110,7 @@ impl Default for Options {
             has_labels: false,
             loses_admissions: false,
             expires_certificates: false,
+            has_night: false,
             is_verbose: false,
         }
     }
@@ -118,6 +130,9 @@ impl fmt::Display for Options {
         }
         if self.expires_certificates {
             write!(f, " --expire")?;
+        }
+        if self.has_night {
+            write!(f, " --night")?;
         }
         match self.bug {
             Some(bug) => write!(f, " --bug {bug:?}"),

@@ -16,7 +16,7 @@ impl World {
             Some(_) => client.waiting = None,
             None => {}
         }
-        if !self.env.has_faults {
+        if !self.env.has_faults || self.is_night {
             return;
         }
         let write = client.next_write(&mut self.env.random);

@@ -125,7 +125,21 @@ fn play(world: &mut World) -> Result<(), String> {
     repair(world, deadline)?;
     converge(world, deadline)?;
     agree(world, deadline)?;
-    follow(world, deadline)
+    follow(world, deadline)?;
+    if world.env.options.has_night { night(world) } else { Ok(()) }
+}
+
+/// The cluster is backed up, has more faults, and is restored. Then a worker leaves and joins again.
+fn night(world: &mut World) -> Result<(), String> {
+    let backup = world.leader().and_then(|id| world.process(id)).map(|process| process.tables());
+    let backup = backup.ok_or("the leader stays after the faults")?;
+    world.have_bad_night()?;
+    world.restore_cluster(&backup)?;
+    let deadline = world.env.now + world.env.options.convergence_max;
+    converge(world, deadline)?;
+    follow(world, deadline)?;
+    world.rejoin()?;
+    follow(world, world.env.now + STEADY)
 }
 
 /// Waits for a moment at which every node's view is up to date. With schedules, the tables keep changing.

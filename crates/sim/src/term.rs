@@ -26,7 +26,7 @@ pub(crate) struct Term {
     rest: Pause,
     followed: watch::Receiver<u64>,
     written: Option<oneshot::Receiver<Result<(), Error>>>,
-    dispatcher: Dispatcher,
+    pub(crate) dispatcher: Dispatcher,
     authority: Authority,
     /// Whether the control loops noticed the loss of leadership.
     is_over: bool,

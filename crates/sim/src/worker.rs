@@ -18,6 +18,20 @@ use crate::reports::Reports;
 /// The same as in `swarm_agent`: after this time without an answer, the agent gives up on a manager.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
+/// A worker that joins again gets an ID that is higher by this, and keeps its machine.
+pub(crate) const REJOINED: u64 = 100;
+
+/// The number of a node's machine.
+pub(crate) fn machine_of_node(node_id: &str) -> u8 {
+    let id: u64 = node_id.trim_start_matches('w').parse().unwrap_or_default();
+    (id % REJOINED) as u8
+}
+
+/// The address of a node's machine.
+pub(crate) fn address_of(node_id: &str) -> String {
+    format!("192.0.2.{}", machine_of_node(node_id))
+}
+
 /// A machine that runs an agent, or used to.
 pub(crate) struct Worker {
     pub(crate) id: u64,

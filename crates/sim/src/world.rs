@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::checks::deliveries;
 use crate::client::Client;
 use crate::env::{Answer, Call, Env, Timer};
 use crate::group::{GroupOptions, TICK};
@@ -34,6 +35,7 @@ pub(crate) enum Event {
     FreeDisk { manager: u64 },
     RestartManagers { left: usize },
     LoseLeader,
+    Datagram { worker: u64, cut_at: Duration },
 }
 
 /// A whole cluster.
@@ -50,6 +52,8 @@ pub(crate) struct World {
     pub(crate) requests: u64,
     pub(crate) group: GroupOptions,
     pub(crate) events: u64,
+    /// At night, clients write nothing.
+    pub(crate) is_night: bool,
 }
 
 impl World {
@@ -81,6 +85,7 @@ impl World {
             requests: 0,
             group,
             events: 0,
+            is_night: false,
         };
         world.managers.insert(
             FIRST_MANAGER,
@@ -189,6 +194,7 @@ impl World {
             Event::Operator => self.operate(),
             Event::Fault => self.fault(),
             Event::RestartManagers { left } => self.restart_repeatedly(left),
+            Event::Datagram { worker, cut_at } => self.send_datagram(worker, cut_at),
             Event::LoseLeader => self.lose_leader(),
             Event::FreeDisk { manager } => {
                 if let Some(machine) = self.managers.get(&manager) {
@@ -218,10 +224,17 @@ impl World {
                 }
                 let managers: Vec<(u64, u64)> =
                     self.managers.values().map(|manager| (manager.id, manager.boot)).collect();
-                let Some(manager) = env.random.pick(&managers) else { return };
+                let Some(manager) = env.random.pick(&managers) else {
+                    return worker.timer(env, Duration::from_secs(1), Timer::Connect);
+                };
                 let conn = self.net.connect((id, boot), manager);
                 worker.connected(env, conn);
             }
+        }
+        // A container may have started, or a view may have changed.
+        if matches!(timer, Timer::Work(_) | Timer::Apply(_)) {
+            let delivered = deliveries(&self.env.checks.views, &self.workers);
+            self.env.checks.expect(delivered);
         }
     }
 

@@ -18,6 +18,7 @@ fn every_check_holds_for_a_few_seeds() {
         (2000..2002, Options { has_labels: true, ..usual }),
         (3000..3001, Options { loses_admissions: true, ..usual }),
         (4000..4001, Options { expires_certificates: true, ..usual }),
+        (5000..5002, Options { has_night: true, ..usual }),
     ] {
         for seed in seeds {
             assert!(expect(seed, options).terms > 0, "seed {seed} elected no leader");
@@ -87,6 +88,23 @@ fn every_check_holds_if_certificates_expire() {
 
 #[test]
 #[ignore = "long: many seeds"]
+fn every_check_holds_through_a_bad_night() {
+    let options = Options { has_night: true, ..Options::default() };
+    for seed in 5000..5025 {
+        expect(seed, options);
+    }
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn detects_injected_bugs_of_bad_nights() {
+    find(Bug::IgnoreRecipients, &["no packet reaches another service"]);
+    find(Bug::TrustDatagrams, &["a node without a connection is down"]);
+    find(Bug::KeepStatuses, &["services converge"]);
+}
+
+#[test]
+#[ignore = "long: many seeds"]
 fn runs_are_reproducible() {
     let options = Options { fault_time: Duration::from_secs(30), ..Options::default() };
     let digests = |seed| expect(seed, options).digest;
@@ -99,13 +117,15 @@ fn runs_are_reproducible() {
 /// Runs seeds until the bug is detected, which must be by one of these checks.
 fn find(bug: Bug, checks: &[&str]) {
     let has_labels = [Bug::ForgetTick, Bug::BlindToPrevious, Bug::ReportServiceLoad].contains(&bug);
-    let options = Options { bug: Some(bug), has_labels, ..Options::default() };
+    let has_night = [Bug::TrustDatagrams, Bug::KeepStatuses].contains(&bug);
+    let options = Options { bug: Some(bug), has_labels, has_night, ..Options::default() };
     let failure = (0..100).find_map(|seed| run(seed, options).err());
     let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
     let is_by = |check: &&str| failure.violation.contains(*check);
     assert!(checks.iter().any(is_by), "{bug:?} is detected by another check: {failure}");
     let labels = if has_labels { " --labels" } else { "" };
-    let replay = format!("--seed {}{labels} --bug {bug:?}", failure.seed);
+    let night = if has_night { " --night" } else { "" };
+    let replay = format!("--seed {}{labels}{night} --bug {bug:?}", failure.seed);
     assert!(failure.to_string().ends_with(&replay), "a failure includes the command to replay it");
     assert_eq!(run(failure.seed, options).err(), Some(failure), "the run is reproducible");
 }

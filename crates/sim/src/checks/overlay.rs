@@ -78,7 +78,7 @@ pub(super) fn show((network, address): &Address) -> String {
     format!("{} on {network}", Ipv4Addr::from(*address))
 }
 
-fn is_down(node: &Node) -> bool {
+pub(super) fn is_down(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down)
 }
 

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{Node, Service, Task};
 use swarm_store::Tables;
 
-use super::overlay::{addresses, endpoint_state, followers, ingress_ports, show, virtual_ips};
+use super::overlay::{
+    addresses, endpoint_state, followers, ingress_ports, is_down, show, virtual_ips,
+};
 use crate::client::networks::INGRESS;
 use crate::follower::View;
 
@@ -13,7 +15,7 @@ use crate::follower::View;
 pub(crate) fn outdated_view(tables: &Tables, views: &BTreeMap<String, View>) -> Option<String> {
     let followers = followers(tables);
     let empty = View::default();
-    tables.iter::<Node>().filter(|node| node.number != 0).find_map(|node| {
+    tables.iter::<Node>().filter(|node| node.number != 0 && !is_down(node)).find_map(|node| {
         let own = followers.iter().filter(|(follower, _)| *follower == node.id);
         let expected = expected(tables, node, &own.map(|(_, network)| network.as_str()).collect());
         let known = known(views.get(&node.id).unwrap_or(&empty));
@@ -27,6 +29,10 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
     let mut facts: BTreeSet<String> = networks.iter().map(|id| format!("network {id}")).collect();
     let peers = tables.iter::<Node>().filter(|node| node.number != 0 && !networks.is_empty());
     facts.extend(peers.map(|node| format!("peer {} at {}", node.number, peer_address(node))));
+    let others = tables.iter::<Node>().filter(|node| node.number != 0 && !networks.is_empty());
+    facts.extend(
+        others.filter(|node| !is_down(node)).map(|node| format!("the key of {}", node.number)),
+    );
     facts.extend((!networks.is_empty()).then(|| format!("number {}", own.number)));
     for task in tables.iter::<Task>() {
         let node = tables.get::<Node>(&task.node_id);
@@ -51,6 +57,7 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
 fn known(view: &View) -> BTreeSet<String> {
     let mut facts: BTreeSet<String> =
         view.peers.iter().map(|(number, address)| format!("peer {number} at {address}")).collect();
+    facts.extend(view.with_key.iter().map(|number| format!("the key of {number}")));
     for (network, records) in &view.networks {
         facts.extend([format!("network {network}"), format!("number {}", view.own_number)]);
         let show = |address| show(&(network.clone(), address));
