@@ -10,6 +10,7 @@ mod site;
 mod truth;
 
 mod leaks;
+mod nights;
 mod outages;
 mod partitions;
 mod paths;
