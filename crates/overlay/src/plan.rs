@@ -133,12 +133,16 @@ impl<'a> Plan<'a> {
 
     /// The endpoints of a service that get new connections, by address.
     pub(crate) fn serving(&self, service: &str) -> Vec<&'a EndpointRecord> {
-        let mut serving =
-            self.network.endpoints_of(service).filter(|record| self.is_serving(record)).collect();
+        let mut serving = self.running(service);
         if !service.is_empty() {
-            self.suspended.keep_reachable(&mut serving);
+            self.suspended.keep_reachable(&mut serving, |record| record.node);
         }
         serving
+    }
+
+    /// Like [`Plan::serving`], with those on silent nodes.
+    fn running(&self, service: &str) -> Vec<&'a EndpointRecord> {
+        self.network.endpoints_of(service).filter(|record| self.is_serving(record)).collect()
     }
 
     /// The node knows its own containers better than the managers do, whom it may be unable to reach.

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
+use std::thread::JoinHandle;
 
 use swarm_base::log::causes;
 use swarm_dns::ZoneChange;
@@ -37,8 +38,8 @@ pub(crate) struct State {
     journal: Journal,
     view: View,
     suspensions: Suspensions,
-    /// Whether the thread of the module `overlays::watcher` runs.
-    pub(crate) is_watched: bool,
+    /// The thread of the module `overlays::watcher`, until it has no more work.
+    pub(crate) watcher: Option<JoinHandle<()>>,
     pub(crate) shared: Shared,
     routers: BTreeMap<String, Router>,
     host: Option<Host>,
@@ -73,7 +74,7 @@ impl State {
             journal,
             view,
             suspensions: Suspensions::default(),
-            is_watched: false,
+            watcher: None,
             shared,
             routers,
             host,

@@ -50,10 +50,9 @@ impl Suspended<'_> {
     }
 
     /// Leaves out the backends on silent nodes, unless that would leave none: the silence may be this node's own fault.
-    pub(crate) fn keep_reachable(&self, backends: &mut Vec<&EndpointRecord>) {
-        let is_reachable = |record: &&EndpointRecord| {
-            !self.silent.contains(&(self.path, NodeNumber::of(record.node)))
-        };
+    pub(crate) fn keep_reachable<T>(&self, backends: &mut Vec<T>, node_of: impl Fn(&T) -> u32) {
+        let is_reachable =
+            |backend: &T| !self.silent.contains(&(self.path, NodeNumber::of(node_of(backend))));
         if backends.iter().any(is_reachable) {
             backends.retain(is_reachable);
         }

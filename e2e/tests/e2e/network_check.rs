@@ -19,7 +19,6 @@ const ROUNDS: [[&[Damage]; 3]; 3] = [
     [
         &[
             ("plain", "ip route flush dev tunnel", "network plain: the route to 10.1.0."),
-            ("secret", "nft flush map inet swarm backends4", "of backends4 is missing"),
             (
                 "ingress",
                 "nft flush chain inet swarm source",
@@ -63,6 +62,8 @@ const ROUNDS: [[&[Damage]; 3]; 3] = [
                 "ip link set $(ip -o link show type veth | grep -om1 'v[0-9a-f]*@' | tr -d @) down",
                 "network plain: container ",
             ),
+            // In a round that cuts a tunnel, the node would repair this when it suspends a backend.
+            ("secret", "nft flush map inet swarm backends4", "of backends4 is missing"),
             ("ingress", "ip route delete default", "default route of table 254 is missing"),
         ],
         &[

@@ -19,16 +19,24 @@ const FRAMES_MAX: usize = 4096;
 /// repeats a failed handshake only after 5 s.
 const SETTLING: Duration = Duration::from_secs(1);
 
+/// The pause before a socket that could not be opened is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
-    /// By network. A router whose socket can't be opened has none, and its network carries no frames.
-    by_network: BTreeMap<String, (Identity, Option<Link>)>,
+    by_network: BTreeMap<String, Slot>,
     /// Closing a socket takes milliseconds, which must not be spent while the state is locked.
     unused: Vec<Link>,
 }
 
-/// The inode of a router's namespace, and the index of its tunnel.
-type Identity = (u64, u32);
+#[derive(Debug)]
+struct Slot {
+    /// The inode of the router's namespace, and the index of its tunnel.
+    identity: (u64, u32),
+    tried_at: Instant,
+    /// None if the socket could not be opened. The network then carries no frames.
+    link: Option<Link>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -48,23 +56,24 @@ impl Sockets {
         for (id, router) in routers {
             let Some(index) = router.tunnel_index() else { continue };
             let identity = (router.inode, index);
-            if old.get(id).is_some_and(|(known, _)| *known == identity) {
+            let known = old.get(id).filter(|slot| slot.identity == identity);
+            if known.is_some_and(|slot| slot.link.is_some() || now < slot.tried_at + RETRY) {
                 self.by_network.extend(old.remove_entry(id));
                 continue;
             }
             let socket = netns::run_in(&router.netns, || ArpSocket::open(index)).flatten();
-            let socket = socket.inspect_err(|error| {
+            if let (Err(error), None) = (&socket, known) {
                 tracing::warn!(network.id = id, error = causes(error), "can't probe other nodes");
-            });
+            }
             let link = socket.ok().map(|socket| Link { socket, opened_at: now, has_frames: false });
-            self.by_network.insert(id.clone(), (identity, link));
+            self.by_network.insert(id.clone(), Slot { identity, tried_at: now, link });
         }
-        self.unused.extend(old.into_values().filter_map(|(_, link)| link));
+        self.unused.extend(old.into_values().filter_map(|slot| slot.link));
     }
 
     /// The open sockets, by network.
     pub(crate) fn links_mut(&mut self) -> impl Iterator<Item = (&String, &mut Link)> {
-        self.by_network.iter_mut().filter_map(|(id, (_, link))| Some((id, link.as_mut()?)))
+        self.by_network.iter_mut().filter_map(|(id, slot)| Some((id, slot.link.as_mut()?)))
     }
 
     /// Blocks until a frame arrives, or until the deadline.

@@ -125,16 +125,19 @@ impl Silence {
         for target in step.suspensions.silent.extract_if(.., is_gone).collect::<Vec<_>>() {
             outdate(step, target);
         }
-        let mut targets: BTreeSet<Target> =
+        let watched: BTreeSet<Target> =
             rings(carriers).flat_map(|(_, carrier)| self.successors(step, carrier)).collect();
-        // The others were told when these fell silent. Those without tasks wait for their turn.
-        let silent = step.suspensions.silent.iter().copied();
-        targets.extend(silent.filter(|target| {
+        // A silent node without tasks waits for its turn.
+        let is_awaited = |target: &Target| {
             has_backends(step, *target) || carriers.iter().any(|it| is_starting(it, *target))
-        }));
+        };
+        let silent = step.suspensions.silent.iter().copied().filter(is_awaited);
+        let targets: BTreeSet<Target> = silent.chain(watched.iter().copied()).collect();
         let visited = self.next_visit(carriers, &targets);
         for target in targets.into_iter().chain(visited) {
-            self.probe(step, target, true);
+            // Every node visits a node that has long been down, and they must not all tell each other.
+            let tells_others = watched.contains(&target) || has_backends(step, target);
+            self.probe(step, target, tells_others);
         }
         if !self.suspected.is_empty() && self.suspected_at != Some(step.now) {
             self.tell_others(step);
@@ -192,8 +195,6 @@ impl Silence {
 
     fn tell_others(&mut self, step: &mut Step<'_>) {
         let carriers = step.carriers;
-        self.suspected
-            .retain(|node, _| carriers.iter().any(|it| it.backends_on(*node).next().is_some()));
         for (position, carrier) in rings(carriers) {
             let nodes = self.suspected.keys().filter(|node| carrier.expects_answer(**node));
             let nodes: Vec<u32> = nodes.map(|node| node.0.into()).collect();
@@ -218,10 +219,12 @@ impl Silence {
     }
 }
 
-/// The networks whose rings are watched, with their positions. One that has all nodes is enough.
+/// The networks whose rings are watched, with their positions. One that has all nodes is enough for the plain path.
 fn rings<'a>(carriers: &'a [Carrier<'a>]) -> impl Iterator<Item = (usize, &'a Carrier<'a>)> {
     let has_all = carriers.iter().any(Carrier::reaches_all);
-    carriers.iter().enumerate().filter(move |(_, carrier)| carrier.reaches_all() || !has_all)
+    carriers.iter().enumerate().filter(move |(_, carrier)| {
+        carrier.reaches_all() || !has_all || carrier.path == Path::Encrypted
+    })
 }
 
 fn carries(carrier: &Carrier<'_>, (path, node): Target) -> bool {

@@ -187,7 +187,7 @@ impl Swarm {
         let all = &self.view.networks[ID].endpoints;
         let mut serving: Vec<_> =
             all.values().filter(|record| !suspended.has_ended(record)).collect();
-        suspended.keep_reachable(&mut serving);
+        suspended.keep_reachable(&mut serving, |record| record.node);
         let serving: BTreeSet<u32> = serving.iter().map(|record| record.address).collect();
         (0..self.nodes.len()).filter(|node| !serving.contains(&address(*node).into())).collect()
     }
@@ -217,6 +217,28 @@ fn dead_nodes_are_suspended_within_two_seconds_and_resumed_as_soon() {
         swarm.run(GOAL);
         swarm.assert_all_suspend(&[]);
     }
+}
+
+#[test]
+fn a_node_is_announced_by_watchers_that_know_no_task_of_it() {
+    let mut swarm = Swarm::new(30, true);
+    let update = NetworkUpdate {
+        id: ID.into(),
+        removed_endpoints: vec![address(7).into()],
+        ..NetworkUpdate::default()
+    };
+    swarm.view.apply(Frame { networks: vec![update], ..Frame::default() });
+    swarm.nodes[7].is_up = false;
+    let mut told = BTreeSet::new();
+    for _ in 0..100 {
+        swarm.run(STEP);
+        let suspicions = swarm
+            .in_flight
+            .iter()
+            .filter(|(.., sent)| matches!(sent, Received::Message(Kind::Suspicion(_))));
+        told.extend(suspicions.map(|(_, to, _)| *to));
+    }
+    assert_eq!(told.len(), 29);
 }
 
 #[test]
@@ -259,7 +281,7 @@ fn silence_never_takes_the_last_backend() {
         ..Default::default()
     };
     let mut backends: Vec<_> = swarm.view.networks[ID].endpoints.values().skip(1).collect();
-    suspensions.on(ID, Path::Plain).keep_reachable(&mut backends);
+    suspensions.on(ID, Path::Plain).keep_reachable(&mut backends, |record| record.node);
     assert_eq!(backends.len(), 2);
 }
 

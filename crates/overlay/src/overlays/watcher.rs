@@ -13,7 +13,8 @@ use crate::state::State;
 
 /// Starts the thread if it is needed and does not run. Must be called within the runtime.
 pub(super) fn ensure(inner: &Arc<Inner>, state: &mut State) {
-    if state.is_watched || !state.has_neighbours() {
+    if state.watcher.as_ref().is_some_and(|thread| !thread.is_finished()) || !state.has_neighbours()
+    {
         return;
     }
     let weak = Arc::downgrade(inner);
@@ -24,7 +25,7 @@ pub(super) fn ensure(inner: &Arc<Inner>, state: &mut State) {
         run(&weak, &runtime, Monitor::new(Instant::now(), key, rand::random()));
     };
     match std::thread::Builder::new().name("liveness".into()).spawn(work) {
-        Ok(_) => state.is_watched = true,
+        Ok(thread) => state.watcher = Some(thread),
         Err(error) => tracing::warn!(%error, "can't watch other nodes"),
     }
 }
@@ -34,7 +35,7 @@ fn run(inner: &Weak<Inner>, runtime: &Handle, mut monitor: Monitor) {
     while let Some(inner) = inner.upgrade() {
         let mut state = inner.state.blocking_lock();
         if !state.has_neighbours() {
-            state.is_watched = false;
+            state.watcher = None;
             return;
         }
         let changes = state.watch(&mut monitor, &mut sockets);

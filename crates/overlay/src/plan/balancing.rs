@@ -20,10 +20,9 @@ pub(super) const INDEX_BITS_MAX: u32 = 16;
 impl Plan<'_> {
     pub(super) fn service_entries(&self, id: &str) -> Vec<Entry> {
         let Some(service) = self.network.services.get(id) else { return Vec::new() };
-        let serving = self.serving(id);
         let of_family = |is_ipv6| match self.definition.is_ingress {
-            true => self.published_ports(service, &serving, is_ipv6),
-            false => self.virtual_ip(service, &serving, is_ipv6),
+            true => self.published_ports(service, &self.running(id), is_ipv6),
+            false => self.virtual_ip(service, &self.serving(id), is_ipv6),
         };
         self.definition.families().flat_map(of_family).collect()
     }
@@ -49,21 +48,28 @@ impl Plan<'_> {
     fn published_ports(
         &self,
         service: &ServiceRecord,
-        serving: &[&EndpointRecord],
+        running: &[&EndpointRecord],
         is_ipv6: bool,
     ) -> Vec<Entry> {
-        let mut backends: BTreeMap<Port, Vec<Vec<Field>>> =
+        let mut backends: BTreeMap<Port, Vec<(&EndpointRecord, u16)>> =
             Port::published(&service.ports).map(|(port, _)| (port, Vec::new())).collect();
-        for record in serving {
-            let address = Field::Address(self.definition.address(record.address.into(), is_ipv6));
+        for record in running {
             for (port, target) in Port::published(&record.ports) {
                 if let Some(list) = backends.get_mut(&port) {
-                    list.push(vec![address, Field::Port(target)]);
+                    list.push((record, target));
                 }
             }
         }
+        let fields = |(record, target): (&EndpointRecord, u16)| {
+            vec![
+                Field::Address(self.definition.address(record.address.into(), is_ipv6)),
+                Field::Port(target),
+            ]
+        };
         let sets = [PORT_SIZES.of(is_ipv6), PORT_BACKENDS.of(is_ipv6)];
-        let entries = backends.into_iter().flat_map(|(port, backends)| {
+        let entries = backends.into_iter().flat_map(|(port, mut backends)| {
+            self.suspended.keep_reachable(&mut backends, |(record, _)| record.node);
+            let backends = backends.into_iter().map(fields).collect();
             let router = router_address(self.definition, is_ipv6);
             let refusal = vec![Field::Address(router), Field::Port(port.number)];
             balance(sets, &port.fields(), backends, refusal)
