@@ -11,6 +11,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use swarm_network::Attachment;
+use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::network::recipient;
 
 use crate::own_routing::OwnRouting;
 use crate::{Result, error};
@@ -36,11 +38,19 @@ pub(crate) struct Local {
     /// The container's network namespace. None if an older daemon has connected it.
     #[serde(default)]
     pub(crate) netns: Option<PathBuf>,
+    /// The hash of its service's ID, or of its own if it has no service. None if an older daemon has connected it.
+    #[serde(default)]
+    pub(crate) recipient: Option<u64>,
     #[serde(default)]
     pub(crate) routing: OwnRouting,
 }
 
 impl Local {
+    /// Whether this is the container that a record of its address describes. Restored managers may mean an earlier one.
+    pub(crate) fn is_meant_by(&self, record: &EndpointRecord) -> bool {
+        self.recipient.is_none_or(|own| own == recipient_of(Some(record), &self.container_id))
+    }
+
     pub(crate) fn save(&self, folder: &Path) -> Result<()> {
         let path = self.path(folder);
         let write =
@@ -56,6 +66,12 @@ impl Local {
     fn path(&self, folder: &Path) -> PathBuf {
         folder.join(format!("{}.json", self.attachment.ipv4))
     }
+}
+
+/// The recipient that a container would be with this record.
+pub(crate) fn recipient_of(record: Option<&EndpointRecord>, container_id: &str) -> u64 {
+    let service = record.map(|record| record.service_id.as_str()).filter(|id| !id.is_empty());
+    recipient(service.unwrap_or(container_id))
 }
 
 /// Reads the files in a network's folder.

@@ -192,23 +192,28 @@ impl Overlays {
         request: AttachRequest,
     ) -> Result<Attachment> {
         let network = network.to_owned();
-        let container = request.container_id.clone();
-        let netns = request.netns.clone();
-        let attachment =
-            self.change(move |state| state.attach(&network, address, &request)).await??;
-        self.watch_routing(container, netns, false).await;
-        Ok(attachment)
+        self.run_to_end(|overlays| async move {
+            let container = request.container_id.clone();
+            let netns = request.netns.clone();
+            let attachment =
+                overlays.change(move |state| state.attach(&network, address, &request)).await??;
+            overlays.watch_routing(container, netns, false).await;
+            Ok(attachment)
+        })
+        .await
     }
 
     /// Disconnects a container. Does nothing if it is not connected.
     pub async fn detach(&self, network: &str, container: &str) -> Result<()> {
-        let (network, id) = (network.to_owned(), container.to_owned());
-        let unused = self.change(move |state| state.detach(&network, &id)).await?;
-        self.unwatch_routing(container);
-        match unused {
-            Some(link) => spawn_blocking(|| link.delete()).await.map_err(|_| Error::Interrupted)?,
-            None => Ok(()),
-        }
+        let (network, container) = (network.to_owned(), container.to_owned());
+        self.run_to_end(|overlays| async move {
+            let id = container.clone();
+            let unused = overlays.change(move |state| state.detach(&network, &id)).await?;
+            overlays.unwatch_routing(&container);
+            let Some(link) = unused else { return Ok(()) };
+            spawn_blocking(|| link.delete()).await.map_err(|_| Error::Interrupted)?
+        })
+        .await
     }
 
     /// Says whether a container is healthy and wanted. This node acts on it before the managers confirm it.
@@ -256,6 +261,14 @@ impl Overlays {
         while !condition(&*self.inner.state.lock().await)
             && timeout_at(deadline, changed.changed()).await.is_ok()
         {}
+    }
+
+    /// Runs several steps, even if the caller gives up between them.
+    async fn run_to_end<T: Send + 'static, F>(&self, steps: impl FnOnce(Self) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        tokio::spawn(steps(self.clone())).await.map_err(|_| Error::Interrupted)?
     }
 
     /// Runs blocking work on the state. The DNS server follows the kernel, so that no name precedes its route.

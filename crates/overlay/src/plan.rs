@@ -150,7 +150,9 @@ impl<'a> Plan<'a> {
         if NodeNumber::of(record.node) != self.own {
             return record.state() == State::Serving && !self.suspended.has_ended(record);
         }
-        self.locals.get(&record.address.into()).is_some_and(|local| match record.state() {
+        let local =
+            self.locals.get(&record.address.into()).filter(|local| local.is_meant_by(record));
+        local.is_some_and(|local| match record.state() {
             State::Starting => local.is_ready == Some(true),
             State::Serving => local.is_ready != Some(false),
             State::Draining => false,

@@ -107,7 +107,7 @@ impl Attachments {
 
     /// Asks again for an address that a container uses although the managers have no task for it, as after a restore.
     /// If another container has it by now, this one is disconnected.
-    async fn reclaim(self: Arc<Self>, engine: Engine, container_id: String, lease: Lease) {
+    async fn reclaim(&self, engine: &Engine, container_id: String, lease: Lease) {
         let request = LeaseRequest {
             network: lease.network_id.clone(),
             container_id,
@@ -249,12 +249,8 @@ impl Controller for AttachmentController {
             attachments.leases.send_modify(|leases| drop(leases.remove(&task_id)));
         });
         if let Some(lease) = self.lease.clone().filter(|lease| !lease.address.is_unspecified()) {
-            let attachments = self.attachments.clone();
-            tokio::spawn(attachments.reclaim(
-                self.engine.clone(),
-                self.container_id.clone(),
-                lease,
-            ));
+            // The task's record stays until this returns, so that the next daemon would continue.
+            self.attachments.reclaim(&self.engine, self.container_id.clone(), lease).await;
         }
         Ok(())
     }

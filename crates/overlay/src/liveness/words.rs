@@ -198,6 +198,10 @@ fn backend(record: &EndpointRecord) -> Backend {
 /// Whether a container of this node takes the connections for a backend.
 fn is_served_here(carrier: &Carrier<'_>, asked: Backend) -> bool {
     let address = asked.address.into();
-    carrier.locals.get(&address).is_some_and(|local| local.is_ready != Some(false))
-        && carrier.network.endpoints.get(&address).is_none_or(|record| backend(record) == asked)
+    let recorded =
+        || carrier.network.endpoints.get(&address).map(|record| backend(record).recipient);
+    carrier.locals.get(&address).is_some_and(|local| {
+        local.is_ready != Some(false)
+            && local.recipient.or_else(recorded).is_none_or(|own| own == asked.recipient)
+    })
 }

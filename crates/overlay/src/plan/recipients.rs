@@ -8,12 +8,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_network::MacAddress;
 use swarm_proto::endpoints::EndpointRecord;
-use swarm_proto::network::recipient;
 
 use super::entry::{Entry, Key, Value};
 use super::sets::{Field, RECIPIENTS};
 use super::{Plan, TUNNEL};
-use crate::local::Local;
+use crate::local::{Local, recipient_of};
 use crate::node_number::NodeNumber;
 
 /// How the Ethernet address begins that stands for a container as a next hop. Its IPv4 address follows.
@@ -42,9 +41,9 @@ impl Plan<'_> {
 /// The entry that lets the packets for a container of this node in. It does not depend on the record's `recipient`, which
 /// an older leader leaves out while other nodes still use it.
 pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> Entry {
-    let service = record.map(|record| &record.service_id).filter(|id| !id.is_empty());
     let address = local.attachment.ipv4;
-    let own = mac(recipient(service.unwrap_or(&local.container_id)), address);
+    let own =
+        mac(local.recipient.unwrap_or_else(|| recipient_of(record, &local.container_id)), address);
     let [high, low] = NEXT_HOP_PREFIX.to_be_bytes();
     let [a, b, c, d] = address.octets();
     RECIPIENTS.element(&[Field::Mac(own)], &[Field::Mac(MacAddress([high, low, a, b, c, d]))])

@@ -98,6 +98,7 @@ pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
             addresses,
             is_ready,
             netns: None,
+            recipient: None,
             routing: Default::default(),
         },
     )
@@ -199,6 +200,14 @@ fn a_node_accepts_only_what_is_sent_to_the_present_holder_of_an_address() {
     let frame = snapshot(network(false, false), vec![endpoint(5, 1, 1, State::Serving)]);
     let accepted = planned(frame, &[local(5, None)].into(), all_entries);
     assert!(accepted.contains_key(&sent(1)) && !accepted.contains_key(&sent(2)));
+
+    // Restored managers believe that the earlier holder still runs here.
+    let frame = snapshot(network(false, false), vec![endpoint(5, 1, 1, State::Serving)]);
+    let later = Local { recipient: Some(recipient(&service(2).id)), ..local(5, None).1 };
+    let (accepted, backends) = planned(frame, &[(address(5), later)].into(), |plan| {
+        (all_entries(plan), plan.serving("s1").len())
+    });
+    assert!(accepted.contains_key(&sent(2)) && !accepted.contains_key(&sent(1)) && backends == 0);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use swarm_proto::endpoints::{EndpointRecord, endpoint_record};
 
 use super::State;
 use crate::kernel::container;
-use crate::local::{Local, VERSION};
+use crate::local::{Local, VERSION, recipient_of};
 use crate::node_number::NodeNumber;
 use crate::own_routing::OwnRouting;
 use crate::plan::answering_ports;
@@ -59,7 +59,9 @@ impl State {
         address: Ipv4Addr,
         request: &AttachRequest,
     ) -> Result<Attachment> {
-        let ports = answering_ports(self.confirmed(id, address)?);
+        let record = self.confirmed(id, address)?;
+        let ports = answering_ports(record);
+        let recipient = Some(recipient_of(Some(record), &request.container_id));
         let router = self.routers.get_mut(id).ok_or(Error::Unconfirmed(address))?;
         let attachment = container::attachment(&router.definition, request, address)?;
         let connected = container::connect(router, request, &attachment, &ports);
@@ -71,6 +73,7 @@ impl State {
                 attachment,
                 addresses,
                 is_ready: None,
+                recipient,
                 netns: Some(request.netns.clone()),
                 routing: OwnRouting::default(),
             };
