@@ -74,6 +74,15 @@ pub fn run_in<T: Send>(path: impl AsRef<Path>, work: impl FnOnce() -> T + Send) 
     done.flatten().map_err(failed("enter", path))
 }
 
+/// Runs `work` on a temporary thread in a new namespace, which ends with it.
+pub(crate) fn run_in_empty<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
+    let done = on_temporary_thread(|| {
+        unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from)?;
+        Ok(work())
+    });
+    done.flatten().map_err(failed("create", Path::new("/proc/thread-self/ns/net")))
+}
+
 /// Runs `work` on a separate thread. A panic in it continues in the caller.
 fn on_temporary_thread<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     thread::scope(|scope| {

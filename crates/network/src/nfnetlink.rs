@@ -4,10 +4,16 @@
 
 use std::io;
 
+use nix::sys::socket::{setsockopt, sockopt};
 use rtnetlink::packet_core::{
     NLA_F_NESTED, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NlasIterator,
 };
 use rtnetlink::sys::Socket;
+
+/// The subsystem of nftables, and the messages around its transactions.
+const NFTABLES: u8 = 10;
+const BATCH_BEGIN: u16 = 16;
+const BATCH_END: u16 = 17;
 
 const NETLINK_HEADER_BYTES: usize = 16;
 /// Netfilter's header precedes the attributes: the family, a version, and the number of a resource.
@@ -90,6 +96,21 @@ pub(crate) fn exchange(
             rest = rest.get((message.length() as usize).next_multiple_of(4)..).unwrap_or_default();
         }
     }
+}
+
+/// Sends requests to nftables as one transaction, which must be a single datagram.
+pub(crate) fn transact(socket: &Socket, requests: &[u8]) -> io::Result<()> {
+    let header = [0, 0, 0, NFTABLES];
+    let batch =
+        [&request(BATCH_BEGIN, 0, &header), requests, &request(BATCH_END, 0, &header)].concat();
+    match socket.send(&batch, 0) {
+        Err(error) if error.raw_os_error() == Some(libc::EMSGSIZE) => {
+            setsockopt(socket, sockopt::SndBufForce, &batch.len())?;
+            socket.send(&batch, 0)?
+        }
+        sent => sent?,
+    };
+    take_errors(socket)
 }
 
 /// Reads all answers that have arrived, and returns the first error among them. The kernel handles a request while it

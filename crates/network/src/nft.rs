@@ -6,6 +6,7 @@
 
 pub mod connections;
 pub mod elements;
+pub(crate) mod staging;
 
 use std::fmt::Write as _;
 use std::io::{self, Write as _};

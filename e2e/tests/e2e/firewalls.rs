@@ -338,3 +338,29 @@ fn a_dockerd_that_starts_later_and_our_daemon_both_work() {
     site.assert_at_rest();
     site.sh(&format!("docker {address} rm -f theirs"));
 }
+
+/// With many tables, the daemon copies its rules from a namespace in which `nft` has loaded them.
+#[test]
+fn a_crowded_host_gets_the_same_rules() {
+    if !(can_run() && require_command("iptables")) {
+        return;
+    }
+    let site = Site::new("iptables -P FORWARD DROP");
+    let rules = || {
+        let flags = "--ipv6 --subnet 10.66.0.0/24 --subnet fd00:66::/64 -o com.docker.network.bridge.name=late";
+        docker(&site.daemon, &format!("network create {flags} late")).ok();
+        site.serve("late", "--network late -p 8082:80 -p 127.0.0.1:8083:80/udp");
+        let rules = site.sh(
+            "nft list table ip bridge-late; nft list table ip6 bridge-late; iptables -S FORWARD",
+        );
+        docker(&site.daemon, "rm -f late").ok();
+        assert!(!site.sh("nft list table ip bridge-late").contains("8082"));
+        docker(&site.daemon, "network rm late").ok();
+        rules
+    };
+    let usual = rules();
+    site.sh("for number in $(seq 20); do nft add table ip other$number; done");
+    assert_eq!(rules(), usual);
+    site.survives("nft flush table ip bridge-swarm0");
+    assert!(!site.daemon.log().contains("can't copy staged rules"), "{}", site.daemon.log());
+}

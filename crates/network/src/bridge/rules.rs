@@ -52,7 +52,7 @@ impl Inner {
             let udp_ports = std::mem::take(&mut allocations.changed_udp_ports);
             (allocations.generation(), self.rules(&allocations).script(), udp_ports)
         };
-        nft::apply(&script)?;
+        nft::staging::replace_tables(&script)?;
         if let Err(error) = conntrack::forget_udp(&udp_ports, false) {
             tracing::warn!(%error, "UDP clients may not follow a published port");
         }

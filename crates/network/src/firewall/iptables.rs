@@ -2,13 +2,18 @@
 //!
 //! A comment marks the accept rules as ours. It survives `iptables-save` and `iptables-restore`.
 
+use std::collections::HashMap;
+
 use super::Family;
 use super::forward::{Forward, Repair, USER_CHAIN};
 use super::ruleset::{Rule, Ruleset};
+use crate::nft::staging::prepend_rules;
 use crate::{Result, nft};
 
 const TABLE: &str = "filter";
 const CHAIN: &str = "FORWARD";
+/// The interface's name follows.
+const COMMENT: &str = "swarm bridge ";
 /// An interface has one rule for each.
 const DIRECTIONS: [&str; 2] = ["iifname", "oifname"];
 
@@ -22,8 +27,12 @@ pub(super) fn read(family: Family, mut interfaces: Vec<&str>) -> Result<Forward<
         false => None,
     };
     let before_jump = rules.split(is_jump).next().unwrap_or_default();
-    let is_bypassed = interfaces.iter().any(|one| ours(before_jump, one).next().is_some());
-    interfaces.retain(|interface| ours(&rules, interface).count() < DIRECTIONS.len());
+    let early = count_ours(before_jump);
+    let is_bypassed = interfaces.iter().any(|interface| early.contains_key(interface.as_bytes()));
+    let counts = count_ours(&rules);
+    interfaces.retain(|interface| {
+        counts.get(interface.as_bytes()).is_none_or(|count| *count < DIRECTIONS.len())
+    });
     let jumps = rules.iter().filter(|rule| is_jump(rule)).count();
     Ok(Forward { drops, unaccepted: interfaces, user_rules, jumps, is_bypassed })
 }
@@ -31,34 +40,41 @@ pub(super) fn read(family: Family, mut interfaces: Vec<&str>) -> Result<Forward<
 pub(super) fn apply(family: Family, repair: &Repair<'_>) -> Result<()> {
     let ruleset = Ruleset::open()?;
     let rules = ruleset.rules(family, TABLE, Some(CHAIN))?;
-    let mut script = String::new();
-    if !ruleset.has_chain(family, TABLE, CHAIN)? {
-        script += &declaration(family, "");
-    }
-    if repair.creates_user_chain {
-        script += &format!("add chain {family} {TABLE} {USER_CHAIN}\n");
-    }
+    let mut deleted = Vec::new();
+    let mut inserts = String::new();
     for interface in &repair.accept {
         // An interface may have one of its rules left.
-        script += &deletions(family, ours(&rules, interface));
+        deleted.extend(ours(&rules, interface).filter_map(Rule::handle));
         for direction in DIRECTIONS {
-            script += &format!(
-                "insert rule {family} {TABLE} {CHAIN} {direction} \"{interface}\" counter accept comment \"{}\"\n",
-                comment(interface)
+            inserts += &format!(
+                "insert rule {family} {TABLE} {CHAIN} {direction} \"{interface}\" counter accept comment \"{COMMENT}{interface}\"\n"
             );
         }
     }
     if repair.jumps {
-        script += &deletions(family, rules.iter().filter(|rule| is_jump(rule)));
+        deleted.extend(rules.iter().filter(|rule| is_jump(rule)).filter_map(Rule::handle));
         // Without a comment, so that dockerd takes it for its own and adds no second one.
-        script += &format!("insert rule {family} {TABLE} {CHAIN} counter jump {USER_CHAIN}\n");
+        inserts += &format!("insert rule {family} {TABLE} {CHAIN} counter jump {USER_CHAIN}\n");
     }
-    nft::apply(&script)
+    let chain = declaration(family, "");
+    let user_chain = format!("add chain {family} {TABLE} {USER_CHAIN}\n");
+    let has_chain = ruleset.has_chain(family, TABLE, CHAIN)?;
+    if has_chain
+        && !repair.creates_user_chain
+        && prepend_rules(&format!("{chain}{user_chain}{inserts}"), &deleted)
+    {
+        return Ok(());
+    }
+    let mut script = if has_chain { String::new() } else { chain };
+    if repair.creates_user_chain {
+        script += &user_chain;
+    }
+    nft::apply(&(script + &deletions(family, deleted) + &inserts))
 }
 
 pub(super) fn remove(family: Family, interface: &str) -> Result<()> {
     let rules = Ruleset::open()?.rules(family, TABLE, Some(CHAIN))?;
-    let script = deletions(family, ours(&rules, interface));
+    let script = deletions(family, ours(&rules, interface).filter_map(Rule::handle));
     if script.is_empty() { Ok(()) } else { nft::apply(&script) }
 }
 
@@ -82,20 +98,24 @@ fn declaration(family: Family, policy: &str) -> String {
     )
 }
 
-fn deletions<'a>(family: Family, rules: impl Iterator<Item = &'a Rule>) -> String {
+fn deletions(family: Family, handles: impl IntoIterator<Item = u64>) -> String {
     let delete = |handle| format!("delete rule {family} {TABLE} {CHAIN} handle {handle}\n");
-    rules.filter_map(Rule::handle).map(delete).collect()
+    handles.into_iter().map(delete).collect()
 }
 
 pub(super) fn is_jump(rule: &Rule) -> bool {
     rule.always_jumps_to(USER_CHAIN)
 }
 
-fn ours<'a>(rules: &'a [Rule], interface: &str) -> impl Iterator<Item = &'a Rule> + use<'a> {
-    let comment = comment(interface);
-    rules.iter().filter(move |rule| rule.mentions(&comment))
+fn ours<'a>(rules: &'a [Rule], interface: &'a str) -> impl Iterator<Item = &'a Rule> {
+    rules.iter().filter(move |rule| rule.text_after(COMMENT) == Some(interface.as_bytes()))
 }
 
-fn comment(interface: &str) -> String {
-    format!("swarm bridge {interface}")
+/// The number of our rules for each interface.
+fn count_ours(rules: &[Rule]) -> HashMap<&[u8], usize> {
+    let mut counts = HashMap::new();
+    for interface in rules.iter().filter_map(|rule| rule.text_after(COMMENT)) {
+        *counts.entry(interface).or_default() += 1;
+    }
+    counts
 }

@@ -5,16 +5,12 @@
 
 use std::io;
 
-use nix::sys::socket::{setsockopt, sockopt};
 use rtnetlink::packet_core::NLM_F_CREATE;
 use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
 
 use crate::nfnetlink::{self, attribute, nested, request};
 use crate::{Error, Result};
 
-const SUBSYSTEM: u8 = 10;
-const BATCH_BEGIN: u16 = 16;
-const BATCH_END: u16 = 17;
 const MESSAGE_NEW: u16 = 0xa0c;
 const MESSAGE_GET: u16 = 0xa0d;
 const MESSAGE_DELETE: u16 = 0xa0e;
@@ -87,8 +83,7 @@ impl Elements {
         if removed.is_empty() && added.is_empty() {
             return Ok(());
         }
-        let header = [0, 0, 0, SUBSYSTEM];
-        let mut batch = request(BATCH_BEGIN, 0, &header);
+        let mut batch = Vec::new();
         for (kind, flags, elements) in
             [(MESSAGE_DELETE, 0, removed), (MESSAGE_NEW, NLM_F_CREATE, added)]
         {
@@ -99,8 +94,8 @@ impl Elements {
                 batch.extend(request(kind, flags, &chunk[0].0.payload(nested(ELEMENTS, &list))));
             }
         }
-        batch.extend(request(BATCH_END, 0, &header));
-        self.send(&batch).map_err(failed("change the elements of nftables sets"))
+        nfnetlink::transact(&self.socket, &batch)
+            .map_err(failed("change the elements of nftables sets"))
     }
 
     /// Calls `visit` with each element of a set.
@@ -115,18 +110,6 @@ impl Elements {
                 Ok(())
             });
         listed.map_err(failed(&format!("list the nftables set {}", set.name)))
-    }
-
-    /// A transaction must be a single datagram.
-    fn send(&self, batch: &[u8]) -> io::Result<()> {
-        match self.socket.send(batch, 0) {
-            Err(error) if error.raw_os_error() == Some(libc::EMSGSIZE) => {
-                setsockopt(&self.socket, sockopt::SndBufForce, &batch.len())?;
-                self.socket.send(batch, 0)?
-            }
-            sent => sent?,
-        };
-        nfnetlink::take_errors(&self.socket)
     }
 }
 
