@@ -26,8 +26,17 @@ impl<'a> Paths<'a> {
             by_key: BTreeMap::new(),
             vxlan_port,
         };
-        for node in nodes.iter().copied().filter(|node| node.number != 0) {
-            if before_asking(node).error.is_empty() {
+        let numbered = || nodes.iter().copied().filter(|node| node.number != 0);
+        let mut newest = BTreeMap::<_, u32>::new();
+        for node in numbered().filter(|node| !key(node).is_empty()) {
+            let number = newest.entry(machine(node)).or_default();
+            *number = node.number.max(*number);
+        }
+        for node in numbered() {
+            // A machine that has joined again no longer answers as its old node, which may not be down yet.
+            let is_replaced =
+                newest.get(&machine(node)).is_some_and(|number| *number != node.number);
+            if before_asking(node).error.is_empty() && !is_replaced {
                 paths.by_key.entry(key(node)).or_default().push(node);
                 paths.by_number.insert(node.number, node);
             } else {
@@ -85,6 +94,11 @@ impl<'a> Paths<'a> {
 
 fn key(node: &Node) -> &[u8] {
     node.data_path().map_or(&[], |path| &path.wireguard_key)
+}
+
+/// What the nodes of one machine have in common.
+fn machine(node: &Node) -> (&[u8], Option<&str>) {
+    (key(node), node.status.as_ref().map(|status| status.addr.as_str()))
 }
 
 fn name(node: &Node) -> &str {

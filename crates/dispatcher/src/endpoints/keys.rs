@@ -11,10 +11,12 @@ use swarm_proto::v1::{Node, node_status};
 
 /// The lowest claim wins. That is the oldest node that is not down, so that a copy can't cut its original off, or else the
 /// last one that went down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
     down_since: Option<Reverse<(i64, i32)>>,
     number: u32,
+    /// The address from which the managers have seen it connect. A node can't choose that.
+    machine: String,
 }
 
 #[derive(Debug, Default)]
@@ -24,9 +26,13 @@ pub(super) struct KeyOwners {
 }
 
 impl KeyOwners {
-    /// The number of the node that gets this key.
+    /// The number of the node that gets this key. A machine's old node may not be down yet, and gives way to its new one.
     pub(super) fn owner(&self, key: &[u8]) -> Option<u32> {
-        self.by_key.get(key)?.first().map(|claim| claim.number)
+        let claims = self.by_key.get(key)?;
+        let first = claims.first()?;
+        let is_same_machine =
+            |claim: &&Claim| claim.down_since == first.down_since && claim.machine == first.machine;
+        claims.iter().filter(is_same_machine).map(|claim| claim.number).max()
     }
 
     /// Stores a node's key, or removes it. Returns the numbers of the nodes between which a key has moved.
@@ -45,7 +51,7 @@ impl KeyOwners {
             }
         }
         if let Some((key, claim)) = new {
-            self.by_key.entry(key.clone()).or_default().insert(claim);
+            self.by_key.entry(key.clone()).or_default().insert(claim.clone());
             self.by_node.insert(node_id.clone(), (key, claim));
         }
         let owners =
@@ -61,6 +67,7 @@ impl Claim {
         Self {
             down_since: since.map(|time| Reverse((time.seconds, time.nanos))),
             number: node.number,
+            machine: node.status.as_ref().map(|status| status.addr.clone()).unwrap_or_default(),
         }
     }
 }

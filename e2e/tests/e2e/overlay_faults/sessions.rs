@@ -89,6 +89,8 @@ fn a_node_that_joins_again_reaches_an_encrypted_network() {
     let mut site = Site::start(1, 1, "--opt encrypted");
     create(&site.cluster[0], "web", "--constraint node.role==manager");
     site.await_service("web", 1);
+    // The old node stays ready for most of the test.
+    site.run("swarm update --dispatcher-heartbeat 10m");
     let worker = &site.cluster[1];
     run(worker, "rm --force caller");
     run(worker, "swarm leave");

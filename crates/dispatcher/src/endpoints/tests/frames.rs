@@ -148,13 +148,19 @@ fn a_key_that_two_nodes_have_goes_to_the_one_that_was_alive_last() {
     world.put(service("web", &["ingress"]));
     world.publish();
     let mut follower = world.follower("n1");
-    for (number, down_since, owner) in
-        [(2, None, 2), (3, None, 2), (2, Some(10), 3), (3, Some(20), 3), (2, None, 2)]
-    {
+    for (number, machine, down_since, owner) in [
+        (2, "a", None, 2),
+        (3, "b", None, 2),
+        (2, "a", Some(10), 3),
+        (3, "b", Some(20), 3),
+        (2, "a", None, 2),
+        (3, "a", None, 3),
+    ] {
         let mut node = node(number, down_since.map_or(NodeState::Ready, |_| NodeState::Down));
         let path = DataPath { wireguard_key: vec![7; 32], ..Default::default() };
         node.description =
             Some(NodeDescription { data_path: Some(path.into()), ..Default::default() });
+        node.status.get_or_insert_default().addr = machine.into();
         node.status.get_or_insert_default().down_since =
             down_since.map(|seconds| from_system_time(UNIX_EPOCH + Duration::from_secs(seconds)));
         world.put(node);
