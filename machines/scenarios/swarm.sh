@@ -26,13 +26,15 @@ pings_each() {
 
 for engine in docker peer; do
   place=${engine/docker/machine}
-  $engine run --detach --name plain-client --network plain localhost/busybox
-  $engine run --detach --name secret-client --network secret localhost/busybox
+  # Debian's SELinux policy gives confined containers no raw sockets, which ping needs.
+  $engine run --detach --security-opt label=disable --name plain-client --network plain localhost/busybox
+  $engine run --detach --security-opt label=disable --name secret-client --network secret localhost/busybox
   check "a virtual IP leads from the $place to both nodes" eventually prints 'machine peer' answers $engine plain-client web
   check "large packets from the $place reach each task" pings_each $engine plain-client web
   check "an encrypted network leads from the $place to both nodes" eventually prints 'machine peer' answers $engine secret-client vault
   check "large encrypted packets from the $place reach each task" pings_each $engine secret-client vault
 done
+check "the network check agrees" shows '2 of 2' machine swarm network check --host unix:///run/swarm.sock
 check "a container on one network can't find a service on another" fails_with 'bad address' \
   docker exec plain-client wget -q -O - http://vault:8080
 
