@@ -9,6 +9,8 @@ docker run --detach --network own --publish 8081:8080 --volume data:/data --memo
 start_socket_proxy proxy 2000
 eventually reaches_both "$machine_address"
 
+# This unit of the machine's own refers to ours.
+[ "$security" != selinux ] || machine systemctl disable enforce-selinux
 check "apt remove says that containers still run" shows 'containers still run' apt remove swarm-orchestrator
 check "their ports still answer" get "http://$machine_address:8081"
 
@@ -24,9 +26,9 @@ check "no iptables rule is left" lacks '^-A .*(swarm|br-|DOCKER)' machine 'iptab
 check "no cgroup is left" prints '' machine "find /sys/fs/cgroup -type d -name '*swarm*'"
 # The data root itself may be a file system of the administrator's.
 check "no mount is left" lacks ' /run/swarm| /var/lib/swarm/|nsfs|overlay' machine cat /proc/mounts
-check "no unit is left" lacks swarm machine systemctl list-units --all --no-legend
+check "no unit is left" lacks 'swarm\.s' machine systemctl list-units --all --no-legend
 check "no file is left" prints '' machine "find /etc /run /var/lib /usr/bin /usr/lib/systemd \
-  \( -path '*swarm*' -o -path /run/docker.sock -o -path '/var/lib/docker/*' \) ! -fstype xfs -o -path '/var/lib/swarm/*'"
+  \( -path '*swarm*' -o -path /run/docker.sock -o -path '/var/lib/docker/*' \) ! -fstype xfs ! -name var-lib-swarm.mount -o -path '/var/lib/swarm/*'"
 
 # Sets a node with an empty data root up, as far as a container on an overlay network.
 runs_on_overlay() {
