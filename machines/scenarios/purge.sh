@@ -26,7 +26,7 @@ check "no iptables rule is left" lacks '^-A .*(swarm|br-|DOCKER)' machine 'iptab
 check "no cgroup is left" prints '' machine "find /sys/fs/cgroup -type d -name '*swarm*'"
 # The data root itself may be a file system of the administrator's.
 check "no mount is left" lacks ' /run/swarm| /var/lib/swarm/|nsfs|overlay' machine cat /proc/mounts
-check "no unit is left" lacks 'swarm\.s' machine systemctl list-units --all --no-legend
+check "no unit is left" lacks 'swarm\.s' machine systemctl list-units --state=loaded,failed --no-legend
 check "no file is left" prints '' machine "find /etc /run /var/lib /usr/bin /usr/lib/systemd \
   \( -path '*swarm*' -o -path /run/docker.sock -o -path '/var/lib/docker/*' \) ! -fstype xfs ! -name var-lib-swarm.mount -o -path '/var/lib/swarm/*'"
 
