@@ -153,20 +153,17 @@ fn place(
         writer.create_folders(destination.parent().unwrap_or(Path::new("")))?;
         return Ok(destination);
     }
+    if is_folder && !copy.keeps_parents {
+        writer.create_destination(&destination)?;
+        return Ok(destination);
+    }
     writer.create_folders(&destination)?;
     let mut folder = destination;
     for (name, path) in &item.parents {
-        let (target, is_new) = writer.begin_folder(&folder.join(name))?;
-        if is_new {
-            writer.end_folder(path, &fs::symlink_metadata(path)?, &target)?;
-        }
-        folder = target;
+        folder = writer.copy_parent(path, &folder.join(name))?;
     }
-    match (is_folder, copy.keeps_parents) {
-        (true, false) => Ok(folder),
-        (true, true) => Ok(writer.begin_folder(&folder.join(&item.name))?.0),
-        (false, _) => Ok(folder.join(&item.name)),
-    }
+    let target = folder.join(&item.name);
+    if is_folder { Ok(writer.begin_folder(&target)?.0) } else { Ok(target) }
 }
 
 /// The open file, if the item is a tar archive.

@@ -1,7 +1,6 @@
 //! The file system that a step yields: a stack of layers, or a plain folder.
 
 use std::any::Any;
-use std::collections::HashSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -103,10 +102,7 @@ impl Stack {
 
     /// Mounts the stack for writing, with the folder `lowest` below it. This blocks.
     pub(crate) fn mount(&self, cache: &Cache, lowest: Option<&Path>) -> Result<Overlay> {
-        // Overlayfs takes each folder once. The upper one of two equal layers hides the lower one anyway.
-        let mut seen = HashSet::new();
-        let distinct = self.layers().rev().filter(|snapshot| seen.insert(&snapshot.id));
-        let mut folders: Vec<File> = distinct.map(Held::open).collect::<Result<_>>()?;
+        let mut folders: Vec<File> = self.layers().rev().map(Held::open).collect::<Result<_>>()?;
         let of_base = self.base.iter().flat_map(|base| base.folders().into_iter().rev());
         for path in of_base.chain(lowest.map(Path::to_owned)) {
             folders.push(File::open(path).map_err(io_error("opening a layer"))?);

@@ -20,6 +20,8 @@ use crate::{Failure, Outcome, Reporter, View, copy};
 
 /// Increase this when the same step gives other files, so that older snapshots are not used.
 const KEY_VERSION: u32 = 1;
+/// The same for the copies that have a mode or unpack archives.
+const COPY_VERSION: u32 = 2;
 
 /// What a step does.
 #[derive(Clone, Serialize)]
@@ -27,6 +29,29 @@ pub(crate) enum Work {
     Run(Box<Run>),
     Copy(Box<Copy>),
     Folder(graph::Folder),
+}
+
+impl Work {
+    /// The cache key of this work on top of `below`. `kind` says what the `inputs` are digests of.
+    fn key(
+        &self,
+        job: &Job,
+        kind: &str,
+        below: Option<&Digest>,
+        inputs: &[Digest],
+    ) -> Result<Digest> {
+        let hosts = (&job.request.hostname, &job.request.host.extra_hosts);
+        let hosts = matches!(self, Self::Run(_)).then_some(hosts);
+        let parts = (kind, below, self, inputs, hosts);
+        match self {
+            Self::Copy(copy) if has_own_version(copy) => key(&(COPY_VERSION, parts)),
+            _ => key(&parts),
+        }
+    }
+}
+
+fn has_own_version(copy: &Copy) -> bool {
+    copy.mode.is_some() || copy.sources.iter().any(|source| source.unpacks)
 }
 
 /// Returns `base` with the step's snapshot on top. `sources` has the files of each source of the work.
@@ -38,17 +63,7 @@ pub(crate) async fn take(
     ignores_cache: bool,
     reporter: &Reporter,
 ) -> std::result::Result<(Stack, Outcome), Failure> {
-    // The names of an owner are looked up in the layers below.
-    let has_names = |copy: &Copy| {
-        copy.owner.iter().any(|it| it.contains(|c: char| c != ':' && !c.is_ascii_digit()))
-    };
-    let is_linked = matches!(&work, Work::Copy(copy) if copy.is_linked && !has_names(copy));
-    let below = (!is_linked).then_some(&base);
-    let key_of = |kind: &str, inputs: &[Digest]| {
-        let hosts = (&job.request.hostname, &job.request.host.extra_hosts);
-        let hosts = matches!(work, Work::Run(_)).then_some(hosts);
-        key(&(kind, below.map(|base| &base.key), &work, inputs, hosts))
-    };
+    let key_of = |kind: &str, inputs: &[Digest]| work.key(job, kind, Some(&base.key), inputs);
     // Without the cache, builds that run at the same time still share a step, as the targets of a bake file expect.
     let is_new =
         |snapshot: &Held| (job.started..=timestamp::now_nanos()).contains(&snapshot.created);
@@ -71,7 +86,7 @@ pub(crate) async fn take(
 
     let description = reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest);
     let record = Record {
-        parent: below.and_then(Stack::top).map(|parent| parent.id.clone()),
+        parent: base.top().map(|parent| parent.id.clone()),
         aliases: alias.into_iter().collect(),
         ..Record::new(Kind::Snapshot, key, description)
     };
@@ -79,9 +94,6 @@ pub(crate) async fn take(
     let (own, stack, folder) = (job.clone(), base.clone(), draft.files());
     match work {
         Work::Run(run) => job.run_command(&run, &base, views, &folder, reporter).await?,
-        Work::Copy(copy) if is_linked => {
-            blocking(move || copy::into_empty(&copy, &views, &folder, &own.cancel)).await?;
-        }
         Work::Copy(copy) => {
             blocking(move || {
                 let overlay = stack.mount(&own.cache, None)?;

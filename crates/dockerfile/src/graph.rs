@@ -247,7 +247,8 @@ pub struct Copy {
     pub exclude: Vec<String>,
     /// `--parents`: the files keep the folders above them.
     pub keeps_parents: bool,
-    /// `--link`: the files go into an empty layer, which does not depend on the layers below.
+    /// `--link`. It only enters the cache key: as in dockerd with overlay2, the files are copied onto the layers below,
+    /// since a layer of their own would replace the modes, owners and links of the directories above them.
     pub is_linked: bool,
 }
 

@@ -45,7 +45,7 @@ impl Mode {
         })
     }
 
-    /// Whether it is a number. Only such a mode also applies to the folders that a copy creates above its files.
+    /// Whether it is a number, such as `755`.
     pub fn is_octal(&self) -> bool {
         self.is_octal
     }

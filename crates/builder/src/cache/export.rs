@@ -21,17 +21,14 @@ impl Cache {
             return Ok(assembly);
         }
         let _exporting = self.0.exporting.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut moved: Vec<&str> = Vec::new();
         for snapshot in layers {
             if push_stored(&mut assembly, snapshot) {
                 continue;
             }
-            // A linked snapshot may be in several stacks, or twice in one. It moves only once.
+            // A snapshot that has moved is copied if the store has its layer on top of other layers only.
             let (folder, is_own) = snapshot.folder();
-            let moves = is_own && !moved.contains(&snapshot.id.as_str());
-            let (diff_id, chain) = assembly.push_folder(&folder, moves, cancel)?;
-            if moves {
-                moved.push(&snapshot.id);
+            let (diff_id, chain) = assembly.push_folder(&folder, is_own, cancel)?;
+            if is_own {
                 // Before the move, so that the record always leads to the files.
                 snapshot.with_entry(|entry| entry.record.layer = Some(Layer { diff_id, chain }));
                 self.save(&snapshot.id).map_err(io_error("updating the build cache"))?;

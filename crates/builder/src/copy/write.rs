@@ -23,6 +23,10 @@ use crate::tree::{resolve, status};
 
 /// The mode of folders that a copy needs but does not bring.
 const FOLDER_MODE: u32 = 0o755;
+/// A new directory inherits this bit from its parent, and the parent's group with it.
+const SET_GROUP_ID: u32 = 0o2000;
+/// A mode without this bit is meant for files, since it would lock even the owner out of a directory.
+const OWNER_MAY_SEARCH: u32 = 0o100;
 /// The disk writes files of this size while the next ones are copied. It writes smaller ones faster all together.
 const WRITEBACK_BYTES_MIN: u64 = 256 * 1024;
 /// How many files with several names are remembered. Further ones are copied for each name.
@@ -50,7 +54,7 @@ impl<'a> Writer<'a> {
         Self { root, owner, mode, links, attributes, cancel: cancel.clone() }
     }
 
-    /// Creates the folders of a path that are missing.
+    /// Creates the directories of a path that are missing. `--chmod` does not apply to them.
     pub(super) fn create_folders(&self, target: &Path) -> io::Result<()> {
         let mut path = self.root.to_owned();
         for name in target {
@@ -60,13 +64,42 @@ impl<'a> Writer<'a> {
                 Some(_) => return Err(Errno::ENOTDIR.into()),
                 None => fs::create_dir(&path)?,
             }
-            let (uid, gid) = self.owner.unwrap_or_default();
+            let inherited = fs::symlink_metadata(&path)?;
+            let inherited_bit = inherited.mode() & SET_GROUP_ID;
+            let default_group = if inherited_bit == 0 { 0 } else { inherited.gid() };
+            let (uid, gid) = self.owner.unwrap_or((0, default_group));
             lchown(&path, Some(uid), Some(gid))?;
-            let octal = self.mode.as_ref().filter(|mode| mode.is_octal());
-            let mode = octal.map_or(FOLDER_MODE, |mode| mode.apply(FOLDER_MODE, true));
-            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+            fs::set_permissions(&path, Permissions::from_mode(FOLDER_MODE | inherited_bit))?;
         }
         Ok(())
+    }
+
+    /// Creates the directory that takes the content of a copied one, unless it exists. It stands for the copied
+    /// directory, so it gets an octal mode that suits directories.
+    pub(super) fn create_destination(&self, target: &Path) -> io::Result<()> {
+        let path = self.root.join(target);
+        let is_new = status(&path)?.is_none();
+        self.create_folders(target)?;
+        let octal = self.mode.as_ref().filter(|mode| mode.is_octal());
+        match octal.map(|mode| mode.apply(FOLDER_MODE, true)) {
+            Some(mode) if is_new && mode & OWNER_MAY_SEARCH != 0 => {
+                fs::set_permissions(&path, Permissions::from_mode(mode))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates a directory that `--parents` keeps above a source, unless it exists. Returns its path without links.
+    pub(super) fn copy_parent(&mut self, source: &Path, target: &Path) -> io::Result<PathBuf> {
+        let (real, is_new) = self.begin_folder(target)?;
+        if is_new {
+            let status = fs::symlink_metadata(source)?;
+            self.end_folder(source, &status, &real)?;
+            if self.permissions(status.mode(), true).mode() & OWNER_MAY_SEARCH == 0 {
+                fs::set_permissions(self.root.join(&real), status.permissions())?;
+            }
+        }
+        Ok(real)
     }
 
     /// Copies what is in `source` into the folder `target`.
@@ -77,20 +110,26 @@ impl<'a> Writer<'a> {
         exclude: &Patterns,
     ) -> Result<(), (PathBuf, io::Error)> {
         self.links.clear();
-        let mut folders = vec![target.to_owned()];
+        // Each open directory, and whether a link has led to it.
+        let mut folders: Vec<(PathBuf, bool)> = Vec::new();
         walk(source, exclude, |visit| {
             match visit {
                 Visit::Entry(name, status) => {
-                    let folder = folders.last().map_or(target, PathBuf::as_path);
+                    let folder = folders.last().map_or(target, |(folder, _)| folder.as_path());
                     let target = folder.join(name.file_name().unwrap_or_default());
-                    match status.is_dir() {
-                        true => folders.push(self.begin_folder(&target)?.0),
-                        false => self.copy_entry(&source.join(name), status, &target)?,
+                    if status.is_dir() {
+                        let (real, _) = self.begin_folder(&target)?;
+                        let is_behind_link = real != target;
+                        folders.push((real, is_behind_link));
+                    } else {
+                        self.copy_entry(&source.join(name), status, &target)?;
                     }
                 }
                 Visit::End(name, status) => {
-                    let target = folders.pop().unwrap_or_default();
-                    self.end_folder(&source.join(name), status, &target)?;
+                    // The copy only passes through a directory behind a link, so that one keeps its mode and owner.
+                    if let Some((target, false)) = folders.pop() {
+                        self.end_folder(&source.join(name), status, &target)?;
+                    }
                 }
             }
             Ok(())

@@ -2,8 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use nix::fcntl::OFlag;
 use tokio::io::AsyncRead;
 use tokio_util::sync::CancellationToken;
 
@@ -12,7 +14,8 @@ use crate::container::copy::extract::extract_below;
 use crate::error::{Result, io as io_error};
 use crate::image::decompress;
 use crate::image::pack::{Source, pack_folder};
-use crate::image::tarball::Tarball;
+use crate::image::tarball::{Member, Tarball};
+use crate::rootfs::open_in_root;
 use crate::transfer::{Cancellable, Transfer, blocking, produce};
 
 /// Whether the bytes begin with a tar archive, compressed or not.
@@ -20,7 +23,10 @@ pub fn is_archive(content: impl Read + Send) -> bool {
     decompress(content).and_then(|plain| Tarball::new(plain).next()).is_ok_and(|it| it.is_some())
 }
 
-/// Unpacks an archive into `folder`, which is the root for all links on its members' ways. `owner` replaces the archive's owners.
+/// Unpacks an archive into `folder`, which is the root for all links on its members' ways. `owner` replaces
+/// the archive's owners.
+///
+/// A directory of the archive does not replace a link to a directory, such as `/bin` where `/usr` is merged.
 pub fn unpack(
     archive: impl Read + Send,
     folder: &Path,
@@ -29,12 +35,21 @@ pub fn unpack(
 ) -> Result<()> {
     let failed = |error| io_error("Error processing tar file")(error);
     let mut plain = Cancellable(cancel.clone(), decompress(archive).map_err(failed)?);
-    extract_below(folder, Path::new("/"), &mut plain, Default::default(), owner)?;
+    let root = OwnedFd::from(File::open(folder).map_err(failed)?);
+    let is_wanted =
+        |member: &Member| !(member.kind.is_dir() && links_to_directory(&root, &member.path));
+    extract_below(folder, Path::new("/"), &mut plain, Default::default(), owner, is_wanted)?;
     // The checksum of the compression follows the last member. Padding may follow that.
     match io::copy(&mut plain, &mut io::sink()) {
         Err(error) if error.to_string() != "invalid gzip header" => Err(failed(error)),
         _ => Ok(()),
     }
+}
+
+fn links_to_directory(root: &OwnedFd, path: &Path) -> bool {
+    let flags = OFlag::O_PATH | OFlag::O_DIRECTORY;
+    open_in_root(root, path, flags).is_ok()
+        && open_in_root(root, path, flags | OFlag::O_NOFOLLOW).is_err()
 }
 
 /// Lets `work` read a stream, decompressed, on a thread that may block. Reading fails once the future is dropped.

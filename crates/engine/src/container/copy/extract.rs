@@ -30,23 +30,25 @@ pub(super) fn extract(
     user: &str,
 ) -> Result<()> {
     let owner = (options.chown_to_user && !user.is_empty()).then(|| ids(view, user)).transpose()?;
-    extract_below(Path::new(ROOT), folder, archive, options, owner)
+    extract_below(Path::new(ROOT), folder, archive, options, owner, |_| true)
 }
 
-/// Unpacks `archive` into `folder`, a path in `root`. `owner` replaces the archive's owners.
+/// Unpacks `archive` into `folder`, a path in `root`. `owner` replaces the archive's owners. Members that
+/// are not wanted are skipped.
 pub(crate) fn extract_below(
     root: &Path,
     folder: &Path,
     archive: impl Read,
     options: ExtractOptions,
     owner: Option<(u32, u32)>,
+    is_wanted: impl Fn(&Member) -> bool,
 ) -> Result<()> {
     let unpacker = Unpacker::new(archive, root).map_err(io_error(folder.display()))?;
     let mut extractor = Extractor { unpacker, folder, options };
     let unreadable = || io_error("Error processing tar file");
     while let Some(mut member) = extractor.unpacker.tarball.next().map_err(unreadable())? {
         // The destination keeps its own attributes.
-        if member.path.as_os_str().is_empty() {
+        if member.path.as_os_str().is_empty() || !is_wanted(&member) {
             continue;
         }
         member.path = inside(folder).join(&member.path);
