@@ -1,12 +1,14 @@
 //! Downloads from any web server, with the proxies, the time limits and the redirects of registries.
 
+mod gunzip;
+
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::time::SystemTime;
 
 use reqwest::Url;
-use reqwest::header::LAST_MODIFIED;
+use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, LAST_MODIFIED};
 use swarm_http::url::masked;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
@@ -43,7 +45,11 @@ pub async fn get(url: &str) -> Result<Download> {
         Err(_) if is_plain => http::client(&Endpoint { tls: false, ..endpoint }, Path::new("")),
         client => client,
     }?;
-    let request = client.get(parsed).build().map_err(|error| failed(&error.without_url()))?;
+    let request = client
+        .get(parsed)
+        .header(ACCEPT_ENCODING, "gzip")
+        .build()
+        .map_err(|error| failed(&error.without_url()))?;
     let response = http::send(&client, request, PATIENCE).await.map_err(|error| failed(&error))?;
     if !response.status().is_success() {
         let status = response.status().as_u16();
@@ -51,17 +57,20 @@ pub async fn get(url: &str) -> Result<Download> {
     }
     let modified = response.headers().get(LAST_MODIFIED).and_then(|date| date.to_str().ok());
     let modified = modified.and_then(|date| OffsetDateTime::parse(date, &Rfc2822).ok());
-    let length = response.content_length();
+    // Docker decodes gzip and stores any other encoding as it comes. The checksums in Dockerfiles depend on that.
+    let encoding = response.headers().get(CONTENT_ENCODING);
+    let is_gzip = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
+    let length = response.content_length().filter(|_| !is_gzip);
     let pieces = futures::stream::try_unfold(response, |mut response| async move {
         let piece = http::piece(&mut response).await;
         let piece = piece.map_err(|error| io::Error::other(swarm_base::log::causes(&error)))?;
         io::Result::Ok(piece.map(|piece| (piece, response)))
     });
-    Ok(Download {
-        modified: modified.map(Into::into),
-        length,
-        body: Box::pin(StreamReader::new(pieces)),
-    })
+    let mut body: Pin<Box<dyn AsyncRead + Send>> = Box::pin(StreamReader::new(pieces));
+    if is_gzip {
+        body = Box::pin(gunzip::gunzip(body));
+    }
+    Ok(Download { modified: modified.map(Into::into), length, body })
 }
 
 /// A URL as messages may show it.

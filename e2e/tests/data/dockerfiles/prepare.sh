@@ -24,6 +24,13 @@ gzip < ../plain.tar > ../served/packed.tgz
 
 cd "$1/served"
 echo served > file.txt
+mkdir cgi-bin
+cat > cgi-bin/encoded <<'EOF'
+#!/bin/sh
+printf 'Content-Encoding: gzip\r\n\r\n'
+echo decoded | gzip
+EOF
+chmod 755 cgi-bin/encoded
 busybox httpd -p 127.0.0.1:8080 -h .
 
 cd work
