@@ -19,7 +19,7 @@ use swarm_engine::{Error, Result};
 use crate::failure::prefixed;
 use crate::files::Files;
 use crate::job::Job;
-use crate::source::Origin;
+use crate::source::{Origin, ignored};
 use crate::tree::resolve;
 use crate::{Context, Event, Failure, Location, Reporter, View};
 
@@ -74,7 +74,10 @@ impl Job {
         if let (Context::Upload(upload), None) =
             (&self.request.context, &self.request.dockerfile_context)
         {
-            remove_ignored(&upload.files(), &script.name)?;
+            let upload = upload.clone();
+            let name = script.name.clone();
+            let own_patterns = ignore.clone();
+            blocking(move || ignored::remove(&upload.files(), &name, own_patterns)).await?;
         }
 
         let text = script.text.clone();
@@ -189,18 +192,4 @@ pub(crate) fn read_small(root: &Path, name: &str) -> Result<Option<Vec<u8>>> {
         return Err(Error::invalid(format!("{name} has more than {DOCKERFILE_BYTES_MAX} bytes")));
     }
     Ok(Some(text))
-}
-
-/// Clients leave ignored files out of an archive, except for these two, which the daemon needs.
-fn remove_ignored(root: &Path, dockerfile: &str) -> Result<()> {
-    let Some(patterns) = read_patterns(root, IGNORE_FILE)? else { return Ok(()) };
-    for name in [dockerfile, IGNORE_FILE].map(Path::new) {
-        if let (Some(folder), Some(last)) = (name.parent(), name.file_name())
-            && let Ok(folder) = resolve(root, folder)
-            && patterns.matches(&folder.join(last))
-        {
-            let _ = fs::remove_file(root.join(folder).join(last));
-        }
-    }
-    Ok(())
 }

@@ -5,6 +5,7 @@
 mod context;
 mod download;
 mod git;
+pub(crate) mod ignored;
 mod image;
 pub(crate) mod upload;
 

@@ -6,6 +6,12 @@ log_in
 check_options
 check_pull
 
+context 'FROM alpine' 'COPY . /c'
+touch secret
+printf '\xff\xfes\0*\0\r\0\n\0' >.dockerignore
+passes build -t ignoring .
+prints Dockerfile inside ignoring ls /c
+
 context 'FROM alpine' 'ENV A=1' 'RUN echo out' 'CMD ["echo", "ran"]'
 passes build -t steps .
 says $'Step 1/4 : FROM alpine\nStep 2/4 : ENV A=1\nStep 3/4 : RUN echo out\nout\nStep 4/4 : CMD ["echo", "ran"]\n' \
