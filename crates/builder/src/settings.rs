@@ -1,6 +1,6 @@
 //! The key `builder` of `daemon.json`: the limits of the cache, and what Dockerfiles may ask for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -56,11 +56,23 @@ struct GcJson {
 #[serde(default, rename_all = "camelCase")]
 struct RuleJson {
     all: bool,
-    filter: Vec<String>,
+    filter: Option<FilterJson>,
     keep_storage: Option<String>,
     reserved_space: Option<String>,
     max_used_space: Option<String>,
     min_free_space: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    expecting = "a filter must be a list of NAME=VALUE, or a map of names to maps of values"
+)]
+enum FilterJson {
+    /// `["unused-for=48h"]`.
+    List(Vec<String>),
+    /// `{"unused-for": {"48h": true}}`, the older form. As in dockerd, the booleans have no effect.
+    Map(BTreeMap<String, BTreeMap<String, bool>>),
 }
 
 #[derive(Default, Deserialize)]
@@ -134,7 +146,14 @@ fn unknown_keys(value: &Value) -> Vec<String> {
         Value::Object(fields) => {
             let is_known = |key: &str| KEYS.split(' ').any(|known| known.eq_ignore_ascii_case(key));
             let check = |(key, value): (&String, _)| {
-                if is_known(key) { unknown_keys(value) } else { vec![key.clone()] }
+                if key.eq_ignore_ascii_case("filter") {
+                    // The names in a filter are checked when it is read.
+                    Vec::new()
+                } else if is_known(key) {
+                    unknown_keys(value)
+                } else {
+                    vec![key.clone()]
+                }
             };
             fields.iter().flat_map(check).collect()
         }
@@ -152,7 +171,7 @@ impl RuleJson {
             Some(text) => parse_size(text).ok_or_else(|| invalid("size", text)),
         };
         let (mut unused_for, mut conditions) = (None, Vec::new());
-        for text in &self.filter {
+        for text in &self.filter.map(FilterJson::into_list).unwrap_or_default() {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             let (name, value) = (name.trim().to_lowercase(), value.trim_start_matches('=').trim());
             match name.as_str() {
@@ -175,6 +194,21 @@ impl RuleJson {
             free_bytes_min: size(self.min_free_space)?,
         };
         rule.check().map(|()| rule)
+    }
+}
+
+impl FilterJson {
+    fn into_list(self) -> Vec<String> {
+        match self {
+            Self::List(list) => list,
+            Self::Map(map) => {
+                let mut list = Vec::new();
+                for (name, values) in map {
+                    list.extend(values.keys().map(|value| format!("{name}={value}")));
+                }
+                list
+            }
+        }
     }
 }
 
@@ -215,6 +249,10 @@ mod tests {
                 ..Prune::default()
             }]
         );
+        let as_map = r#"{"gc": {"policy": [{"maxUsedSpace": "1k",
+            "filter": {"unused-for": {"48h": true}, "type": {"regular": true}}}]}}"#;
+        assert_eq!(rules(as_map), own);
+        assert!(unknown_keys(&serde_json::from_str(as_map).expect("JSON")).is_empty());
         let mistyped = serde_json::json!({ "GC": { "policy": [{ "al": true }] }, "entitlements": { "network.host": false } });
         assert_eq!(unknown_keys(&mistyped), ["al", "network.host"]);
         assert!(!Settings::default().entitlements.contains(&Entitlement::SecurityInsecure));
@@ -222,6 +260,8 @@ mod tests {
             "[1]",
             r#"{"gc": {"defaultKeepStorage": "much"}}"#,
             r#"{"gc": {"policy": [{"filter": ["size=1"]}]}}"#,
+            r#"{"gc": {"policy": [{"filter": {"size": {"1": true}}}]}}"#,
+            r#"{"gc": {"policy": [{"filter": "type=regular"}]}}"#,
         ] {
             assert!(Settings::parse(json).is_err(), "{json}");
         }
