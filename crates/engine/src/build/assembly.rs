@@ -131,6 +131,7 @@ impl Assembly {
             Ok(known) => self.store.name_all(&known, names).map(|_| known)?,
             Err(_) => self.store.add(&config, names, &self.lease)?,
         };
+        self.store.publish("create", &image, image.id.as_str());
         names.iter().for_each(|name| self.store.publish("tag", &image, &name.familiar()));
         Ok(image)
     }

@@ -27,8 +27,12 @@ check_options() {
   passes build "${flags[@]}" -t a -t team/b:1 --iidfile "$HOME/id" .
   prints $'one\ntwo' inside team/b:1
   prints "$(<"$HOME/id") b" docker image inspect --format '{{.Id}} {{.Config.Labels.a}}' a
+  local since=$(date +%s.%N)
   passes build "${flags[@]}" .
   says "$CACHED"
+  # Older clients do not get this event.
+  prints "create $(id_of a)" env DOCKER_API_VERSION=1.46 docker events --since "$since" --until "$(date +%s.%N)" \
+    --filter type=image --format '{{.Action}} {{.Actor.ID}}'
   passes build "${flags[@]}" --quiet .
   says "$(id_of a)"
   echo uno >file
