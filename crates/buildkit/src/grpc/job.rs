@@ -88,6 +88,9 @@ async fn run(
     let _ends = job.ended.clone().drop_guard();
     let _entry = shared.jobs.add(&request.r#ref, job.clone()).map_err(refusal)?;
     let built = match request.frontend.as_str() {
+        // A client that sends a definition does not drive the job, so no result will come. An empty definition has
+        // nothing to build, and any other is refused.
+        "" if request.definition.is_some() => None,
         "" => result.recv().await.unwrap_or(Ok(None))?,
         frontend => {
             let (attributes, inputs) = (&request.frontend_attrs, &request.frontend_inputs);
@@ -169,8 +172,10 @@ fn exports(request: &SolveRequest) -> Result<Vec<Export>> {
     // For other contexts the plugin names a policy session even if there is no policy.
     let is_local =
         !["context", "input:context"].iter().any(|key| request.frontend_attrs.contains_key(*key));
+    let has_output = !request.exporters.is_empty() || !request.exporter_deprecated.is_empty();
     let refused = [
         (request.definition.as_ref().is_some_and(|it| !it.def.is_empty()), LLB),
+        (request.definition.is_some() && request.frontend.is_empty() && has_output, LLB),
         (has_policy || is_local && !request.source_policy_session.is_empty(), POLICY),
         (request.proxy_network, "a proxy network"),
         (request.enable_session_exporter, "a session exporter"),
