@@ -5,6 +5,7 @@
 //! ways. The messages are defined here, since the generated ones refuse names that are not UTF-8.
 
 mod backlog;
+mod incoming;
 mod mirror;
 pub(crate) mod receive;
 pub(crate) mod send;

@@ -127,7 +127,6 @@ fn the_cache_outlives_daemons_and_images() {
     daemon.restart();
     assert_eq!(built(&daemon, ""), first);
 
-    // The linked layer is needed on top of other layers.
     let second = built(&daemon, "--no-cache");
     assert_ne!(second, first);
     assert_eq!(built(&daemon, ""), second, "the newer steps replace the older ones");
@@ -150,14 +149,14 @@ fn the_cache_outlives_daemons_and_images() {
     assert_eq!(docker(&daemon, "inspect --format {{.Id}} app"), second);
     assert_eq!(docker(&daemon, "run --rm app cat /file"), "one");
 
-    // Without the cache, a file comes again even if its size and time are the same.
+    // A new content is noticed even if the size and the time are the same.
     load_image(&daemon);
     for digit in [1, 2] {
         shell(
             &daemon,
             &format!("yes {digit} | head -c 100000 > context/large; touch -d @1.5 context/large"),
         );
-        build(&daemon, "--no-cache --tag same", "FROM BASE\nCOPY large /").ok();
+        build(&daemon, "--tag same", "FROM BASE\nCOPY large /").ok();
         assert_eq!(docker(&daemon, "run --rm same head -1 /large"), digit.to_string());
     }
     let error = build(&daemon, "", "FROM BASE\nCOPY file large /both").refused();

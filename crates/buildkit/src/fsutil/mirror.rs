@@ -17,10 +17,19 @@ use rustix::io::Errno;
 use super::backlog::Backlog;
 use super::{CAPABILITY, NANOS_PER_SECOND, Packet, Stat};
 
-/// This many files of at most this size are fetched even if they look unchanged. The plugin names a folder by its last
+/// Even in a large context, this many files of at most this size are compared if they look unchanged. The plugin names a folder by its last
 /// component only, and a checkout gives many files the same time, so `staging/app/env` can pass for `prod/app/env`.
 const REFETCHED_MAX: usize = 1000;
 const REFETCHED_BYTES_MAX: i64 = 16 << 10;
+
+/// What the copy needs of a listed entry.
+pub(super) enum Need {
+    Nothing,
+    /// The content of a file: the copy lacks it, or has a file that must be compared with it.
+    Content,
+    /// The copy has a file with the same size, mode and time. Only the content could show a change.
+    Proof,
+}
 
 /// The copy of a folder while it is updated.
 pub(super) struct Mirror {
@@ -61,8 +70,8 @@ impl Mirror {
         })
     }
 
-    /// Takes the next entry of the list. Returns whether it is a file that the caller must [create](Self::create).
-    pub(super) fn add(&mut self, stat: &Stat) -> io::Result<bool> {
+    /// Takes the next entry of the list.
+    pub(super) fn add(&mut self, stat: &Stat) -> io::Result<Need> {
         let path = stat.path.as_slice();
         let old = match self.enter(path)? {
             false => None,
@@ -75,9 +84,7 @@ impl Mirror {
         let is_hard_link = file_type == FileType::RegularFile && !stat.link.is_empty();
         let is_kept = old.is_some_and(|old| {
             FileType::from_raw_mode(old.st_mode) == file_type
-                && (file_type == FileType::Directory
-                    || is_hard_link
-                    || (is_unchanged(&old, stat) && !self.refetches(stat)))
+                && (file_type == FileType::Directory || is_hard_link || looks_unchanged(&old, stat))
         });
         // A file is never changed in place, since it may have other hard links.
         if old.is_some() && !is_kept {
@@ -96,8 +103,9 @@ impl Mirror {
                 self.open.push(Folder::new(stat.path.clone(), is_kept));
             }
             _ if is_hard_link => self.links.push(&later())?,
-            _ if is_kept => {}
-            FileType::RegularFile => return Ok(true),
+            _ if is_kept && stat.size == 0 => {}
+            _ if is_kept && !self.is_suspect(stat) => return Ok(Need::Proof),
+            FileType::RegularFile => return Ok(Need::Content),
             _ => {
                 if file_type == FileType::Symlink {
                     sys::symlinkat(stat.link.as_slice(), &self.root, path)?;
@@ -109,10 +117,22 @@ impl Mirror {
                 self.set_time(stat)?;
             }
         }
-        Ok(false)
+        Ok(Need::Nothing)
     }
 
-    /// Creates a file that [`add`](Self::add) has asked for.
+    /// Opens a file that [`add`](Self::add) has kept.
+    pub(super) fn open_kept(&self, stat: &Stat) -> io::Result<File> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        Ok(sys::openat(&self.root, stat.path.as_slice(), flags, Mode::empty())?.into())
+    }
+
+    /// Creates a new file in the place of a kept one.
+    pub(super) fn replace(&self, stat: &Stat) -> io::Result<File> {
+        sys::unlinkat(&self.root, stat.path.as_slice(), AtFlags::empty())?;
+        self.create(stat)
+    }
+
+    /// Creates a file that [`add`](Self::add) has asked for. This fails if the copy has kept one.
     pub(super) fn create(&self, stat: &Stat) -> io::Result<File> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         Ok(sys::openat(&self.root, stat.path.as_slice(), flags, Mode::RUSR | Mode::WUSR)?.into())
@@ -137,7 +157,12 @@ impl Mirror {
         Ok(())
     }
 
-    fn refetches(&mut self, stat: &Stat) -> bool {
+    /// Whether a file that looks unchanged is compared however large the context is.
+    fn is_suspect(&mut self, stat: &Stat) -> bool {
+        // Archives and reproducible builds stamp files with whole seconds, so such a time says nothing.
+        if times(stat).last_modification.tv_nsec == 0 {
+            return true;
+        }
         let is_wanted =
             (1..=REFETCHED_BYTES_MAX).contains(&stat.size) && self.refetched < REFETCHED_MAX;
         self.refetched += usize::from(is_wanted);
@@ -241,12 +266,10 @@ fn is_clean(path: &[u8]) -> bool {
     path.split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."))
 }
 
-/// Archives and reproducible builds stamp files with whole seconds, so such a time says nothing about the content.
-/// Setting a capability does not change the time.
-fn is_unchanged(old: &sys::Stat, stat: &Stat) -> bool {
+/// Setting a capability does not change the time, so a file that has one never looks unchanged.
+fn looks_unchanged(old: &sys::Stat, stat: &Stat) -> bool {
     let time = times(stat).last_modification;
     stat.file_type() == FileType::RegularFile
-        && time.tv_nsec != 0
         && i128::from(old.st_mtime) == i128::from(time.tv_sec)
         && i128::from(old.st_mtime_nsec) == i128::from(time.tv_nsec)
         && old.st_size == stat.size

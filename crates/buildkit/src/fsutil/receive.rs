@@ -1,34 +1,36 @@
 //! Receives a folder: asks for the files that the copy lacks, and writes them.
+//!
+//! A sender lists no digests, so a file with its old size and time may still have changed. Such files are asked for
+//! too, and compared with the copy.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use ring::digest::{Context, SHA256};
 
 use super::backlog::Backlog;
-use super::mirror::{Mirror, about, complete};
+use super::incoming::IncomingFile;
+use super::mirror::{Mirror, Need, about};
 use super::{Kind, Packet, Stat};
 
 /// How many files are asked for at a time. It hides the round trips, and bounds the open files.
 const REQUESTS_MAX: usize = 256;
-
-/// A file that was asked for.
-struct Requested {
-    stat: Stat,
-    /// Opened by its first packet.
-    file: Option<File>,
-    hash: Context,
-}
+/// The files that look unchanged are compared if they have at most this size together, which takes about a second on
+/// the daemon's machine. A larger context would slow down every build, so its sizes and times are trusted.
+const COMPARED_BYTES_MAX: u64 = 256 << 20;
+/// A request costs about as much as this many bytes of content, so a smaller file counts as this size.
+const REQUEST_BYTES: u64 = 4096;
 
 struct Receiver {
     mirror: Mirror,
     next_id: u32,
     is_listed: bool,
     waiting: Backlog,
-    requested: HashMap<u32, Requested>,
+    /// The files that look unchanged, and their size. The end of the list decides whether they are asked for.
+    unproven: Backlog,
+    unproven_bytes: u64,
+    requested: HashMap<u32, IncomingFile>,
 }
 
 /// Updates `copy` from a sender's packets. `reply` must not block: a sender stops reading while nobody reads from it.
@@ -42,6 +44,8 @@ pub(crate) fn receive(
         next_id: 0,
         is_listed: false,
         waiting: Backlog::new(copy),
+        unproven: Backlog::new(copy),
+        unproven_bytes: 0,
         requested: HashMap::new(),
     };
     while !(receiver.is_listed && receiver.requested.is_empty()) {
@@ -79,17 +83,36 @@ impl Receiver {
         let id = self.next_id;
         self.next_id = id.checked_add(1).ok_or_else(|| io::Error::other("too many files"))?;
         match self.mirror.add(&stat).map_err(about(&stat.path))? {
-            false => Ok(()),
-            true if stat.size == 0 => Requested::new(stat).write(&self.mirror, &[]),
-            true => self.waiting.push(&Packet { id, stat: Some(stat), ..Packet::default() }),
+            Need::Nothing => Ok(()),
+            Need::Content if stat.size == 0 => IncomingFile::new(stat).write(&self.mirror, &[]),
+            Need::Content => {
+                self.waiting.push(&Packet { id, stat: Some(stat), ..Packet::default() })
+            }
+            Need::Proof => {
+                let bytes = stat.size.unsigned_abs().max(REQUEST_BYTES);
+                self.unproven_bytes = self.unproven_bytes.saturating_add(bytes);
+                if self.unproven_bytes > COMPARED_BYTES_MAX {
+                    return Ok(());
+                }
+                self.unproven.push(&Packet { id, stat: Some(stat), ..Packet::default() })
+            }
+        }
+    }
+
+    /// The next file to ask for.
+    fn next_wanted(&mut self) -> io::Result<Option<Packet>> {
+        let compares = self.is_listed && self.unproven_bytes <= COMPARED_BYTES_MAX;
+        match self.waiting.pop()? {
+            None if compares => self.unproven.pop(),
+            next => Ok(next),
         }
     }
 
     fn request(&mut self, reply: &mut impl FnMut(Packet)) -> io::Result<()> {
         while self.requested.len() < REQUESTS_MAX
-            && let Some(Packet { id, stat: Some(stat), .. }) = self.waiting.pop()?
+            && let Some(Packet { id, stat: Some(stat), .. }) = self.next_wanted()?
         {
-            self.requested.insert(id, Requested::new(stat));
+            self.requested.insert(id, IncomingFile::new(stat));
             reply(Packet::new(Kind::Request, id, Bytes::new()));
         }
         Ok(())
@@ -102,30 +125,6 @@ impl Receiver {
             self.requested.remove(&id);
         }
         Ok(())
-    }
-}
-
-impl Requested {
-    fn new(stat: Stat) -> Self {
-        Self { stat, file: None, hash: Context::new(&SHA256) }
-    }
-
-    /// Empty data ends the file.
-    fn write(&mut self, mirror: &Mirror, data: &[u8]) -> io::Result<()> {
-        let Self { stat, file, hash } = self;
-        let file = match file {
-            Some(file) => file,
-            none => none.insert(mirror.create(stat).map_err(about(&stat.path))?),
-        };
-        let written = if data.is_empty() {
-            let mut digest = [0; 32];
-            digest.copy_from_slice(hash.clone().finish().as_ref());
-            complete(file, stat, &digest)
-        } else {
-            hash.update(data);
-            file.write_all(data)
-        };
-        written.map_err(about(&stat.path))
     }
 }
 

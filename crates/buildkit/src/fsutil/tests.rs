@@ -54,13 +54,15 @@ fn a_copy_follows_its_folder_and_keeps_unchanged_files() {
     assert!(metadata("socket").is_file() && metadata("fifo").file_type().is_fifo());
     assert_eq!(metadata("a").modified().ok(), from.join("a").metadata().unwrap().modified().ok());
 
-    // Small files come again, and of the large ones only that with a time in whole seconds.
+    // All files come again, but only those that differ are written.
     write(from.join("large"), &"1".repeat(30_000), 1500);
     write(from.join("stamped"), &"1".repeat(20_000), 1000);
     sync(from, to);
     write(from.join("stamped"), &"2".repeat(20_000), 1000);
     write(from.join(odd), "new", 1500);
-    assert_eq!(sync(from, to), 20_006);
+    let large = File::open(to.join("large")).unwrap();
+    assert_eq!(sync(from, to), 50_006);
+    assert_eq!(large.metadata().unwrap().ino(), metadata("large").ino());
     assert_eq!(fs::read(to.join("stamped")).unwrap()[0], b'2');
     assert_eq!(fs::read(to.join(odd)).unwrap(), b"new");
 
@@ -81,8 +83,34 @@ fn more_files_than_requests_arrive() {
     let (from, to) = (tempdir().unwrap(), tempdir().unwrap());
     (0..1200).for_each(|number| write(from.path().join(number.to_string()), "x", 1500));
     assert_eq!(sync(from.path(), to.path()), 1200);
+    assert_eq!(sync(from.path(), to.path()), 1200);
+
+    // The copy gets the same sparse file, which makes the context too large to compare.
+    for folder in [&from, &to] {
+        let huge = File::create_new(folder.path().join("huge")).unwrap();
+        huge.set_len(1 << 30).unwrap();
+        huge.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(1500)).unwrap();
+    }
     assert_eq!(sync(from.path(), to.path()), 1000, "only so many small files come again");
-    assert_eq!(fs::read_dir(to.path()).unwrap().count(), 1200);
+    assert_eq!(fs::read_dir(to.path()).unwrap().count(), 1201);
+}
+
+#[test]
+fn new_content_with_the_old_size_and_time_is_noticed() {
+    let (from, to) = (tempdir().unwrap(), tempdir().unwrap());
+    let (from, to) = (from.path(), to.path());
+    let mut content = "0".repeat(3_000_000);
+    write(from.join("file"), &content, 1500);
+    fs::hard_link(from.join("file"), from.join("link")).unwrap();
+    sync(from, to);
+    for offset in [0, 1_500_000, 2_999_999] {
+        content.replace_range(offset..=offset, "1");
+        write(from.join("file"), &content, 1500);
+        sync(from, to);
+        for name in ["file", "link"] {
+            assert!(fs::read_to_string(to.join(name)).unwrap() == content, "{name} at {offset}");
+        }
+    }
 }
 
 #[test]
