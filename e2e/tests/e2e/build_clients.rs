@@ -1,25 +1,19 @@
 //! The clients of `docker build`. The checks are shell scripts in `tests/data/build_clients`.
-//!
-//! The buildx plugin is the one that `BUILDX` names, or an installed one. Debian has no package of it.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use swarm_e2e::{can_run, load_image};
 use swarm_testkit::{
-    BUILDKIT_CLIENT, Daemon, Engine, Lab, Output, optional, require, require_buildkit_client,
+    BUILDKIT_CLIENT, Daemon, Engine, Lab, Output, require, require_buildkit_client,
     require_command, start_registry,
 };
 
+use crate::cli_plugins;
 use crate::registry::HTPASSWD;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/build_clients");
-const PLUGIN_FOLDERS: [&str; 3] = [
-    "/usr/local/lib/docker/cli-plugins",
-    "/usr/libexec/docker/cli-plugins",
-    "/usr/lib/docker/cli-plugins",
-];
 const REGISTRY_PORT: u16 = 5000;
 
 #[test]
@@ -41,14 +35,21 @@ fn classic_clients_build() {
 
 #[test]
 fn the_buildx_plugin_builds() {
-    if !optional(
-        buildx().is_some(),
-        "needs the buildx plugin: install it, or set BUILDX to its path",
-    ) {
-        return;
-    }
+    let Some(buildx) = cli_plugins::buildx() else { return };
     let Some((_lab, daemon)) = daemon() else { return };
+    install(&daemon, "buildx.sh", "docker-buildx", &buildx);
     run(&daemon, "buildx.sh");
+}
+
+#[test]
+#[ignore = "long: docker-compose 1.29 covers Compose"]
+fn compose_v2_builds() {
+    let Some(compose) = cli_plugins::compose() else { return };
+    let Some(buildx) = cli_plugins::buildx() else { return };
+    let Some((_lab, daemon)) = daemon() else { return };
+    install(&daemon, "compose.sh", "docker-buildx", &buildx);
+    install(&daemon, "compose.sh", "docker-compose", &compose);
+    run(&daemon, "compose.sh");
 }
 
 #[test]
@@ -76,29 +77,21 @@ fn daemon() -> Option<(Lab, Daemon)> {
     Some((lab, daemon))
 }
 
-fn buildx() -> Option<PathBuf> {
-    let installed = PLUGIN_FOLDERS.iter().map(|folder| Path::new(folder).join("docker-buildx"));
-    std::env::var_os("BUILDX")
-        .map(PathBuf::from)
-        .into_iter()
-        .chain(installed)
-        .find(|it| it.exists())
+/// Installs a plugin in the home of a script.
+fn install(engine: &impl Engine, script: &str, name: &str, plugin: &Path) {
+    let plugins = engine.host().folder().join(script).join(".docker/cli-plugins");
+    std::fs::create_dir_all(&plugins).expect("make a directory");
+    symlink(plugin, plugins.join(name)).expect("link");
 }
 
 fn run(engine: &impl Engine, name: &str) {
     Output::of(&mut script(engine, name)).ok();
 }
 
-/// Runs on the engine's host, in a home of its own, with the command line 20.10 and the plugins.
+/// Runs on the engine's host, in a home of its own, with the command line 20.10.
 fn script(engine: &impl Engine, name: &str) -> Command {
     let home = engine.host().folder().join(name);
-    let plugins = home.join(".docker/cli-plugins");
-    std::fs::create_dir_all(&plugins).expect("make a folder");
-    if let Some(buildx) = buildx() {
-        symlink(buildx.with_file_name("docker-compose"), plugins.join("docker-compose"))
-            .expect("link");
-        symlink(buildx, plugins.join("docker-buildx")).expect("link");
-    }
+    std::fs::create_dir_all(&home).expect("make a directory");
     let clients = Path::new(BUILDKIT_CLIENT).parent().expect("a directory").display();
     let mut command = engine.host().command("timeout");
     command.args(["300", "bash", "-c", &format!("cd; . {SCRIPTS}/lib.sh; . {SCRIPTS}/{name}")]);

@@ -1,4 +1,6 @@
-//! docker-compose 1.29, on our daemon and on a stock engine, and on an attachable overlay network.
+//! docker-compose 1.29, on our daemon and on a stock engine, and on an attachable overlay network; and Compose v2.
+
+use std::path::Path;
 
 use swarm_e2e::{
     IMAGE, PATIENCE, assert_networks_agree, await_output, await_running, can_run, load_image, swarm,
@@ -40,13 +42,23 @@ volumes:
 "#;
 
 fn has_tools() -> bool {
-    can_run() && require(std::path::Path::new(COMPOSE).exists(), "needs docker-compose")
+    can_run() && require(Path::new(COMPOSE).exists(), "needs docker-compose")
 }
 
 #[test]
 fn a_project_runs() {
     if has_tools() {
-        run_project(&Daemon::start(Lab::new().host("ours"), &[]));
+        run_project(&Daemon::start(Lab::new().host("ours"), &[]), Path::new(COMPOSE));
+    }
+}
+
+#[test]
+#[ignore = "long: docker-compose 1.29 runs the same project"]
+fn compose_v2_runs_the_project() {
+    if can_run()
+        && let Some(program) = crate::cli_plugins::compose()
+    {
+        run_project(&Daemon::start(Lab::new().host("ours"), &[]), &program);
     }
 }
 
@@ -54,13 +66,13 @@ fn a_project_runs() {
 #[ignore = "long: a wide comparison with stock Docker"]
 fn stock_docker_runs_the_project_alike() {
     if has_tools() && require_command("dockerd") {
-        run_project(&StockEngine::start(Lab::new().host("stock"), &[]));
+        run_project(&StockEngine::start(Lab::new().host("stock"), &[]), Path::new(COMPOSE));
     }
 }
 
-fn run_project(engine: &impl Engine) {
+fn run_project(engine: &impl Engine, program: &Path) {
     load_image(engine);
-    let compose = |line: &str| compose(engine, FILE, line);
+    let compose = |line: &str| compose(engine, program, FILE, line);
     let await_db = || {
         wait_until(PATIENCE, "the log", || compose("logs db").contains("db is ready").then_some(()))
     };
@@ -137,7 +149,7 @@ fn projects_join_an_attachable_overlay_network() {
         [manager, &cluster[1]].into_iter().flat_map(|e| [(e, "shared"), (e, &id)])
     {
         let file = OVERLAY_FILE.replace("NETWORK", network);
-        let compose = |line: &str| compose(engine, &file, line);
+        let compose = |line: &str| compose(engine, Path::new(COMPOSE), &file, line);
         compose("up -d");
         assert_eq!(compose("exec -T app nc server 80"), "server");
         for name in ["app.", "other-name.", "shop_app_1."] {
@@ -170,10 +182,10 @@ fn projects_join_an_attachable_overlay_network() {
 
 /// Runs Compose with this file, and returns its output.
 #[track_caller]
-fn compose(engine: &impl Engine, content: &str, line: &str) -> String {
+fn compose(engine: &impl Engine, program: &Path, content: &str, line: &str) -> String {
     let file = engine.host().folder().join("compose.yml");
     std::fs::write(&file, content).expect("write");
-    let mut command = engine.host().command(COMPOSE);
+    let mut command = engine.host().command(program);
     command.env("DOCKER_HOST", format!("unix://{}", engine.socket().display()));
     command.args(["-p", "shop", "-f"]).arg(&file).args(line.split(' '));
     Output::of(command.stdin(std::process::Stdio::null())).ok()

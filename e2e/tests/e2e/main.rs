@@ -10,6 +10,7 @@ mod backoff;
 mod bodies;
 mod build_clients;
 mod build_faults;
+mod cli_plugins;
 mod cluster;
 mod cluster_store;
 mod cluster_volumes;

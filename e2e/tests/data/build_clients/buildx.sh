@@ -1,4 +1,4 @@
-# The buildx plugin, and Compose 2 if it is installed beside it.
+# The buildx plugin.
 BUILD=(docker buildx build) CACHED=CACHED
 build() { "${BUILD[@]}" "$@"; }
 log_in
@@ -53,17 +53,6 @@ prints baked inside remote cat /file
 passes build --target one --file http://127.0.0.1:8080/Dockerfile .
 passes docker buildx bake --print http://127.0.0.1:8080/docker-bake.hcl
 says target:one
-
-if docker compose version >/dev/null 2>&1; then
-  rm docker-bake.hcl
-  cat >compose.yaml <<'END'
-services:
-  one: {build: {target: one}, image: first}
-  two: {build: {additional_contexts: {made: "service:one"}}, image: second}
-END
-  passes docker compose --project-name built build
-  prints $'baked\nbaked' inside second
-fi
 
 passes docker buildx ls
 says running linux/
