@@ -14,8 +14,11 @@ use super::addressing::Subnet;
 use super::definition::Definition;
 use super::store::Network;
 use crate::engine::Engine;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::timestamp;
+
+/// The length of the IDs that `docker network ls` shows.
+const SHORT_ID: usize = 12;
 
 impl Engine {
     /// This node's part of overlay networks.
@@ -61,7 +64,7 @@ impl Engine {
             return Ok(convert(network));
         }
         // The node does not know all of the swarm's networks, so it can't tell whether a short prefix is unique.
-        let is_meant = |id: &str| reference.len() >= 12 && id.starts_with(reference);
+        let is_meant = |id: &str| reference.len() >= SHORT_ID && id.starts_with(reference);
         self.inner.networks.find(reference).or_else(|error| {
             overlays
                 .iter()
@@ -69,6 +72,17 @@ impl Engine {
                 .map(|own| convert(own))
                 .ok_or(error)
         })
+    }
+
+    /// Finds a network for a container, unless only the cluster can tell which one is meant. A reference such as `db`
+    /// may begin the ID of a bridge, and also be the name of an overlay network that this node does not have yet.
+    pub(crate) fn find_network_to_join(&self, reference: &str) -> Result<Arc<Network>> {
+        let found = self.find_network(reference);
+        let is_named = found.as_ref().is_ok_and(|network| network.definition.name == reference);
+        if self.has_lessor() && reference.len() < SHORT_ID && !is_named {
+            return Err(Error::not_found(format!("network {reference} not found")));
+        }
+        found
     }
 }
 

@@ -156,3 +156,29 @@ fn new_networks_avoid_the_gateway_bridge() {
         docker(&node, &format!("run --rm --network {name} {IMAGE} true")).ok();
     }
 }
+
+#[test]
+fn the_name_of_an_overlay_network_wins_over_the_short_id_of_a_bridge() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 0);
+    let node = &cluster[0];
+    let id = docker(node, "network create local").ok();
+    let networks_of = |container| {
+        let format = "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}} {{end}}";
+        node.docker(&["inspect", "--format", format, container]).ok()
+    };
+    let (first, second, unused) = (&id[..4], &id[..5], &id[..6]);
+    for name in [first, second] {
+        docker(node, &format!("network create -d overlay --attachable {name}")).ok();
+    }
+    client(node, "one", &format!("--network {first}"));
+    docker(node, &format!("network connect {second} one")).ok();
+    assert_eq!(networks_of("one"), format!("{first} {second}"));
+
+    client(node, "two", &format!("--network {unused}"));
+    assert_eq!(networks_of("two"), "local");
+    docker(node, &format!("network connect {unused} one")).ok();
+    assert_eq!(networks_of("one"), format!("{first} {second} local"));
+}

@@ -21,11 +21,10 @@ impl Engine {
     ) -> Result<()> {
         let container = self.container(container)?;
         // The managers know overlay networks that this node does not have yet.
-        let has_lessor = self.inner.leases.lessor.borrow().is_some();
-        let known = match self.find_network(network) {
+        let known = match self.find_network_to_join(network) {
             Err(error)
                 if error.class() == ErrorClass::NotFound
-                    && has_lessor
+                    && self.has_lessor()
                     && !is_predefined(network) =>
             {
                 None

@@ -11,11 +11,12 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::plan::check_combination;
 use super::resolver::dns_names;
 use super::settings;
 use crate::container::{Container, Record};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorClass, Result};
 use crate::network::is_predefined;
 
 /// A container's address on an overlay network.
@@ -106,6 +107,10 @@ impl Engine {
         }
     }
 
+    pub(crate) fn has_lessor(&self) -> bool {
+        self.inner.leases.lessor.borrow().is_some()
+    }
+
     pub(crate) fn announce_leases(&self) {
         self.inner.leases.changes.send_replace(());
     }
@@ -144,8 +149,18 @@ impl Engine {
                 let names = dns_names(record, settings);
                 let lessor = self.inner.leases.lessor.borrow().clone().ok_or_else(not_found)?;
                 let (network, container_id) = (reference.to_owned(), record.id.to_string());
-                let lease =
-                    lessor.lease(LeaseRequest { network, container_id, names, address }).await?;
+                let request = LeaseRequest { network, container_id, names, address };
+                let lease = match lessor.lease(request).await {
+                    Ok(lease) => lease,
+                    // The cluster has no such network, so the reference may be a short ID of a local one.
+                    Err(error) if error.class() == ErrorClass::NotFound => {
+                        let local = self.inner.networks.find(reference).map_err(|_| error)?;
+                        rename(record, reference, &local.definition.name);
+                        check_combination(record)?;
+                        return Ok(local.definition.name.clone());
+                    }
+                    Err(error) => return Err(error),
+                };
                 if let Some(request) = lessor.own_network(&lease.network_id) {
                     let name = request.name.clone();
                     self.ensure_swarm_network(&lease.network_id, request).await?;

@@ -68,7 +68,7 @@ impl Engine {
 
     /// Tasks always give names. Their networks may not exist yet, and a name such as `db` may begin another one's ID.
     pub(super) fn network_name(&self, record: &Record, reference: &str) -> String {
-        let found = self.find_network(reference).ok().filter(|_| !record.is_task());
+        let found = self.find_network_to_join(reference).ok().filter(|_| !record.is_task());
         found.map_or_else(|| reference.to_owned(), |network| network.definition.name.clone())
     }
 }
