@@ -53,6 +53,41 @@ fn after_a_restore_the_managers_learn_what_has_changed_on_a_worker() {
 }
 
 #[test]
+#[ignore = "long: the test of a restore covers the same exchange"]
+fn a_manager_that_is_forced_to_continue_alone_learns_what_it_has_missed() {
+    if !can_run() {
+        return;
+    }
+    let mut site = Site::start(3, 1, "");
+    create(&site.cluster[0], "web", "--constraint node.role==worker");
+    site.await_service("web", 1);
+    let task = "ps --no-trunc --filter name=web --format {{.Names}}";
+    let forgotten = run(&site.cluster[3], task);
+    site.cluster[2].kill();
+    site.run("service update --detach --force web");
+    eventually(|| {
+        let names = run(&site.cluster[3], task);
+        ensure(!names.is_empty() && !names.contains(&forgotten), || names.clone())
+    });
+
+    site.cluster[0].kill();
+    site.cluster[1].kill();
+    site.cluster[2].restart();
+    let survivor = &site.cluster[2];
+    let address = survivor.host().address();
+    run(survivor, &format!("swarm init --force-new-cluster --advertise-addr {address}"));
+    eventually(|| {
+        let reported = run(
+            survivor,
+            "service ps --no-trunc --filter desired-state=running --format {{.Name}}.{{.ID}} web",
+        );
+        let running = run(&site.cluster[3], task);
+        ensure(!running.is_empty() && reported == running, || format!("{reported} and {running}"))
+    });
+    site.callers[3].await_answer((site.callers[3].resolve("web").expect("a name")[0], 80));
+}
+
+#[test]
 fn a_node_without_its_daemon_reaches_no_other_service_at_a_reused_address() {
     if !can_run() {
         return;
