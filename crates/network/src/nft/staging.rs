@@ -1,7 +1,7 @@
 //! Loads rules in a time that does not depend on the host's other tables.
 //!
 //! Before it changes a rule, `nft` reads every chain and set of its namespace. With the tables of a hundred bridges, that
-//! takes ten times as long as the change. So on a crowded host, `nft` loads the script into an empty namespace, and the
+//! takes far longer than the change. So on a crowded host, `nft` loads the script into an empty namespace, and the
 //! result is copied from there over netlink, in one transaction. The numbers are those of `linux/netfilter/nf_tables.h`.
 
 use std::io;
