@@ -29,7 +29,7 @@ use crate::restart::hold;
 use crate::revise::deferred_until;
 use crate::task::{is_dead, is_down, is_invalid, observed};
 use crate::timers::Timers;
-use crate::update::{Changed, Updates};
+use crate::update::{Changed, Updates, blocked_slot};
 
 /// Maximum numbers of ended tasks and services per plan. A new leader has to check all of them, so this limits a plan
 /// to a few milliseconds.
@@ -217,6 +217,10 @@ impl Orchestrator {
         if self.updates.is_running(&task.service_id) {
             let tasks = self.updating.entry(task.service_id.clone()).or_default();
             tasks.insert(task.id.clone());
+        }
+        if let Some(slot) = delta.new.as_ref().and_then(|new| blocked_slot(tables, new)) {
+            self.updates.revisit(slot);
+            self.services.insert(task.service_id.clone());
         }
         if came_up(delta) && is_updated(tables, task) {
             self.came_up.insert(task.id.clone());

@@ -26,6 +26,7 @@ use std::time::SystemTime;
 
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
+use swarm_store::Tables;
 
 use crate::moves::pair::Pair;
 use crate::plan::Plan;
@@ -132,7 +133,7 @@ impl Updates {
         }
     }
 
-    /// Adds a slot that an update skipped because its node was paused.
+    /// Adds a slot that an update has skipped, or has left too early.
     pub(crate) fn revisit(&mut self, slot: SlotKey) {
         if let Some(update) = self.running.get_mut(&*slot.service_id) {
             update.revisit(slot);
@@ -199,12 +200,30 @@ impl Updates {
     }
 }
 
-/// Whether a slot has an up-to-date task that has not started running yet.
+/// The slot of a task that finds no node because of what an outdated task of that slot occupies. This happens after the
+/// first new task has failed and the update has gone on, so no worker of the update may be watching the slot.
+pub(crate) fn blocked_slot(tables: &Tables, task: &Task) -> Option<SlotKey> {
+    if !is_runnable(task) || !is_refused(task) {
+        return None;
+    }
+    let service = tables.get::<Service>(&task.service_id)?;
+    let slot = SlotKey::of(service, task);
+    let mut outdated = slot.tasks(tables);
+    outdated.retain(|other| {
+        other.id != task.id
+            && is_runnable(other)
+            && is_slot_dirty(tables, service, slice::from_ref(other))
+    });
+    capacity::held_by_others(tables, service, task, &outdated).map(|_| slot)
+}
+
+/// Whether a slot has an up-to-date task that has not started running yet, and that will without the update's help.
 fn is_coming_up(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
     slot.tasks(&plan.tables).iter().any(|task| {
         is_runnable(task)
             && observed(task) < TaskState::Running as i32
             && !is_slot_dirty(&plan.tables, service, slice::from_ref(task))
+            && blocked_slot(&plan.tables, task).is_none()
     })
 }
 

@@ -1,10 +1,12 @@
 //! Start-first updates without capacity for two tasks: because of a host port, or a limit of replicas per node.
 
+use std::time::Duration;
+
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::service_spec::Mode;
-use swarm_proto::v1::update_config::UpdateOrder;
+use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{
     DiscreteGenericResource, EndpointSpec, GenericResource, GlobalService, Node, PortConfig,
@@ -74,6 +76,39 @@ fn the_old_task_stops_first_if_it_holds_what_the_new_one_needs() {
             world.update_status("s"),
             (UpdateState::Completed, format!("{message}{reason}"))
         );
+    }
+}
+
+#[test]
+fn the_old_task_also_makes_room_for_the_replacement_of_a_failed_new_one() {
+    for (seconds, changes_leader) in [(0, false), (60, false), (60, true)] {
+        let mode = Mode::Replicated(ReplicatedService { replicas: 1 });
+        let mut world = world(2, mode, apart_from_itself, 1);
+        world.update("s", |spec| {
+            set_image(spec, "new");
+            spec.update.get_or_insert_default().failure_action = FailureAction::Continue as i32;
+        });
+        world.plan();
+        let new = |world: &World| {
+            let mut tasks = world.tables.iter::<Task>();
+            let is_wanted = |task: &Task| task.desired_state <= TaskState::Running as i32;
+            tasks
+                .find(|task| image(task) == Some("new") && is_wanted(task))
+                .cloned()
+                .expect("a task")
+        };
+        let first = new(&world);
+        world.report(&first.id, TaskState::Failed);
+        // The update goes on, and perhaps completes, while the replacement is still on the free node.
+        world.plan();
+        world.skip(Duration::from_secs(seconds));
+        world.availability(&first.node_id, Availability::Drain);
+        if changes_leader {
+            world.change_leader();
+        }
+        world.pass(120);
+        let running = world.tables.iter::<Task>().filter(|task| is_running(task));
+        assert_eq!(running.map(|task| image(task)).collect::<Vec<_>>(), [Some("new")], "{seconds}");
     }
 }
 
