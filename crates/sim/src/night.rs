@@ -23,10 +23,13 @@ const SILENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(5);
 
 impl World {
-    /// Injects the usual faults, while one worker has only its datagrams and another one no daemon.
+    /// Leaves one worker with only its datagrams and another one without a daemon. Most nights have the usual faults too.
     pub(crate) fn have_bad_night(&mut self) -> Result<(), String> {
         self.is_night = true;
-        self.start_faults();
+        // The usual faults replace the leader, which ends every session before its time.
+        if self.env.random.pick(&[true, true, false]) == Some(true) {
+            self.start_faults();
+        }
         let now = self.env.now;
         let workers: Vec<u64> = self.workers.keys().copied().collect();
         let [half_open, stopped] =
