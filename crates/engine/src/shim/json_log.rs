@@ -258,15 +258,19 @@ impl LineSplitter {
             let take = newline.map_or(space.min(bytes.len()), |at| at + 1);
             let (head, tail) = bytes.split_at(take);
             bytes = tail;
-            let complete = newline.is_some() || self.pending.len() + take == LINE_BYTES_MAX;
-            match (self.pending.is_empty(), complete) {
-                (true, true) => out(head),
-                (_, false) => self.pending.extend_from_slice(head),
-                (false, true) => {
-                    self.pending.extend_from_slice(head);
-                    out(&self.pending);
-                    self.pending.clear();
-                }
+            if newline.is_some() && self.pending.is_empty() {
+                out(head);
+                continue;
+            }
+            self.pending.extend_from_slice(head);
+            if newline.is_some() {
+                out(&self.pending);
+                self.pending.clear();
+            } else if self.pending.len() == LINE_BYTES_MAX {
+                // JSON can't hold half a character, so that goes into the next piece.
+                let end = LINE_BYTES_MAX - incomplete_character(&self.pending);
+                out(&self.pending[..end]);
+                self.pending.drain(..end);
             }
         }
     }
@@ -278,6 +282,15 @@ impl LineSplitter {
             self.pending = Vec::new();
         }
     }
+}
+
+/// How many bytes at the end are the beginning of a UTF-8 character that needs more.
+fn incomplete_character(bytes: &[u8]) -> usize {
+    let is_incomplete = |length: &usize| {
+        let error = str::from_utf8(&bytes[bytes.len() - length..]).err();
+        error.is_some_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
+    };
+    (1..=bytes.len().min(3)).find(is_incomplete).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -300,6 +313,19 @@ mod tests {
         let long = vec![b'x'; LINE_BYTES_MAX + 3];
         let lengths: Vec<usize> = cut(&[&long, b"\n"]).iter().map(Vec::len).collect();
         assert_eq!(lengths, [LINE_BYTES_MAX, 4]);
+    }
+
+    #[test]
+    fn splits_no_character() {
+        for character in ["ü", "€", "🐝"] {
+            for before in 0..4 {
+                let line = "x".repeat(before) + &character.repeat(LINE_BYTES_MAX) + "\n";
+                let pieces = cut(&line.as_bytes().chunks(5000).collect::<Vec<_>>());
+                assert_eq!(pieces.concat(), line.as_bytes());
+                assert!(pieces.iter().all(|piece| piece.len() <= LINE_BYTES_MAX));
+                assert!(pieces.iter().all(|piece| str::from_utf8(piece).is_ok()), "{character}");
+            }
+        }
     }
 
     #[test]
