@@ -4,7 +4,8 @@
 
 use std::path::PathBuf;
 
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -45,6 +46,7 @@ pub(super) struct DeviceNode {
     pub(super) kind: Option<String>,
     pub(super) major: Option<u32>,
     pub(super) minor: Option<u32>,
+    #[serde(default, deserialize_with = "file_mode")]
     pub(super) file_mode: Option<u32>,
     pub(super) permissions: Option<String>,
     pub(super) uid: Option<u32>,
@@ -108,6 +110,24 @@ pub(crate) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
     Ok(file)
 }
 
+/// Reads a mode. For Go's YAML library `0666` is an octal number, and for ours it is a text.
+fn file_mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Mode {
+        Number(u32),
+        Text(String),
+    }
+    match Option::deserialize(deserializer)? {
+        None => Ok(None),
+        Some(Mode::Number(mode)) => Ok(Some(mode)),
+        Some(Mode::Text(text)) => match u32::from_str_radix(&text, 8) {
+            Ok(mode) if text.starts_with('0') => Ok(Some(mode)),
+            _ => Err(D::Error::custom(format!("invalid fileMode {text:?}"))),
+        },
+    }
+}
+
 fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.:".contains(c))
 }
@@ -115,6 +135,17 @@ fn is_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mode_with_a_leading_zero_is_octal() {
+        for (text, expect) in
+            [("0666", Some(0o666)), ("0o640", Some(0o640)), ("438", Some(438)), ("rw", None)]
+        {
+            let node =
+                serde_norway::from_str::<DeviceNode>(&format!("{{path: /a, fileMode: {text}}}"));
+            assert_eq!(node.ok().and_then(|node| node.file_mode), expect, "{text}");
+        }
+    }
 
     #[test]
     fn reads_yaml_and_names_what_is_wrong() {
