@@ -4,6 +4,10 @@
 
 use std::collections::HashMap;
 
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+
 use crate::error::{Error, Result};
 use crate::{filter_keys, timestamp};
 
@@ -46,18 +50,35 @@ pub fn has_label(labels: &HashMap<String, String>, wanted: &str) -> bool {
     }
 }
 
-/// Parses a point in time: RFC 3339, seconds since the epoch, or a Go duration before now (`10m`, `1h30m`).
+/// Parses a point in time: seconds since the epoch, a Go duration before now (`10m`, `1h30m`), or RFC 3339, of which the
+/// end may be missing. A time without a zone is local.
 pub fn until(text: &str) -> Result<u64> {
-    const SECOND: u64 = 1_000_000_000;
-    let parsed = timestamp::parse(text)
-        .or_else(|| text.parse::<u64>().ok()?.checked_mul(SECOND))
-        .or_else(|| {
-            let ago = u64::try_from(swarm_base::duration(text)?.as_nanos()).ok()?;
-            timestamp::now_nanos().checked_sub(ago)
-        });
+    let parsed = unix_time(text).or_else(|| date_and_time(text, TimeZone::system)).or_else(|| {
+        let ago = u64::try_from(swarm_base::duration(text)?.as_nanos()).ok()?;
+        Some(timestamp::now_nanos().saturating_sub(ago))
+    });
     parsed.ok_or_else(|| {
         Error::invalid(format!("invalid value for 'until' filter: \"{text}\" is not a time"))
     })
+}
+
+/// Parses `SECONDS[.FRACTION]`.
+fn unix_time(text: &str) -> Option<u64> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let nanos: u64 = format!("{fraction:0<9}").parse().ok().filter(|_| fraction.len() <= 9)?;
+    seconds.parse::<u64>().ok()?.checked_mul(1_000_000_000)?.checked_add(nanos)
+}
+
+/// Parses a date, which a time and a zone may follow. Times before the epoch count as the epoch.
+fn date_and_time(text: &str, local: impl FnOnce() -> TimeZone) -> Option<u64> {
+    let (date, rest) = text.split_at_checked("2006-01-02".len())?;
+    let text =
+        if rest.starts_with(['T', 't']) { text.to_owned() } else { format!("{date}T00{rest}") };
+    let time = match text.parse::<Timestamp>() {
+        Ok(time) => time,
+        Err(_) => local().to_timestamp(text.parse::<DateTime>().ok()?).ok()?,
+    };
+    u64::try_from(time.as_nanosecond().max(0)).ok()
 }
 
 /// The filters of a prune, parsed once.
@@ -90,5 +111,25 @@ mod tests {
     #[test]
     fn invalid_times_are_refused() {
         assert!(until("1h30m").is_ok() && until("yesterday").is_err());
+        assert!(until("2020-13-01").is_err() && until("2020-01-01 12:00").is_err());
+    }
+
+    #[test]
+    fn times_may_be_cut_short() {
+        const NEW_YEAR: u64 = 1_577_836_800;
+        for (text, seconds) in [
+            ("2020-01-01T00:00:07Z", 7),
+            ("2020-01-01T01:00:07", 7),
+            ("2020-01-01T01:02", 120),
+            ("2020-01-01T02", 3600),
+            ("2020-01-01T03+02:00", 3600),
+            ("2020-01-02", 23 * 3600),
+            ("2020-01-01Z", 0),
+            ("2020-01-01-02:00", 7200),
+        ] {
+            let parsed = date_and_time(text, || TimeZone::fixed(jiff::tz::offset(1)));
+            assert_eq!(parsed, Some((NEW_YEAR + seconds) * 1_000_000_000), "{text}");
+        }
+        assert_eq!(until("1.5").ok(), Some(1_500_000_000));
     }
 }
