@@ -6,10 +6,13 @@ use std::future::Future;
 use std::time::Duration;
 
 use axum::Extension;
+use http::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use swarm_http::origin;
+use swarm_http::{origin, request_line};
 use swarm_tunnel::Tunnel;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -106,7 +109,10 @@ async fn serve_connection(
         Ok(Err(error)) => return tracing::info!(%error, "TLS handshake with an API client failed"),
         Err(_) => return,
     };
-    let service = TowerToHyperService::new(router);
+    let (stream, requests) = request_line::lenient(stream);
+    let router = TowerToHyperService::new(router);
+    let service =
+        service_fn(move |request: Request<Incoming>| router.call(requests.track(request)));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)

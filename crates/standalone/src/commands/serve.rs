@@ -172,10 +172,11 @@ async fn talk(
     ending: Ending,
 ) {
     let (current, noting) = (Current::default(), ending.clone());
+    let (stream, requests) = swarm_http::request_line::lenient(stream);
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         noting.note(&current, !may_last(&request));
         let manager = manager.clone();
-        let mut request = request.map(Body::new);
+        let mut request = requests.track(request).map(Body::new);
         if is_local {
             request.extensions_mut().insert(origin::Local);
         }
