@@ -222,7 +222,8 @@ pub fn request(engine: &impl Engine, method: &str, path: &str, body: &[u8]) -> (
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let (head, body) = answer.split_once("\r\n\r\n").expect("an HTTP answer");
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status");
-    let json = body.find('{').zip(body.rfind('}')).map(|(from, to)| &body[from..=to]);
+    // The sizes of chunks may surround the JSON.
+    let json = body.find(['{', '[']).zip(body.rfind(['}', ']'])).map(|(from, to)| &body[from..=to]);
     (status, json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or(Value::Null))
 }
 

@@ -152,6 +152,11 @@ pub trait Cluster: Send + Sync {
     /// The key that unlocks managers; empty if they are not locked.
     async fn unlock_key(&self) -> Result<String, ClusterError>;
 
+    /// The swarm as this manager has stored it, with or without a leader.
+    async fn stored_cluster(&self) -> Option<swarm_proto::v1::Cluster> {
+        None
+    }
+
     /// What this node knows of its own membership. Cheap, and never blocks.
     fn status(&self) -> ClusterStatus;
 

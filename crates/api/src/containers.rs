@@ -6,9 +6,11 @@ mod change;
 mod create_body;
 mod handlers;
 mod inspect;
+pub(crate) mod link_name;
 mod routes;
 mod shape;
 mod stats;
+mod versions;
 
 pub(crate) use routes::routes;
 pub(crate) use shape::CONFIG;

@@ -44,6 +44,8 @@ pub struct ListContainers {
     pub limit: Option<usize>,
     /// Include sizes.
     pub size: bool,
+    /// Include annotations.
+    pub annotations: bool,
     /// Docker's filters.
     pub filters: Filters,
 }
@@ -55,6 +57,10 @@ pub struct ListImages {
     pub all: bool,
     /// Include the digests' repositories.
     pub digests: bool,
+    /// Include the size that each image shares with others.
+    pub shared_size: bool,
+    /// Include the number of each image's containers.
+    pub containers: bool,
     /// Docker's filters.
     pub filters: Filters,
 }
@@ -203,6 +209,11 @@ pub trait EngineBackend:
         id: &str,
         size: bool,
     ) -> EngineResult<ContainerInspectResponse>;
+
+    /// The MAC address that the user chose for a container's first network.
+    fn chosen_mac_address(&self, _id: &str) -> Option<String> {
+        None
+    }
     /// Summaries of containers as a JSON array, newest first. The engine reuses the text of unchanged ones.
     async fn list_containers(&self, options: ListContainers) -> EngineResult<Vec<u8>>;
     /// Attaches to a container's standard streams, now or when it starts. The returned future waits for the start, and

@@ -47,7 +47,7 @@ pub mod fuzzing;
 mod testing;
 
 pub use crate::http::filters::Filters;
-pub use crate::http::version::{ApiVersion, MAX_VERSION, MIN_VERSION};
+pub use crate::http::version::{ApiVersion, DOCKER_VERSION, MAX_VERSION, MIN_VERSION};
 pub use build::backend::{BuildBackend, BuildConnection, BuildOptions, PruneBuildCache};
 pub use cluster::{
     Cluster, ClusterError, ClusterStatus, InitRequest, JoinRequest, LocalState, RemoteManager,

@@ -2,14 +2,14 @@
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_request};
 use axum::response::{IntoResponse as _, Response};
 use http::{Method, StatusCode};
 use swarm_http::{BodyDrain, origin};
 
 use crate::error::{ApiError, Class};
 use crate::http::params::Params;
-use crate::http::version;
+use crate::http::{completion, version};
 use crate::state::ApiState;
 use crate::{
     configs, containers, distribution, exec, images, networks, nodes, secrets, services, swarm,
@@ -39,12 +39,13 @@ pub(crate) fn build(state: ApiState) -> Router {
         .method_not_allowed_fallback(unrouted)
         .layer(axum::extract::DefaultBodyLimit::disable())
         .with_state(state.clone());
-    let remote = from_fn_with_state(state.clone(), crate::remote::route);
-    let negotiated = from_fn_with_state(state, version::negotiate);
+    let remote = from_fn_with_state(state, crate::remote::route);
     Router::new()
         .fallback_service(routes)
+        .layer(from_fn(completion::complete))
+        .layer(map_request(containers::link_name::encode))
         .layer(remote)
-        .layer(negotiated)
+        .layer(from_fn(version::negotiate))
         .layer(from_fn(drain_refused))
 }
 

@@ -14,7 +14,7 @@ use crate::remote::LostExecs;
 /// The daemon's description in `/version`, `/info` and headers.
 #[derive(Debug, Clone)]
 pub struct DaemonInfo {
-    /// The daemon's version.
+    /// The daemon's own version.
     pub server_version: String,
     /// The commit that it was built from.
     pub git_commit: String,

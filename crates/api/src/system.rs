@@ -5,5 +5,6 @@ mod filter;
 mod handlers;
 mod routes;
 mod usage;
+mod versions;
 
 pub(crate) use routes::routes;

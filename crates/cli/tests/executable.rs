@@ -88,7 +88,6 @@ fn refuses_unsupported_options_that_confine() {
         ("--userns-remap=default", "userns-remap", r#""default""#),
         ("--authorization-plugin=x", "authorization-plugins", r#"["x"]"#),
         ("--rootless", "rootless", "true"),
-        ("--iptables=false", "iptables", "false"),
     ] {
         std::fs::write(&file, format!(r#"{{"{key}": {value}}}"#)).expect("written");
         let by_file = format!("--config-file={}", file.display());

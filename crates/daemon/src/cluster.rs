@@ -85,6 +85,10 @@ impl Cluster for NodeCluster {
         self.node.unlock_key().await.map_err(|error| to_api_error(&error))
     }
 
+    async fn stored_cluster(&self) -> Option<swarm_proto::v1::Cluster> {
+        self.node.stored_cluster().await
+    }
+
     fn status(&self) -> ClusterStatus {
         let status = self.node.status();
         let managers = status.managers.into_iter();

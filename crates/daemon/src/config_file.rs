@@ -40,7 +40,7 @@ pub(crate) fn arguments(
     is_flag: impl Fn(&str) -> bool,
     is_given: impl Fn(&str) -> bool,
 ) -> anyhow::Result<Vec<String>> {
-    let failed = || format!("unable to configure the daemon with file {}", path.display());
+    let failed = || format!("unable to configure the Docker daemon with file {}", path.display());
     let text = swarm_base::read_text(path).with_context(failed)?;
     parse(&text, is_flag, is_given).with_context(failed)
 }

@@ -70,19 +70,6 @@ impl EmbeddedEngine {
         *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) =
             describe::Reloaded::of(flags);
     }
-
-    /// Completes a change even if its client disconnects, which drops the request's future.
-    async fn uninterrupted<T: Send + 'static, F>(
-        &self,
-        id: &str,
-        change: impl FnOnce(Engine, String) -> F,
-    ) -> EngineResult<T>
-    where
-        F: Future<Output = swarm_engine::Result<T>> + Send + 'static,
-    {
-        let done = tokio::spawn(change(self.engine.clone(), id.to_owned())).await;
-        done.map_err(|error| ApiError::system(error.to_string()))?.map_err(refused)
-    }
 }
 
 /// The users of each volume. They are looked up once for all volumes, and only when first needed.
@@ -120,14 +107,14 @@ fn log_line(entry: LogEntry, attributes: Vec<(String, String)>) -> LogLine {
     }
 }
 
-/// What a container writes, until it ends or its shim is lost.
-fn output_stream(output: Output) -> OutputStream {
+/// What a process writes. The stream lasts until `end`, so that a client finds the exit code afterwards.
+fn output_stream(output: Output, end: impl Future<Output = ()> + Send + 'static) -> OutputStream {
     let pieces = output.pieces().filter_map(|piece| async {
         // The daemon or the shim is ending, while the container keeps running.
         let failed = |error| tracing::warn!(%error, "a container's output was interrupted");
         piece.map_err(failed).ok().map(|(source, data)| (log_source(source), data))
     });
-    pieces.boxed()
+    pieces.chain(futures::stream::once(end).filter_map(|()| async { None })).boxed()
 }
 
 #[async_trait]
@@ -160,7 +147,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn start_container(&self, id: &str) -> EngineResult<()> {
-        self.uninterrupted(id, async |engine, id| engine.start(&id).await).await
+        self.engine.start(id).await.map_err(refused)
     }
 
     async fn stop_container(
@@ -180,8 +167,7 @@ impl EngineBackend for EmbeddedEngine {
         timeout: Option<i64>,
     ) -> EngineResult<()> {
         let options = StopOptions { signal, timeout_seconds: timeout };
-        self.uninterrupted(id, |engine, id| async move { engine.restart(&id, &options).await })
-            .await
+        self.engine.restart(id, &options).await.map_err(refused)
     }
 
     async fn kill_container(&self, id: &str, signal: Option<String>) -> EngineResult<()> {
@@ -211,13 +197,11 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn remove_container(&self, id: &str, force: bool, volumes: bool) -> EngineResult<()> {
-        self.uninterrupted(id, |engine, id| async move { engine.remove(&id, force, volumes).await })
-            .await
+        self.engine.remove(id, force, volumes).await.map_err(refused)
     }
 
     async fn rename_container(&self, id: &str, name: &str) -> EngineResult<()> {
-        let name = name.to_owned();
-        self.uninterrupted(id, |engine, id| async move { engine.rename(&id, &name).await }).await
+        self.engine.rename(id, name).await.map_err(refused)
     }
 
     async fn inspect_container(
@@ -233,10 +217,16 @@ impl EngineBackend for EmbeddedEngine {
         Ok(found)
     }
 
+    fn chosen_mac_address(&self, id: &str) -> Option<String> {
+        self.engine.chosen_mac_address(id)
+    }
+
     async fn list_containers(&self, options: ListContainers) -> EngineResult<Vec<u8>> {
-        let ListContainers { all, limit, size, filters } = options;
+        let ListContainers { all, limit, size, annotations, filters } = options;
         let filters = filters.to_map();
-        self.engine.list_json(&ListOptions { all, limit, size, filters }).map_err(refused)
+        self.engine
+            .list_json(&ListOptions { all, limit, size, annotations, filters })
+            .map_err(refused)
     }
 
     async fn attach_container(
@@ -250,9 +240,10 @@ impl EngineBackend for EmbeddedEngine {
             .attach(id, AttachOptions { stdin, stdout, stderr })
             .await
             .map_err(refused)?;
+        let end = attachment.end();
         Ok(async {
             let (output, input) = attachment.streams().await?;
-            Some((output_stream(output), Box::pin(input) as ContainerInput))
+            Some((output_stream(output, end), Box::pin(input) as ContainerInput))
         }
         .boxed())
     }
@@ -281,9 +272,7 @@ impl EngineBackend for EmbeddedEngine {
     ) -> EngineResult<Option<(OutputStream, ContainerInput)>> {
         let streams = self.engine.start_exec(id, size, detach).await.map_err(refused)?;
         Ok(streams.map(|ExecStreams { output, input, end }| {
-            let end = futures::stream::once(end).filter_map(|()| async { None });
-            let output = output_stream(output).chain(end).boxed();
-            (output, Box::pin(input) as ContainerInput)
+            (output_stream(output, end), Box::pin(input) as ContainerInput)
         }))
     }
 
@@ -325,8 +314,19 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn list_images(&self, options: ListImages) -> EngineResult<Vec<ImageSummary>> {
-        let options = image::ListOptions { all: options.all, filters: options.filters.to_map() };
-        self.engine.images().list(&options).map_err(refused)
+        let selection = image::ListOptions { all: options.all, filters: options.filters.to_map() };
+        let mut images = self.engine.images().list(&selection).map_err(refused)?;
+        if options.shared_size {
+            self.engine.images().add_shared_sizes(&mut images);
+        }
+        if options.containers {
+            let users = self.engine.all_image_users(|_| true);
+            for image in &mut images {
+                let count = users.get(&image.id).map_or(0, Vec::len);
+                image.containers = i64::try_from(count).unwrap_or(i64::MAX);
+            }
+        }
+        Ok(images)
     }
 
     async fn image_usage(&self) -> EngineResult<ImageUsage> {
@@ -454,20 +454,15 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String> {
-        self.uninterrupted("", |engine, _| async move { engine.create_network(request).await })
-            .await
+        self.engine.create_network(request).await.map_err(refused)
     }
 
     async fn remove_network(&self, id: &str) -> EngineResult<()> {
-        self.uninterrupted(id, async |engine, id| engine.remove_network(&id).await).await
+        self.engine.remove_network(id).await.map_err(refused)
     }
 
     async fn prune_networks(&self, filters: Filters) -> EngineResult<Vec<String>> {
-        self.uninterrupted(
-            "",
-            |engine, _| async move { engine.prune_networks(&filters.to_map()).await },
-        )
-        .await
+        self.engine.prune_networks(&filters.to_map()).await.map_err(refused)
     }
 
     async fn connect_network(
@@ -476,17 +471,11 @@ impl EngineBackend for EmbeddedEngine {
         container: String,
         settings: EndpointSettings,
     ) -> EngineResult<()> {
-        self.uninterrupted(id, |engine, id| async move {
-            engine.connect_network(&id, &container, settings).await
-        })
-        .await
+        self.engine.connect_network(id, &container, settings).await.map_err(refused)
     }
 
     async fn disconnect_network(&self, id: &str, container: String) -> EngineResult<()> {
-        self.uninterrupted(id, |engine, id| async move {
-            engine.disconnect_network(&id, &container).await
-        })
-        .await
+        self.engine.disconnect_network(id, &container).await.map_err(refused)
     }
 
     async fn remove_link(&self, name: &str) -> EngineResult<()> {
@@ -501,7 +490,7 @@ impl EngineBackend for EmbeddedEngine {
             labels: request.labels.unwrap_or_default(),
             made_for: None,
         };
-        self.uninterrupted("", async |engine, _| engine.create_volume(request).await).await
+        self.engine.create_volume(request).await.map_err(refused)
     }
 
     async fn inspect_volume(&self, name: &str) -> EngineResult<Volume> {
@@ -520,8 +509,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn remove_volume(&self, name: &str, force: bool) -> EngineResult<()> {
-        self.uninterrupted(name, async move |engine, name| engine.remove_volume(&name, force).await)
-            .await
+        self.engine.remove_volume(name, force).await.map_err(refused)
     }
 
     async fn prune_volumes(&self, filters: Filters) -> EngineResult<VolumePruneResponse> {

@@ -232,7 +232,7 @@ impl Flags {
         let from_file = config_file::arguments(path, |name| of(name).is_some(), is_given)?;
         let merged = command.try_get_matches_from(arguments.iter().chain(&from_file));
         let merged = merged.with_context(|| {
-            format!("unable to configure the daemon with file {}", path.display())
+            format!("unable to configure the Docker daemon with file {}", path.display())
         })?;
         Self::from_arg_matches(&merged)?.checked()
     }

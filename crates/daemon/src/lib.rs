@@ -118,7 +118,7 @@ async fn serve(
         .then(|| RootLock::take(&flags.exec_root, "--exec-root"))
         .transpose()?;
     runtimes::install(&flags)?;
-    let (is_router, folder) = (flags.networks.ip_forward_no_drop, flags.exec_root.clone());
+    let (is_router, folder) = (flags.networks.leaves_forward_policy(), flags.exec_root.clone());
     forwarding::configure(forwarding::Settings { is_router, folder });
     if let Some(score) = flags.oom_score_adjust
         && let Err(error) = std::fs::write("/proc/self/oom_score_adj", score.to_string())
@@ -252,7 +252,12 @@ async fn open_bridge(flags: &Flags, engine_id: &str) -> anyhow::Result<Option<Br
         ip_masq: flags.ip_masq,
         ..BridgeConfig::new(flags.data_root.join("network"))
     };
-    flags.networks.apply_to_bridge(&mut config, flags.bridge.is_some(), engine_id);
+    let mut present = Vec::new();
+    if let Some(name) = &flags.bridge {
+        let all = swarm_network::addresses::host_addresses()?.into_iter();
+        present.extend(all.filter(|own| own.interface == *name).map(|own| own.address));
+    }
+    flags.networks.apply_to_bridge(&mut config, &present, engine_id);
     match Bridge::open(config).await {
         Ok(bridge) => Ok(Some(bridge)),
         Err(error) => {
@@ -302,7 +307,11 @@ fn registry_config(flags: &Flags) -> RegistryConfig {
 fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
     let hostname = nix::unistd::gethostname().context("reading the hostname")?;
     Ok(ExecutorConfig {
-        engine_version: env!("CARGO_PKG_VERSION").to_owned(),
+        engine_version: format!(
+            "{}+swarm.{}",
+            swarm_api::DOCKER_VERSION,
+            env!("CARGO_PKG_VERSION")
+        ),
         labels: flags.labels()?,
         hostname: hostname.to_string_lossy().into_owned(),
         generic_resources: parse_generic_resources(&flags.generic_resources)?,

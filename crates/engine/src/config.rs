@@ -12,6 +12,8 @@ use crate::error::{Error, Result};
 
 /// Name of the built-in runtime.
 pub(crate) const BUILT_IN_RUNTIME: &str = "swarm";
+/// The name of Docker's default runtime.
+pub(crate) const DOCKERS_RUNTIME: &str = "runc";
 
 /// The engine's settings.
 #[derive(Debug, Clone)]
@@ -46,8 +48,12 @@ pub struct EngineConfig {
     pub api_sockets: Vec<crate::ApiSocket>,
     /// The host's `resolv.conf`.
     pub resolv_conf: PathBuf,
-    /// What `host-gateway` in `--add-host` stands for, instead of the default bridge's address.
-    pub host_gateway: Option<IpAddr>,
+    /// What `host-gateway` in `--add-host` stands for, instead of the default bridge's addresses.
+    pub host_gateways: Vec<IpAddr>,
+    /// Whether bridges have packet rules.
+    pub has_packet_rules: bool,
+    /// Whether other hosts may reach published ports at the containers' own addresses.
+    pub allows_direct_routing: bool,
     /// The address of the default bridge's published ports that name none.
     pub host_binding: Option<IpAddr>,
     /// The ranges for the subnets of new networks, each with the length of their prefixes. Empty for Docker's.
@@ -102,7 +108,9 @@ impl EngineConfig {
             dns_options: Vec::new(),
             api_sockets: Vec::new(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
-            host_gateway: None,
+            host_gateways: Vec::new(),
+            has_packet_rules: true,
+            allows_direct_routing: false,
             host_binding: None,
             address_pools: Vec::new(),
             network_options: HashMap::new(),
@@ -152,7 +160,8 @@ impl EngineConfig {
 
     /// Whether a runtime's name means the built-in one. Docker's default does, unless it is registered.
     pub(crate) fn is_built_in(&self, runtime: &str) -> bool {
-        runtime == BUILT_IN_RUNTIME || (runtime == "runc" && !self.runtimes.contains_key(runtime))
+        runtime == BUILT_IN_RUNTIME
+            || (runtime == DOCKERS_RUNTIME && !self.runtimes.contains_key(runtime))
     }
 
     /// Folder of the layer below every image.

@@ -25,6 +25,7 @@ mod exit;
 mod files;
 pub(crate) mod health;
 mod id;
+mod image_mounts;
 mod incomplete;
 pub(crate) mod inspect;
 mod instance;

@@ -3,7 +3,7 @@
 //! `open` creates it. The operations on containers are in `container`, one file each. Images, volumes and events have
 //! their own types, which the engine hands out.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -100,7 +100,8 @@ impl Engine {
     }
 
     pub(crate) fn container(&self, reference: &str) -> Result<Arc<Container>> {
-        self.with_registry(|registry| registry.resolve(reference))
+        let found = self.with_registry(|registry| registry.resolve(reference));
+        found.or_else(|error| self.linked_as(reference).ok_or(error))
     }
 
     pub(crate) fn containers(&self) -> Vec<Arc<Container>> {
@@ -112,7 +113,7 @@ impl Engine {
         work(&mut registry)
     }
 
-    /// The containers created from an image, which matter when the image is removed.
+    /// The containers that were created from an image or mount it, which matter when the image is removed.
     pub fn image_users(&self, image: &Digest) -> Vec<ImageUser> {
         self.all_image_users(|id| id == image.as_str()).into_values().flatten().collect()
     }
@@ -125,10 +126,12 @@ impl Engine {
         let mut users: HashMap<String, Vec<ImageUser>> = HashMap::new();
         for container in self.containers() {
             container.read(|record| {
-                if wanted(&record.image_id) {
+                let mounted = record.mounted_images().map(|(_, id)| id);
+                let images: BTreeSet<_> = mounted.chain([record.image_id.as_str()]).collect();
+                for image in images.into_iter().filter(|image| wanted(image)) {
                     let container = record.id.to_string();
                     let user = ImageUser { container, running: record.is_running() };
-                    users.entry(record.image_id.clone()).or_default().push(user);
+                    users.entry(image.to_owned()).or_default().push(user);
                 }
             });
         }

@@ -73,6 +73,11 @@ impl EventBus {
         let _ = self.live.send(message);
     }
 
+    /// How many clients follow the events.
+    pub fn subscribers(&self) -> usize {
+        self.live.receiver_count()
+    }
+
     /// Events from `since` (only new ones if `None`) to `until` (endless if `None`), times in nanoseconds.
     pub fn subscribe(
         &self,

@@ -62,6 +62,7 @@ pub(crate) fn build(input: &SpecInput<'_>) -> Result<Spec> {
     let all_mounts = mounts::mounts(&DefaultMounts {
         shm_size_bytes: input.host.shm_size.filter(|s| *s > 0).unwrap_or(SHM_SIZE_BYTES),
         privileged: is_privileged(input.host),
+        writable_cgroups: input.writable_cgroups,
         cgroup_views: input.cgroup_views,
         ipc_mode: input.host.ipc_mode.as_deref().unwrap_or_default(),
         user: input.mounts,

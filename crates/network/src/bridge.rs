@@ -8,7 +8,9 @@ mod allocations;
 mod attachment;
 mod config;
 pub(crate) mod endpoint;
+mod gateway_mode;
 mod link;
+mod publication;
 mod rules;
 pub(crate) mod state;
 
@@ -25,7 +27,8 @@ use crate::{Error, PortRequest, Result, nft};
 use allocations::Allocations;
 pub use allocations::new_endpoint_id;
 pub use attachment::{AttachRequest, Attachment, Ipv6Attachment};
-pub use config::BridgeConfig;
+pub use config::{BridgeConfig, DirectAccess};
+pub use gateway_mode::GatewayMode;
 pub use link::free_subnet;
 use state::StateFile;
 
@@ -138,7 +141,7 @@ impl Bridge {
     /// Disconnects a container and frees its address and ports. Does nothing if it is not connected.
     pub async fn detach(&self, container_id: &str) -> Result<()> {
         let Some(attachment) = self.allocations().attachment(container_id) else { return Ok(()) };
-        let withdrawn = match attachment.ports.is_empty() {
+        let withdrawn = match attachment.published().is_empty() {
             true => Ok(()),
             false => self.publish(container_id, "", &[]).await.map(drop),
         };
@@ -203,7 +206,8 @@ impl Bridge {
         let (index, subnet) =
             link::ensure(&mut netlink, &config, recorded.as_ref().map(|r| r.subnet))?;
         link::allow_forwarding(&config)?;
-        let is_filtered = !config.icc && link::filter_frames(&mut netlink, &config.name)?;
+        let is_filtered =
+            config.has_rules && !config.icc && link::filter_frames(&mut netlink, &config.name)?;
         let allocations = Allocations::new(&config, subnet, recorded);
         let inner = Inner {
             config,
@@ -221,7 +225,7 @@ impl Bridge {
     }
 
     async fn connect(&self, request: &AttachRequest, attachment: Attachment) -> Result<()> {
-        let publishes = !attachment.ports.is_empty();
+        let publishes = !attachment.published().is_empty();
         let inner = self.inner.clone();
         let request = request.clone();
         blocking(move || {

@@ -101,7 +101,7 @@ pub enum Error {
     NotAttached(String),
     /// A port could not be published.
     #[error(
-        "driver failed programming external connectivity on endpoint {name} ({endpoint}): {reason}"
+        "failed to set up container networking: driver failed programming external connectivity on endpoint {name} ({endpoint}): {reason}"
     )]
     Publish {
         /// The container's name.

@@ -24,8 +24,10 @@ pub struct Hosts<'a> {
     pub extra: &'a [String],
     /// The address and the names of each linked container.
     pub links: &'a [(IpAddr, String)],
-    /// The address that replaces `host-gateway`.
-    pub host_gateway: Option<IpAddr>,
+    /// The addresses that replace `host-gateway`.
+    pub host_gateways: &'a [IpAddr],
+    /// Whether the container has turned IPv6 off.
+    pub is_without_ipv6: bool,
 }
 
 /// Why an extra host can't be written, with Docker's messages.
@@ -46,9 +48,14 @@ impl Hosts<'_> {
     /// The file's content.
     pub fn text(&self) -> Result<String, HostsError> {
         let mut text = LOOPBACK.to_owned();
+        if self.is_without_ipv6 {
+            text = LOOPBACK.split_inclusive('\n').filter(|line| !line.contains(':')).collect();
+        }
         for entry in self.extra {
             let (name, address) = split(entry)?;
-            text.push_str(&format!("{}\t{name}\n", self.resolve(address)?));
+            for address in self.resolve(address)? {
+                text.push_str(&format!("{address}\t{name}\n"));
+            }
         }
         Ok(text + &self.container_lines())
     }
@@ -87,20 +94,21 @@ impl Hosts<'_> {
         }
     }
 
-    fn resolve(&self, address: &str) -> Result<IpAddr, HostsError> {
+    fn resolve(&self, address: &str) -> Result<Vec<IpAddr>, HostsError> {
         if address == HOST_GATEWAY {
-            return self.host_gateway.ok_or(HostsError::NoHostGateway);
+            let addresses = Some(self.host_gateways.to_vec()).filter(|all| !all.is_empty());
+            return addresses.ok_or(HostsError::NoHostGateway);
         }
         let bare =
             address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
-        bare.parse().map_err(|_| HostsError::BadAddress(address.to_owned()))
+        bare.parse().map(|one| vec![one]).map_err(|_| HostsError::BadAddress(address.to_owned()))
     }
 }
 
 /// Checks `--add-host` entries without writing anything.
 pub fn validate(extra: &[String]) -> Result<(), HostsError> {
-    let any = Some(IpAddr::from([127, 0, 0, 1]));
-    Hosts { extra, host_gateway: any, ..Hosts::default() }.text().map(drop)
+    let any = [IpAddr::from([127, 0, 0, 1])];
+    Hosts { extra, host_gateways: &any, ..Hosts::default() }.text().map(drop)
 }
 
 fn split(entry: &str) -> Result<(&str, &str), HostsError> {
@@ -124,7 +132,8 @@ mod tests {
             hostname,
             extra: &extra,
             links: &[],
-            host_gateway: Some([172, 17, 0, 1].into()),
+            host_gateways: &[[172, 17, 0, 1].into()],
+            is_without_ipv6: false,
         };
         match hosts.text() {
             Ok(text) => assert_eq!(text.strip_prefix(LOOPBACK), Some(expect)),

@@ -118,8 +118,16 @@ pub fn is_host(subnet: IpNet, address: IpAddr) -> bool {
     subnet.contains(&address) && hosts(subnet).contains(&number(address))
 }
 
+/// Whether a subnet has only two addresses, both of which are for hosts (RFC 3021).
+pub fn is_point_to_point(subnet: IpNet) -> bool {
+    subnet.prefix_len() + 1 == subnet.max_prefix_len()
+}
+
 /// The addresses that a host may have. IPv6 has no broadcast address.
 fn hosts(subnet: IpNet) -> RangeInclusive<u128> {
+    if is_point_to_point(subnet) {
+        return number(subnet.network())..=number(subnet.broadcast());
+    }
     let broadcast = u128::from(subnet.addr().is_ipv4());
     number(subnet.network()).saturating_add(1)
         ..=number(subnet.broadcast()).saturating_sub(broadcast)

@@ -15,7 +15,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::bridge::state::{Record, StateFile};
 use crate::bridge::{blocking, endpoint, lock};
-use crate::ipam::{Address, Ipam};
+use crate::ipam::{Address, Ipam, is_point_to_point};
 use crate::netlink::{LanKind, Netlink, NewLink};
 use crate::{
     AttachRequest, Attachment, Error, Ipv6Attachment, MacAddress, Result, netns, new_endpoint_id,
@@ -178,22 +178,25 @@ impl Lan {
                 IpNet::V6(own) => v6.push((*gateway, own.addr())),
             }
         }
+        if request.is_without_ipv6 {
+            v6.clear();
+        }
+        let none = (Ipv4Addr::UNSPECIFIED, 0, Ipv4Addr::UNSPECIFIED);
         let (ipv4, prefix_len, gateway) =
-            choose(&v4, &config.ranges, &taken, request.ipv4)?.ok_or(Error::NoFreeSubnet)?;
+            choose(config, &v4, &taken, request.ipv4)?.unwrap_or(none);
         let is_routed = config.kind.is_routed();
-        let ipv6 =
-            choose(&v6, &config.ranges, &taken, request.ipv6)?.map(|(address, length, gateway)| {
-                Ipv6Attachment {
-                    address: Ipv6Net::new_assert(address, length),
-                    gateway: if is_routed { Ipv6Addr::UNSPECIFIED } else { gateway },
-                }
-            });
+        let ipv6 = choose(config, &v6, &taken, request.ipv6)?.map(|(address, length, gateway)| {
+            Ipv6Attachment {
+                address: Ipv6Net::new_assert(address, length),
+                gateway: if is_routed { Ipv6Addr::UNSPECIFIED } else { gateway },
+            }
+        });
         Ok(Attachment {
             endpoint_id: new_endpoint_id(),
             ipv4,
             prefix_len,
             gateway: if is_routed { Ipv4Addr::UNSPECIFIED } else { gateway },
-            mac: request.mac.unwrap_or_else(|| MacAddress::from_ipv4(ipv4)),
+            mac: request.mac.unwrap_or_else(|| MacAddress::for_endpoint(ipv4)),
             interface: request.interface.clone().unwrap_or_else(|| "eth0".to_owned()),
             host_interface: String::new(),
             ports: Vec::new(),
@@ -214,19 +217,26 @@ impl Lan {
 /// The requested address, or the lowest free one of the first subnet that has one, with its prefix length and gateway.
 /// `None` if there are no subnets.
 fn choose<A: Address>(
+    config: &LanConfig,
     subnets: &[(IpNet, A)],
-    ranges: &[IpNet],
     taken: &[IpAddr],
     requested: Option<A>,
 ) -> Result<Option<(A, u8, A)>> {
     let mut result = Ok(None);
     for (subnet, gateway) in subnets {
-        let mut pool = Ipam::new(*subnet, *gateway).restricted(ranges, taken);
+        let mut pool = Ipam::new(*subnet, *gateway);
+        let mut gateway = *gateway;
+        // Two addresses are just enough for two containers that need no gateway.
+        if is_point_to_point(*subnet) && (config.internal || config.kind.is_routed()) {
+            pool.release(gateway);
+            gateway = A::from_number(0);
+        }
+        let mut pool = pool.restricted(&config.ranges, taken);
         let address = match requested {
             Some(address) => pool.reserve(address).map(|()| address),
             None => pool.allocate_lowest(),
         };
-        result = address.map(|address| Some((address, subnet.prefix_len(), *gateway)));
+        result = address.map(|address| Some((address, subnet.prefix_len(), gateway)));
         if matches!(result, Ok(_) | Err(Error::AddressInUse(_))) {
             break;
         }
@@ -245,8 +255,19 @@ mod tests {
             (IpNet::V4(subnet), subnet.addr())
         });
         let (first, second) = (Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(10, 0, 1, 2));
+        let config = LanConfig {
+            id: String::new(),
+            kind: LanKind::macvlan("bridge").expect("a mode"),
+            parent: None,
+            gateways: Vec::new(),
+            ranges: Vec::new(),
+            reserved: Vec::new(),
+            internal: false,
+            state_dir: PathBuf::new(),
+            netns_dir: PathBuf::new(),
+        };
         let chosen = |taken: &[IpAddr], requested| {
-            choose(&subnets, &[], taken, requested).ok().flatten().map(|own| own.0)
+            choose(&config, &subnets, taken, requested).ok().flatten().map(|own| own.0)
         };
         assert_eq!(chosen(&[], None), Some(first));
         assert_eq!(chosen(&[first.into()], None), Some(second));

@@ -31,7 +31,8 @@ pub mod subnet;
 pub mod sysctl;
 
 pub use bridge::{
-    AttachRequest, Attachment, Bridge, BridgeConfig, Ipv6Attachment, free_subnet, new_endpoint_id,
+    AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, GatewayMode, Ipv6Attachment,
+    free_subnet, new_endpoint_id,
 };
 pub use error::Error;
 pub use lan::{Lan, LanConfig};

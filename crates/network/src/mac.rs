@@ -22,6 +22,15 @@ impl MacAddress {
         let [a, b, c, d] = address.octets();
         Self([0x02, 0x42, a, b, c, d])
     }
+
+    /// The address that follows from this IPv4 address, or a random one if it is unspecified.
+    pub(crate) fn for_endpoint(address: Ipv4Addr) -> Self {
+        if !address.is_unspecified() {
+            return Self::from_ipv4(address);
+        }
+        let [a, b, c, d, e]: [u8; 5] = rand::random();
+        Self([0x06, a, b, c, d, e])
+    }
 }
 
 impl fmt::Display for MacAddress {

@@ -179,13 +179,11 @@ impl Netlink {
 
     /// Adds an address to a link, unless the link already has it.
     pub fn add_address(&mut self, index: u32, address: Ipv4Net) -> Result<()> {
-        let mut message = AddressMessageBuilder::<Ipv4Addr>::new()
+        // The builder adds the broadcast address, if the subnet has one.
+        let message = AddressMessageBuilder::<Ipv4Addr>::new()
             .index(index)
             .address(address.addr(), address.prefix_len())
             .build();
-        message.attributes.push(rtnetlink::packet_route::address::AddressAttribute::Broadcast(
-            address.broadcast(),
-        ));
         self.change(Message::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE, || {
             format!("add address {address} to link {index}")
         })
@@ -222,10 +220,10 @@ impl Netlink {
         })
     }
 
-    /// Adds a default route for IPv6. Each link may have one; the kernel uses that of the oldest link.
+    /// Adds or replaces the default route for IPv6.
     pub fn add_default_route_v6(&mut self, index: u32, gateway: Ipv6Addr) -> Result<()> {
         let route = RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway).output_interface(index);
-        let message = route.priority(DEFAULT_METRIC_V6.saturating_add(index)).build();
+        let message = route.priority(DEFAULT_METRIC_V6).build();
         self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
             format!("add default route via {gateway}")
         })

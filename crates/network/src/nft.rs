@@ -8,23 +8,24 @@ pub mod connections;
 pub mod elements;
 pub(crate) mod staging;
 
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
+use std::fmt::{Display, Write as _};
 use std::io::{self, Write as _};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::{Command, Stdio};
 
-use ipnet::{Ipv4Net, Ipv6Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::ports::{PortMapping, Protocol};
-use crate::{Error, Result};
+use crate::{DirectAccess, Error, GatewayMode, Result};
 
 /// The settings that determine the rules.
 #[derive(Debug, Clone)]
 pub struct Rules {
     /// The bridge's name.
     pub bridge: String,
-    /// Its subnet.
-    pub subnet: Ipv4Net,
+    /// Its IPv4 subnet, if it has one.
+    pub subnet: Option<Ipv4Net>,
     /// Its IPv6 subnet, if it has one.
     pub subnet_v6: Option<Ipv6Net>,
     /// Whether all traffic between it and other networks is dropped.
@@ -35,7 +36,29 @@ pub struct Rules {
     pub ip_masq: bool,
     /// Published ports and the containers' addresses.
     pub published: Vec<(PortMapping, Ipv4Addr)>,
+    /// The same on IPv6.
+    pub published_v6: Vec<(PortMapping<Ipv6Addr>, Ipv6Addr)>,
+    /// How other networks reach the containers over IPv4.
+    pub mode_v4: GatewayMode,
+    /// The same for IPv6.
+    pub mode_v6: GatewayMode,
+    /// Who may reach published ports at the containers' own addresses in the mode `nat`.
+    pub direct_access: DirectAccess,
+    /// The host's addresses that replace those of containers, instead of that of the outgoing interface.
+    pub outgoing_addresses: Vec<IpAddr>,
 }
+
+/// nft's words for an address family.
+#[derive(Clone, Copy)]
+struct Family {
+    header: &'static str,
+    address_type: &'static str,
+    /// ICMP's number, since its name needs `/etc/protocols`.
+    icmp: u8,
+}
+
+const IPV4: Family = Family { header: "ip", address_type: "ipv4_addr", icmp: 1 };
+const IPV6: Family = Family { header: "ip6", address_type: "ipv6_addr", icmp: 58 };
 
 /// The name of a bridge's table.
 pub fn table(bridge: &str) -> String {
@@ -49,20 +72,14 @@ impl Rules {
             Script { table: format!("ip {}", table(&self.bridge)), text: String::new() };
         self.chains(&mut script);
         self.ports(&mut script);
-        self.forwarding(&mut script);
+        self.forwarding(&mut script, IPV4, self.mode_v4, &self.published);
         self.masquerading(&mut script);
         // The container's proxy serves ports on IPv6, so this table translates no destinations.
         if let Some(subnet) = self.subnet_v6 {
             script.table = format!("ip6 {}", table(&self.bridge));
             self.chains(&mut script);
-            self.forwarding(&mut script);
-            if self.ip_masq {
-                let (subnet, bridge) = (subnet.trunc(), &self.bridge);
-                script.rule(
-                    "postrouting",
-                    &format!("ip6 saddr {subnet} oifname != \"{bridge}\" masquerade"),
-                );
-            }
+            self.forwarding(&mut script, IPV6, self.mode_v6, &self.published_v6);
+            self.outgoing(&mut script, IPV6, self.mode_v6, subnet.trunc().into());
         }
         script.text
     }
@@ -110,7 +127,9 @@ impl Rules {
         self.published
             .iter()
             .filter(|(port, _)| {
-                port.protocol == protocol && port.host_ip.is_unspecified() == on_all_addresses
+                port.protocol == protocol
+                    && !port.is_routed()
+                    && port.host_ip.is_unspecified() == on_all_addresses
             })
             .map(|(port, container)| {
                 let to = format!("{container} . {}", port.container_port);
@@ -124,8 +143,14 @@ impl Rules {
     }
 
     /// Accepts replies, traffic to published ports and, if allowed, traffic between containers. Drops all else to the
-    /// bridge.
-    fn forwarding(&self, script: &mut Script) {
+    /// bridge, unless the mode opens it.
+    fn forwarding<A: Copy + Display>(
+        &self,
+        script: &mut Script,
+        family: Family,
+        mode: GatewayMode,
+        published: &[(PortMapping<A>, A)],
+    ) {
         let bridge = &self.bridge;
         if self.internal {
             script.rule("forward", &format!("iifname \"{bridge}\" oifname != \"{bridge}\" drop"));
@@ -137,17 +162,67 @@ impl Rules {
         let inside = if self.icc { "accept" } else { "drop" };
         script.rule("forward", &format!("iifname \"{bridge}\" oifname \"{bridge}\" {inside}"));
         script.rule("forward", &format!("iifname \"{bridge}\" accept"));
+        match (mode, &self.direct_access) {
+            (GatewayMode::NatUnprotected, _) => return,
+            (GatewayMode::Routed, _) => {
+                let icmp = family.icmp;
+                script.rule("forward", &format!("oifname \"{bridge}\" meta l4proto {icmp} accept"));
+                let routed = published.iter().filter(|(port, _)| port.is_routed());
+                self.open_ports(script, family, routed, &[String::new()]);
+            }
+            (_, DirectAccess::Everybody) => {
+                self.open_ports(script, family, published.iter(), &[String::new()]);
+            }
+            (_, DirectAccess::Interfaces(names)) => {
+                let origins: Vec<_> =
+                    names.iter().map(|name| format!("iifname \"{name}\" ")).collect();
+                self.open_ports(script, family, published.iter(), &origins);
+            }
+            (_, DirectAccess::Nobody) => {}
+        }
         script.rule("forward", &format!("oifname \"{bridge}\" drop"));
     }
 
-    fn masquerading(&self, script: &mut Script) {
-        let (bridge, subnet) = (&self.bridge, self.subnet.trunc());
-        if self.ip_masq {
-            script.rule(
-                "postrouting",
-                &format!("ip saddr {subnet} oifname != \"{bridge}\" masquerade"),
-            );
+    /// Accepts packets to these ports at the containers' own addresses, if they match one of `origins`.
+    fn open_ports<'a, A: Copy + Display + 'a>(
+        &self,
+        script: &mut Script,
+        family: Family,
+        ports: impl Iterator<Item = &'a (PortMapping<A>, A)> + Clone,
+        origins: &[String],
+    ) {
+        let Family { header, address_type, .. } = family;
+        for protocol in [Protocol::Tcp, Protocol::Udp, Protocol::Sctp] {
+            let set = format!("{protocol}-open");
+            let own = ports.clone().filter(|(port, _)| port.protocol == protocol);
+            let elements =
+                own.map(|(port, address)| format!("{address} . {}", port.container_port));
+            script.set(&set, &format!("{address_type} . inet_service"), elements.collect());
+            for origin in origins {
+                let to = format!("oifname \"{}\" {header} daddr . {protocol} dport", self.bridge);
+                script.rule("forward", &format!("{origin}{to} @{set} accept"));
+            }
         }
+    }
+
+    /// Gives the containers' packets to other networks an address of the host.
+    fn outgoing(&self, script: &mut Script, family: Family, mode: GatewayMode, subnet: IpNet) {
+        if !self.ip_masq || mode == GatewayMode::Routed {
+            return;
+        }
+        let mut addresses = self.outgoing_addresses.iter();
+        let action = match addresses.find(|address| address.is_ipv4() == subnet.addr().is_ipv4()) {
+            Some(address) => format!("snat to {address}"),
+            None => "masquerade".to_owned(),
+        };
+        let from = format!("{} saddr {subnet}", family.header);
+        script.rule("postrouting", &format!("{from} oifname != \"{}\" {action}", self.bridge));
+    }
+
+    fn masquerading(&self, script: &mut Script) {
+        let Some(subnet) = self.subnet.map(|subnet| subnet.trunc()) else { return };
+        let bridge = &self.bridge;
+        self.outgoing(script, IPV4, self.mode_v4, subnet.into());
         // This is for the host's loopback, and for a container that reaches itself or a neighbour through the host's
         // address: the reply must return through the host.
         script
@@ -172,6 +247,14 @@ impl Script {
 
     fn rule(&mut self, chain: &str, rule: &str) {
         self.add("rule", &format!("{chain} {rule}"));
+    }
+
+    fn set(&mut self, name: &str, key: &str, elements: BTreeSet<String>) {
+        self.add("set", &format!("{name} {{ type {key}; }}"));
+        let _ = writeln!(self.text, "flush set {} {name}", self.table);
+        if !elements.is_empty() {
+            self.add("element", &format!("{name} {{ {} }}", Vec::from_iter(elements).join(", ")));
+        }
     }
 
     fn map(&mut self, name: &str, key: &str, elements: Vec<String>) {
@@ -231,7 +314,12 @@ mod tests {
         };
         Rules {
             bridge: "swarm0".into(),
-            subnet: "172.17.0.1/16".parse().expect("a subnet"),
+            subnet: "172.17.0.1/16".parse().ok(),
+            published_v6: Vec::new(),
+            mode_v4: GatewayMode::Nat,
+            mode_v6: GatewayMode::Nat,
+            direct_access: DirectAccess::Nobody,
+            outgoing_addresses: Vec::new(),
             subnet_v6: None,
             internal: false,
             icc: true,

@@ -85,11 +85,16 @@ pub struct PortMapping<A = Ipv4Addr> {
     pub protocol: Protocol,
     /// The host's address that it is published on; 0.0.0.0 and :: mean all of their family.
     pub host_ip: A,
-    /// The port on the host.
+    /// The port on the host; 0 if it is routed.
     pub host_port: u16,
 }
 
 impl<A: Copy> PortMapping<A> {
+    /// Whether clients use the container's own address, so that the host has no port for it.
+    pub fn is_routed(&self) -> bool {
+        self.host_port == 0
+    }
+
     /// The same ports on another address.
     pub(crate) fn on<B>(&self, host_ip: B) -> PortMapping<B> {
         let Self { container_port, protocol, host_port, .. } = *self;
@@ -113,6 +118,9 @@ pub enum PortError {
         /// The kernel's error.
         source: io::Error,
     },
+    /// The host's address is one of IPv4, which the container lacks.
+    #[error("can't publish a port on {0}: the network has no IPv4")]
+    NoIpv4(IpAddr),
     /// No port of the range is free.
     #[error("all ports are allocated")]
     Exhausted,

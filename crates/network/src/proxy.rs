@@ -1,5 +1,6 @@
-//! Published ports on IPv6. Containers only have IPv4, so the kernel can't translate this traffic. Instead, a small
-//! process per container copies it. That process lives as long as the container, whether or not a daemon is running.
+//! Published ports that the kernel can't translate: those on IPv6, since most containers only have IPv4, and all of a
+//! bridge without packet rules. A small process per container copies their traffic.
+//! That process lives as long as the container, whether or not a daemon is running.
 //!
 //! The daemon opens the sockets ([`listen`]), so that a container does not start if one of its ports is taken. The
 //! process receives them and calls [`serve`], which uses one thread and one buffer, and blocks on no connection. Data
@@ -12,7 +13,7 @@ mod udp;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -52,7 +53,7 @@ pub struct ProxiedPort {
     /// A listening TCP socket, or a bound UDP socket on IPv6.
     pub socket: OwnedFd,
     /// The container's address and port.
-    pub to: SocketAddrV4,
+    pub to: SocketAddr,
 }
 
 /// Serves the ports until the other end of `container` sends data or closes. The container's shim does both when the

@@ -28,8 +28,10 @@ pub fn choose_from(pools: &[(IpNet, u8)], is_ipv6: bool, in_use: &[IpNet]) -> Op
 
 /// The bridge's own address in a subnet: the given address, or the first one if only the network is given.
 pub fn gateway(subnet: Ipv4Net) -> Option<Ipv4Net> {
-    if subnet.prefix_len() > 30 {
-        return None;
+    match subnet.prefix_len() {
+        32 => return None,
+        31 => return Some(subnet),
+        _ => {}
     }
     let first = Ipv4Addr::from(u32::from(subnet.network()) + 1);
     let address = if subnet.addr() == subnet.network() { first } else { subnet.addr() };
@@ -74,7 +76,8 @@ mod tests {
             ("172.17.0.0/16", Some("172.17.0.1/16")),
             ("10.1.2.3/24", Some("10.1.2.3/24")),
             ("10.0.0.0/30", Some("10.0.0.1/30")),
-            ("10.0.0.0/31", None),
+            ("10.0.0.0/31", Some("10.0.0.0/31")),
+            ("10.0.0.0/32", None),
         ] {
             let gateway = gateway(subnet.parse().expect("a subnet")).map(|g| g.to_string());
             assert_eq!(gateway.as_deref(), expect, "{subnet}");

@@ -41,6 +41,9 @@ impl Node {
             return self.reattach(&reattachment, &options.remote_addrs).await;
         }
         self.refuse_member()?;
+        if options.join_token.is_empty() {
+            return Err(NodeError::invalid("A valid join token is necessary to join this cluster"));
+        }
         let token = token.map_err(|_| NodeError::invalid("invalid join token"))?;
         if token.fips() {
             return Err(NodeError::no_fips());

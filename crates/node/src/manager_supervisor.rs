@@ -188,9 +188,11 @@ impl ManagerSupervisor {
         let saved = self.record.get();
         let listen = &saved.listen_addr;
         let bound = listen.parse().map_err(io::Error::other).and_then(swarm_base::listen_tcp);
-        let listener = bound
-            .and_then(TcpListener::from_std)
-            .map_err(|error| NodeError::system(format!("could not listen on {listen}: {error}")))?;
+        let listener = bound.and_then(TcpListener::from_std).map_err(|error| {
+            // Clients look for Go's text, "address already in use".
+            let cause = error.to_string().to_lowercase();
+            NodeError::system(format!("could not listen on {listen}: {cause}"))
+        })?;
         let own = self.materials.identity().node_id;
         let remotes = self.managers.list().into_iter().filter(|(node_id, _)| *node_id != own);
         let manager = Manager::start(ManagerConfig {

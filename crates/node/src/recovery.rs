@@ -10,6 +10,7 @@ use futures::future::join_all;
 use swarm_ca::{CertificateFiles, Identity, Role, TlsMaterials};
 use swarm_manager::{Backup, Restore};
 use swarm_network::addresses::host_addresses;
+use swarm_proto::v1::Cluster;
 use tracing::{info, warn};
 
 use crate::address_watch;
@@ -54,6 +55,12 @@ impl Node {
         self.await_first_session().await;
         info!(node.id = identity.node_id, "created a new cluster from this manager's data");
         Ok(identity.node_id)
+    }
+
+    /// The cluster as this manager has stored it, which is what a forced new cluster starts from.
+    pub async fn stored_cluster(&self) -> Option<Cluster> {
+        let supervisor = self.current().membership.as_ref().map(Membership::supervisor)?;
+        supervisor.view().await?.tables.cluster().map(|cluster| Cluster::clone(cluster))
     }
 
     /// The cluster's state as a file. It is encrypted with this key, or with the unlock key if managers are locked and

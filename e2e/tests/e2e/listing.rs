@@ -57,8 +57,8 @@ fn the_list_follows_every_change() {
 
     // A stopped container names its network, whose ID can change.
     let list = || {
-        let (_, entry) = swarm_e2e::request(engine, "GET", "/containers/json?all=1", b"");
-        entry["NetworkSettings"]["Networks"]["back"]["NetworkID"].clone()
+        let (_, entries) = swarm_e2e::request(engine, "GET", "/containers/json?all=1", b"");
+        entries[0]["NetworkSettings"]["Networks"]["back"]["NetworkID"].clone()
     };
     assert_eq!(list(), network);
     docker(engine, "network rm back").ok();

@@ -4,10 +4,12 @@
 //! can't run prints the reason; with `CI=true` it fails instead. Unit tests are in the crates, next to the code.
 
 mod affinity;
+mod api_details;
 mod api_socket;
 mod availability;
 mod backoff;
 mod bodies;
+mod bridge_modes;
 mod build_clients;
 mod build_faults;
 mod cli_plugins;
@@ -107,4 +109,5 @@ mod two_swarms;
 mod two_then_three;
 mod updates;
 mod usage;
+mod verbs;
 mod versions;

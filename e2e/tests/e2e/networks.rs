@@ -229,7 +229,7 @@ fn killed_daemons_and_bad_requests_leave_nothing_behind() {
         (r#""Options":{"com.docker.network.bridge.enable_icc":"nope"}"#, 400),
         (r#""IPAM":{"Config":[{"Subnet":"172.17.5.0/24"}]}"#, 403),
         (r#""Driver":"overlay""#, 403),
-        (r#""EnableIPv4":false"#, 501),
+        (r#""EnableIPv4":false"#, 400),
     ] {
         let body = format!(r#"{{"Name":"bad",{fields}}}"#);
         assert_eq!(

@@ -4,9 +4,10 @@ use axum::extract::{Path, Request, State};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::create_body;
+use super::{create_body, versions};
 use crate::error::ApiError;
 use crate::http::json::Json;
+use crate::http::version::ApiVersion;
 use crate::state::ApiState;
 
 pub(super) async fn pause(
@@ -26,9 +27,11 @@ pub(super) async fn unpause(
 pub(super) async fn update(
     State(state): State<ApiState>,
     Path(id): Path<String>,
+    version: ApiVersion,
     request: Request,
 ) -> Result<Json<Value>, ApiError> {
-    let body = create_body::read_update(request).await?;
+    let mut body = create_body::read_update(request).await?;
+    versions::adjust_update(&mut body, version);
     let warnings = state.engine.update_container(&id, body).await?;
     Ok(Json(json!({ "Warnings": Some(warnings).filter(|warnings| !warnings.is_empty()) })))
 }

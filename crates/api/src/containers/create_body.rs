@@ -5,16 +5,22 @@ use bollard_stubs::models::{ContainerCreateBody, ContainerUpdateBody, HostConfig
 use swarm_http::body::{self, BodyError};
 use swarm_http::json::{self, Object};
 
+use super::versions;
 use crate::error::ApiError;
 use crate::http::body::JSON_BYTES_MAX;
+use crate::http::version::ApiVersion;
 
 /// The key of the default network in a container's endpoints.
 const DEFAULT_NETWORK: &str = "default";
 
-/// Reads a body; none if it is empty.
-pub(super) async fn read(request: Request) -> Result<Option<ContainerCreateBody>, ApiError> {
+/// Reads a body, and returns it with warnings for the client.
+pub(super) async fn read(
+    request: Request,
+    version: ApiVersion,
+) -> Result<(ContainerCreateBody, Vec<String>), ApiError> {
     let object = body::object(request, JSON_BYTES_MAX).await?;
-    object.map(|object| parse(&object)).transpose()
+    let empty = || ApiError::invalid("config cannot be empty in order to create a container");
+    parse(&object.ok_or_else(empty)?, version)
 }
 
 /// Reads the body of `docker update`.
@@ -30,8 +36,12 @@ fn to_api_error(error: json::Error) -> ApiError {
     }
 }
 
-fn parse(object: &Object) -> Result<ContainerCreateBody, ApiError> {
+fn parse(
+    object: &Object,
+    version: ApiVersion,
+) -> Result<(ContainerCreateBody, Vec<String>), ApiError> {
     let mut body: ContainerCreateBody = object.read().map_err(to_api_error)?;
+    let warnings = versions::adjust_create(&mut body, version)?;
     // Clients before version 1.44 send the MAC address here, later ones with the network.
     let mac: Option<String> = object.get("MacAddress").map_err(to_api_error)?;
     if let Some(mac) = mac.filter(|mac| !mac.is_empty()) {
@@ -42,7 +52,7 @@ fn parse(object: &Object) -> Result<ContainerCreateBody, ApiError> {
         let endpoint = networks.endpoints_config.get_or_insert_default().entry(network);
         endpoint.or_default().mac_address.get_or_insert(mac);
     }
-    Ok(body)
+    Ok((body, warnings))
 }
 
 /// Docker's message for a word that a field does not accept.
@@ -60,6 +70,7 @@ fn docker_message(error: &json::Error) -> Option<String> {
         "HostConfig.Mounts.BindOptions.Propagation" => {
             format!("invalid mount config for type \"bind\": invalid propagation mode: {word}")
         }
+        "HostConfig.CgroupnsMode" => format!("invalid cgroup namespace mode: {word}"),
         "HostConfig.Isolation" => format!("invalid isolation '{word}' on linux"),
         _ => return None,
     })
@@ -70,7 +81,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<ContainerCreateBody, ApiError> {
-        parse(&Object::from_text(text).expect("an object"))
+        parse(&Object::from_text(text).expect("an object"), ApiVersion(1, 51)).map(|(body, _)| body)
     }
 
     #[test]
@@ -108,7 +119,7 @@ mod tests {
                 "invalid mount config for type \"bind\": invalid propagation mode: x",
             ),
             (r#""Isolation":"x""#, "invalid isolation 'x' on linux"),
-            (r#""CgroupnsMode":"x""#, "invalid JSON: unknown variant `x`"),
+            (r#""CgroupnsMode":"x""#, "invalid cgroup namespace mode: x"),
             (r#""Memory":"x""#, "invalid JSON: invalid type"),
         ] {
             let error = read(&format!(r#"{{"HostConfig":{{{host}}}}}"#)).expect_err(host);

@@ -22,15 +22,18 @@ use crate::state::ApiState;
 
 /// Clients of older API versions may send a platform, which is ignored.
 const PLATFORM_VERSION: ApiVersion = ApiVersion(1, 41);
+
 pub(super) async fn list(
     State(state): State<ApiState>,
     params: Params,
+    version: ApiVersion,
 ) -> Result<JsonList, ApiError> {
     let limit: Option<i64> = params.number("limit")?;
     let options = ListContainers {
         all: params.flag("all"),
         limit: limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0),
         size: params.flag("size"),
+        annotations: version >= ApiVersion(1, 46),
         filters: params.filters(&filter_keys::CONTAINERS)?,
     };
     Ok(JsonList::from_text(state.engine.list_containers(options).await?))
@@ -42,11 +45,11 @@ pub(super) async fn create(
     version: ApiVersion,
     request: Request,
 ) -> Result<(StatusCode, Json<ContainerCreateResponse>), ApiError> {
-    let body = create_body::read(request).await?.ok_or_else(|| {
-        ApiError::invalid("config cannot be empty in order to create a container")
-    })?;
+    let (body, warnings) = create_body::read(request, version).await?;
     let platform = params.optional("platform").filter(|_| version >= PLATFORM_VERSION);
-    let created = state.engine.create_container(params.optional("name"), platform, body).await?;
+    let mut created =
+        state.engine.create_container(params.optional("name"), platform, body).await?;
+    created.warnings.extend(warnings);
     Ok((StatusCode::CREATED, Json(created)))
 }
 
@@ -60,7 +63,8 @@ pub(super) async fn inspect(
     if version < ApiVersion(1, 45) {
         inspect::add_implicit_aliases(&mut found);
     }
-    inspect::shaped(&found).map(Json)
+    let mac_address = state.engine.chosen_mac_address(found.id.as_deref().unwrap_or(&id));
+    inspect::shaped(&found, mac_address).map(Json)
 }
 
 pub(super) async fn start(

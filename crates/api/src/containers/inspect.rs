@@ -19,7 +19,11 @@ const REPEATED: [&str; 8] = [
     "MacAddress",
 ];
 
-pub(super) fn shaped(container: &ContainerInspectResponse) -> Result<Shaped, ApiError> {
+/// `mac_address` is the one that the user chose for the container's first network.
+pub(super) fn shaped(
+    container: &ContainerInspectResponse,
+    mac_address: Option<String>,
+) -> Result<Shaped, ApiError> {
     let written = serde_json::to_value(container);
     let mut value = written.map_err(|error| ApiError::system(error.to_string()))?;
     let bridge = value.pointer("/NetworkSettings/Networks/bridge").cloned().unwrap_or_default();
@@ -29,6 +33,9 @@ pub(super) fn shaped(container: &ContainerInspectResponse) -> Result<Shaped, Api
                 settings.insert(key.to_owned(), value.clone());
             }
         }
+    }
+    if let Some(mac_address) = mac_address {
+        value["Config"]["MacAddress"] = mac_address.into();
     }
     Shaped::new(CONTAINER, &value)
 }
@@ -61,7 +68,8 @@ mod tests {
             "NetworkSettings": { "Networks": { "bridge": { "IPAddress": "172.17.0.2" } } }
         });
         let container: ContainerInspectResponse = serde_json::from_value(container).expect("one");
-        let written = serde_json::to_value(shaped(&container).expect("an object")).expect("JSON");
+        let written =
+            serde_json::to_value(shaped(&container, None).expect("an object")).expect("JSON");
         for (path, expect) in [
             ("/Config/User", json!("")),
             ("/Config/WorkingDir", json!("")),

@@ -52,6 +52,7 @@ pub(crate) const CONFIG: Shape = &[
     ("WorkingDir", Text),
     ("Entrypoint", Null),
     ("NetworkDisabled", Optional),
+    ("MacAddress", Optional),
     ("OnBuild", Null),
     ("Labels", Null),
 ];

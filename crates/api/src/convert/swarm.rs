@@ -50,8 +50,8 @@ pub(crate) fn merge_spec(
     if !json.name.is_empty() {
         annotations.name = json.name.clone();
     }
-    if !json.labels.is_empty() {
-        annotations.labels = json.labels.clone();
+    if let Some(labels) = &json.labels {
+        annotations.labels.clone_from(labels);
     }
     if let Some(limit) = json.orchestration.task_history_retention_limit {
         spec.orchestration.get_or_insert_default().task_history_retention_limit = limit;
@@ -180,7 +180,7 @@ pub(crate) fn spec_json(spec: &v1::ClusterSpec) -> wire::SwarmSpec {
     let heartbeat = spec.dispatcher.as_ref().and_then(|d| d.heartbeat_period.as_ref());
     wire::SwarmSpec {
         name: annotations.name,
-        labels: annotations.labels,
+        labels: Some(annotations.labels),
         orchestration: wire::Orchestration { task_history_retention_limit: Some(limit) },
         raft: wire::Raft {
             snapshot_interval: raft.snapshot_interval,

@@ -20,14 +20,21 @@ impl Filters {
             return Ok(Self::default());
         }
         let invalid = || ApiError::invalid("invalid filter");
-        let Ok(Value::Object(object)) = serde_json::from_str(text) else {
-            return Err(invalid());
+        let object = match serde_json::from_str(text) {
+            Ok(Value::Object(object)) => object,
+            Ok(Value::Null) => return Ok(Self::default()),
+            _ => return Err(invalid()),
         };
         let mut map = BTreeMap::new();
         for (key, value) in object {
             map.insert(key, values_of(value).ok_or_else(invalid)?);
         }
         Ok(Self(map))
+    }
+
+    /// Adds a value to a key.
+    pub(crate) fn add(&mut self, key: &str, value: String) {
+        self.0.entry(key.to_owned()).or_default().push(value);
     }
 
     /// Refuses keys that the endpoint does not support.
@@ -83,6 +90,7 @@ impl Filters {
 
 fn values_of(value: Value) -> Option<Vec<String>> {
     match value {
+        Value::Null => Some(Vec::new()),
         Value::Array(values) => values
             .into_iter()
             .map(|value| match value {

@@ -79,12 +79,7 @@ impl Params {
 
     /// Parses the height and width of a terminal, `h` and `w`, in characters.
     pub(crate) fn terminal_size(&self) -> Result<(u16, u16), ApiError> {
-        let size = |key| {
-            let size = self.get(key);
-            let invalid = |_| ApiError::invalid(format!("invalid value for {key}: {size:?}"));
-            size.parse().map_err(invalid)
-        };
-        Ok((size("h")?, size("w")?))
+        Ok((dimension("height", self.get("h"))?, dimension("width", self.get("w"))?))
     }
 
     /// Parses the `filters` parameter. Refuses keys that are not in `accepted`.
@@ -93,6 +88,14 @@ impl Params {
         filters.validate(accepted)?;
         Ok(filters)
     }
+}
+
+fn dimension(name: &str, text: &str) -> Result<u16, ApiError> {
+    text.parse().map_err(|_| {
+        let why =
+            if text.parse::<i128>().is_ok() { "value out of range" } else { "invalid syntax" };
+        ApiError::invalid(format!("invalid resize {name} {text:?}: {why}"))
+    })
 }
 
 #[cfg(test)]

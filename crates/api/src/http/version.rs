@@ -2,7 +2,7 @@
 //!
 //! Mirrors moby's version middleware. The prefix is removed before routing, so that each route is defined once.
 
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
@@ -11,7 +11,6 @@ use http::{HeaderMap, HeaderValue, Uri};
 use std::convert::Infallible;
 
 use crate::error::ApiError;
-use crate::state::ApiState;
 
 /// A version of the Engine API, `major.minor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +18,9 @@ pub struct ApiVersion(pub u16, pub u16);
 
 /// The newest supported version.
 pub const MAX_VERSION: ApiVersion = ApiVersion(1, 51);
+/// The version of Docker that has this API. Clients compare it to decide what the engine can do, and some of them accept
+/// nothing but three numbers.
+pub const DOCKER_VERSION: &str = "28.5.2";
 /// The oldest supported version.
 pub const MIN_VERSION: ApiVersion = ApiVersion(1, 24);
 
@@ -45,11 +47,7 @@ impl<S: Sync> FromRequestParts<S> for ApiVersion {
 }
 
 /// Removes the version prefix, refuses unsupported versions, and adds the headers of every response.
-pub(crate) async fn negotiate(
-    State(state): State<ApiState>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn negotiate(mut request: Request, next: Next) -> Response {
     let mut response = match take_prefix(request.uri()) {
         Ok((version, uri)) => {
             *request.uri_mut() = uri;
@@ -58,12 +56,12 @@ pub(crate) async fn negotiate(
         }
         Err(error) => error.into_response(),
     };
-    add_headers(response.headers_mut(), &state.daemon.server_version);
+    add_headers(response.headers_mut());
     response
 }
 
-fn add_headers(headers: &mut HeaderMap, server_version: &str) {
-    let server = format!("Docker/{server_version} (linux)");
+fn add_headers(headers: &mut HeaderMap) {
+    let server = format!("Docker/{DOCKER_VERSION} (linux)");
     if let Ok(value) = HeaderValue::from_str(&server) {
         headers.insert("Server", value);
     }

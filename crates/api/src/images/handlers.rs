@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bollard_stubs::models::{ImageDeleteResponseItem, ImagePruneResponse, ImageSummary};
-use futures::{StreamExt, future};
+use futures::{StreamExt, future, stream};
 use http::{HeaderMap, StatusCode};
 use swarm_syntax::filter_keys;
 
@@ -28,13 +28,19 @@ pub(super) async fn list(
     params: Params,
     version: ApiVersion,
 ) -> Result<Json<Vec<shape::WithSize<ImageSummary>>>, ApiError> {
+    let mut filters = params.filters(&filter_keys::IMAGES)?;
+    if let Some(pattern) = params.optional("filter").filter(|_| version < ApiVersion(1, 41)) {
+        filters.add("reference", pattern);
+    }
     let options = ListImages {
         all: params.flag("all"),
         digests: params.flag("digests"),
-        filters: params.filters(&filter_keys::IMAGES)?,
+        shared_size: params.flag("shared-size") && version >= ApiVersion(1, 42),
+        containers: version >= ApiVersion(1, 51),
+        filters,
     };
     let images = state.engine.list_images(options).await?;
-    Ok(Json(images.into_iter().map(|image| shape::summary(version, image)).collect()))
+    Ok(Json(images.into_iter().map(|image| shape::listed(version, image)).collect()))
 }
 
 pub(super) async fn load(
@@ -44,10 +50,12 @@ pub(super) async fn load(
 ) -> Result<Response, ApiError> {
     let quiet = params.flag_or("quiet", true);
     let messages = state.engine.load_images(reader(body), platform::of(&params)?).await?;
-    // With `quiet`, only results are reported, not progress.
-    let reported = messages
-        .filter(move |message| future::ready(!quiet || message.get("progressDetail").is_none()));
-    Ok(json_lines(reported))
+    if !quiet {
+        return Ok(json_lines(messages));
+    }
+    // Only the results are reported. Clients take the status line for the end, so it waits for them.
+    let results = messages.filter(|message| future::ready(message.get("progressDetail").is_none()));
+    Ok(json_lines(stream::iter(results.collect::<Vec<_>>().await)))
 }
 
 /// `docker pull` or `docker import`, depending on which parameter is present.

@@ -3,6 +3,7 @@
 use bollard_stubs::models::{ImageInspect, ImageSummary};
 use http::{HeaderMap, header};
 use serde::Serialize;
+use swarm_syntax::timestamp;
 
 use crate::containers::CONFIG;
 use crate::http::shape::Field::{Map, Null, Number, Object, Optional, Text};
@@ -15,6 +16,8 @@ const BARE_CONFIG_SINCE: ApiVersion = ApiVersion(1, 50);
 const NO_CONTAINER_SINCE: ApiVersion = ApiVersion(1, 45);
 /// Since this version, an image has one size. Older clients use the other one, which was always equal.
 const ONE_SIZE_SINCE: ApiVersion = ApiVersion(1, 44);
+/// Since this version, an image without names has empty lists instead of `<none>`.
+const EMPTY_NAMES_SINCE: ApiVersion = ApiVersion(1, 43);
 
 /// The fields of an image for this client. Compose 1 may ask for the newest API version, but it can't recreate a
 /// container without the image's `ContainerConfig`.
@@ -51,8 +54,20 @@ pub(crate) fn summary(version: ApiVersion, image: ImageSummary) -> WithSize<Imag
     WithSize { virtual_size: (version < ONE_SIZE_SINCE).then_some(image.size), image, parent: None }
 }
 
+/// The same for `docker images`, where old clients show no line for an image without names.
+pub(super) fn listed(version: ApiVersion, mut image: ImageSummary) -> WithSize<ImageSummary> {
+    if version < EMPTY_NAMES_SINCE && image.repo_tags.is_empty() && image.repo_digests.is_empty() {
+        image.repo_tags.push("<none>:<none>".to_owned());
+        image.repo_digests.push("<none>@<none>".to_owned());
+    }
+    summary(version, image)
+}
+
 /// The details of an image, for a client of this version.
-pub(super) fn inspected(version: ApiVersion, image: ImageInspect) -> WithSize<ImageInspect> {
+pub(super) fn inspected(version: ApiVersion, mut image: ImageInspect) -> WithSize<ImageInspect> {
+    if version < ONE_SIZE_SINCE && image.created.as_deref().is_none_or(str::is_empty) {
+        image.created = Some(timestamp::ZERO.to_owned());
+    }
     WithSize { virtual_size: image.size.filter(|_| version < ONE_SIZE_SINCE), image, parent: None }
 }
 

@@ -20,6 +20,7 @@ use crate::error::{ApiError, Class};
 use crate::http::body::JsonBody;
 use crate::http::json::Json;
 use crate::http::params::Params;
+use crate::http::version::ApiVersion;
 use crate::state::ApiState;
 use crate::stock_leader;
 
@@ -138,8 +139,17 @@ fn find(networks: Vec<NetworkInspect>, input: &str) -> Result<NetworkInspect, Ap
 
 pub(super) async fn create(
     State(state): State<ApiState>,
-    JsonBody(body): JsonBody<NetworkCreateRequest>,
+    version: ApiVersion,
+    JsonBody(mut body): JsonBody<NetworkCreateRequest>,
 ) -> Result<(StatusCode, Json<NetworkCreateResponse>), ApiError> {
+    if version < ApiVersion(1, 48) {
+        body.enable_ipv4 = None;
+    }
+    if body.enable_ipv4 == Some(false)
+        && (body.driver.as_deref() == Some(OVERLAY) || body.scope.as_deref() == Some("swarm"))
+    {
+        return Err(ApiError::invalid("IPv4 cannot be disabled in a Swarm scoped network"));
+    }
     let is_overlay = body.driver.as_deref() == Some(OVERLAY);
     if is_overlay {
         check_overlay(&state, &body)?;
@@ -189,7 +199,6 @@ fn check_overlay(state: &ApiState, body: &NetworkCreateRequest) -> Result<(), Ap
     let unsupported = [
         (body.config_only == Some(true), "ConfigOnly"),
         (config_from.is_some_and(|name| !name.is_empty()), "ConfigFrom"),
-        (body.enable_ipv4 == Some(false), "disabling IPv4"),
     ];
     match unsupported.into_iter().find(|(is_set, _)| *is_set) {
         Some((_, what)) => Err(ApiError::new(

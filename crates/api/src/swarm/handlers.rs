@@ -36,8 +36,14 @@ pub(super) async fn init(
     }
     check_name(&body.spec)?;
     let mut spec = swarm::merge_spec(&body.spec, swarm::default_spec())?;
-    if body.force_new_cluster {
-        refuse_settings(&body, &spec)?;
+    if body.force_new_cluster && has_settings(&body, &spec) {
+        let stored = state.cluster.stored_cluster().await;
+        if !stored.is_some_and(|cluster| has_same_settings(&body, cluster)) {
+            return Err(ApiError::invalid(
+                "--force-new-cluster keeps the swarm's settings: omit those that differ, and change them with \
+                 \"docker swarm update\" afterwards",
+            ));
+        }
     }
     if body.auto_lock_managers {
         spec.encryption_config.get_or_insert_default().auto_lock_managers = true;
@@ -62,7 +68,7 @@ pub(super) async fn join(
     State(state): State<ApiState>,
     JsonBody(body): JsonBody<wire::JoinBody>,
 ) -> Result<(), ApiError> {
-    if body.remote_addrs.is_empty() {
+    if body.remote_addrs.iter().all(String::is_empty) {
         return Err(ApiError::invalid("at least 1 RemoteAddr is required to join"));
     }
     let request = JoinRequest {
@@ -76,19 +82,34 @@ pub(super) async fn join(
     state.cluster.join(request).await
 }
 
-/// A new cluster that is created from an old one's state keeps the old settings, so others are refused.
-fn refuse_settings(body: &wire::InitBody, spec: &v1::ClusterSpec) -> Result<(), ApiError> {
-    let is_given = *spec != swarm::default_spec()
+/// Whether a request has other settings than the defaults. `spec` is the defaults with the request applied.
+fn has_settings(body: &wire::InitBody, spec: &v1::ClusterSpec) -> bool {
+    *spec != swarm::default_spec()
         || body.auto_lock_managers
         || !body.default_addr_pool.is_empty()
-        || body.data_path_port != 0;
-    match is_given {
-        false => Ok(()),
-        true => Err(ApiError::invalid(
-            "--force-new-cluster keeps the swarm's settings: omit other settings, and change them with \"docker \
-             swarm update\" afterwards",
-        )),
+        || body.data_path_port != 0
+}
+
+/// Whether the swarm already has every setting that a request names.
+fn has_same_settings(body: &wire::InitBody, cluster: v1::Cluster) -> bool {
+    let present = cluster.spec.unwrap_or_default();
+    let shown = swarm::spec_json(&present);
+    // A request can't tell "off" from "not set" for these.
+    let mut given = body.spec.clone();
+    given.encryption_config.auto_lock_managers |=
+        body.auto_lock_managers || shown.encryption_config.auto_lock_managers;
+    if given.ca_config.external_cas.is_empty() {
+        given.ca_config.external_cas.clone_from(&shown.ca_config.external_cas);
     }
+    if given.ca_config.force_rotate == 0 {
+        given.ca_config.force_rotate = shown.ca_config.force_rotate;
+    }
+    let has_same_pools = body.default_addr_pool.is_empty()
+        || body.default_addr_pool == cluster.default_address_pool
+            && [0, cluster.subnet_size].contains(&body.subnet_size);
+    has_same_pools
+        && [0, cluster.vxlanudp_port].contains(&body.data_path_port)
+        && swarm::merge_spec(&given, present).is_ok_and(|merged| swarm::spec_json(&merged) == shown)
 }
 
 /// Parses an availability; an empty one means `active`.

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use http::{Method, Uri};
 use serde_json::{Value, json};
 
-use super::{cluster_info, filter, usage};
+use super::{cluster_info, filter, usage, versions};
 use crate::cluster::{ClusterStatus, LocalState};
 use crate::convert::resources::generic_json;
 use crate::engine_backend::transfer::Credentials;
@@ -17,7 +17,7 @@ use crate::http::json::Json;
 use crate::http::logs::time_param;
 use crate::http::params::Params;
 use crate::http::stream::json_lines;
-use crate::http::version::{ApiVersion, MAX_VERSION, MIN_VERSION};
+use crate::http::version::{ApiVersion, DOCKER_VERSION, MAX_VERSION, MIN_VERSION};
 use crate::state::ApiState;
 
 pub(super) async fn ping(State(state): State<ApiState>, method: Method) -> Response {
@@ -50,7 +50,7 @@ pub(super) async fn version(State(state): State<ApiState>) -> Result<Json<Value>
         "Platform": { "Name": "swarm" },
         "Components": [{
             "Name": "Engine",
-            "Version": daemon.server_version,
+            "Version": DOCKER_VERSION,
             "Details": {
                 "ApiVersion": MAX_VERSION.to_string(),
                 "Arch": arch,
@@ -62,8 +62,11 @@ pub(super) async fn version(State(state): State<ApiState>) -> Result<Json<Value>
                 "MinAPIVersion": MIN_VERSION.to_string(),
                 "Os": "linux",
             },
+        }, {
+            "Name": "swarm",
+            "Version": daemon.server_version,
         }],
-        "Version": daemon.server_version,
+        "Version": DOCKER_VERSION,
         "ApiVersion": MAX_VERSION.to_string(),
         "MinAPIVersion": MIN_VERSION.to_string(),
         "GitCommit": daemon.git_commit,
@@ -98,7 +101,9 @@ pub(super) async fn info(
     map.insert("Swarm".to_owned(), swarm);
     let is_debug = state.daemon.debug || map.get("Debug") == Some(&Value::Bool(true));
     map.insert("Debug".to_owned(), json!(is_debug));
-    map.entry("ServerVersion").or_insert_with(|| json!(state.daemon.server_version));
+    map.insert("ServerVersion".to_owned(), json!(DOCKER_VERSION));
+    let product = format!("swarm {}, {}", state.daemon.server_version, env!("CARGO_PKG_LICENSE"));
+    map.insert("ProductLicense".to_owned(), json!(product));
     add_warnings(map.entry("Warnings").or_insert(Value::Null), &state.daemon.warnings);
     add_warnings(map.entry("Warnings").or_insert(Value::Null), &swarm_warnings);
     let resources = generic_json(&state.daemon.generic_resources);
@@ -113,11 +118,7 @@ pub(super) async fn info(
         ];
         map.insert("SystemStatus".to_owned(), json!(rows));
     }
-    if version < ApiVersion(1, 50) {
-        // Old clients warn if these are off, but this engine's networks do not need them.
-        map.insert("BridgeNfIptables".to_owned(), json!(true));
-        map.insert("BridgeNfIp6tables".to_owned(), json!(true));
-    }
+    versions::adjust_info(map, version);
     Ok(Json(info))
 }
 
@@ -136,6 +137,7 @@ fn add_warnings(warnings: &mut Value, more: &[String]) {
 pub(super) async fn events(
     State(state): State<ApiState>,
     params: Params,
+    version: ApiVersion,
 ) -> Result<Response, ApiError> {
     let filters = params.filters(&filter::ACCEPTED)?;
     let (since, until) = (time_param(&params, "since")?, time_param(&params, "until")?);
@@ -148,7 +150,11 @@ pub(super) async fn events(
             params.get("until")
         )));
     }
-    let events = state.engine.events(since, until);
+    // Either time asks for the events that the daemon remembers, also if it is zero.
+    let replays = until.is_some() || !params.get("since").is_empty();
+    let events = state.engine.events(since.or(replays.then_some(0)), until);
+    let events =
+        events.filter(move |event| futures::future::ready(versions::has_event(version, event)));
     let wanted = events.filter(move |event| futures::future::ready(filter::wants(&filters, event)));
     Ok(json_lines(wanted.map(filter::with_legacy_fields)))
 }

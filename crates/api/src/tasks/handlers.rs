@@ -29,15 +29,32 @@ pub(super) async fn list(
 ) -> Result<JsonList, ApiError> {
     let filters = params.filters(&FILTERS)?;
     let control = state.control()?;
-    let filters = list_filters(&control, &filters).await?;
-    let mut answer = control.list_tasks(v1::ListTasksRequest { filters: Some(filters) }).await?;
+    let mut request = list_filters(&control, &filters).await?;
+    let mut unknown = Vec::new();
+    for service in filters.get("service") {
+        request.service_ids.push(match control.find_service(service).await {
+            Ok(service) => service.id,
+            // A service may already be removed while its tasks still exist under its ID.
+            Err(error) if error.class == Class::NotFound => {
+                unknown.push((service, error));
+                service.clone()
+            }
+            Err(error) => return Err(error),
+        });
+    }
+    let mut answer = control.list_tasks(v1::ListTasksRequest { filters: Some(request) }).await?;
+    for (service, error) in unknown {
+        if answer.tasks.iter().all(|task| task.service_id != *service) {
+            return Err(error);
+        }
+    }
     // Clients regard the newest task of a slot as the current one, or the first of two that were created at the same
     // time.
     answer.tasks.sort_by_key(|task| task.desired_state);
     Ok(JsonList::of(answer.tasks.into_iter().map(|task| task::task_json(&task))))
 }
 
-/// Converts filters. Clients may name services and nodes, while the control service needs their IDs.
+/// Converts all filters but `service`. Clients may name nodes, while the control service needs their IDs.
 async fn list_filters(control: &Control, filters: &Filters) -> Result<ListFilters, ApiError> {
     let mut request = ListFilters {
         name_prefixes: filters.list("name"),
@@ -55,14 +72,6 @@ async fn list_filters(control: &Control, filters: &Filters) -> Result<ListFilter
         let state = state
             .ok_or_else(|| ApiError::invalid(format!("Invalid desired-state filter: '{name}'")))?;
         request.desired_states.push(state.into());
-    }
-    for service in filters.get("service") {
-        request.service_ids.push(match control.find_service(service).await {
-            Ok(service) => service.id,
-            // A service may already be removed while its tasks still exist under its ID.
-            Err(error) if error.class == Class::NotFound => service.clone(),
-            Err(error) => return Err(error),
-        });
     }
     for node in filters.get("node") {
         request.node_ids.push(control.find_node(node).await?.id);

@@ -121,7 +121,7 @@ async fn refuses_requests_outside_a_swarm() {
         (Method::POST, "/containers/c1/wait?condition=x", "", 400, "invalid condition: \"x\""),
         (Method::POST, "/containers/c1/stop?t=x", "", 400, "invalid value for t"),
         (Method::POST, "/containers/nope/attach?stdin=1", "", 404, "No such container: nope"),
-        (Method::POST, "/containers/c1/resize?h=x&w=80", "", 400, "invalid value for h: \"x\""),
+        (Method::POST, "/containers/c1/resize?h=x&w=80", "", 400, "invalid resize height \"x\""),
         (Method::POST, "/containers/c2/exec", r#"{"Cmd":["x"]}"#, 404, "No such container: c2"),
         (
             Method::POST,

@@ -29,7 +29,7 @@ wire! {
     struct EncryptionConfig { "AutoLockManagers" "keep" auto_lock_managers: bool, }
     struct SwarmSpec {
         "Name" "omit" name: String,
-        "Labels" "keep" labels: Map,
+        "Labels" "keep" labels: Option<Map>,
         "Orchestration" "keep" orchestration: Orchestration,
         "Raft" "keep" raft: Raft,
         "Dispatcher" "keep" dispatcher: Dispatcher,

@@ -6,15 +6,16 @@ use swarm_api::engine_backend::EngineResult;
 use swarm_api::engine_backend::changes::ContainerChanges;
 
 use super::EmbeddedEngine;
+use super::error::refused;
 
 #[async_trait]
 impl ContainerChanges for EmbeddedEngine {
     async fn pause_container(&self, id: &str) -> EngineResult<()> {
-        self.uninterrupted(id, async |engine, id| engine.pause(&id).await).await
+        self.engine.pause(id).await.map_err(refused)
     }
 
     async fn unpause_container(&self, id: &str) -> EngineResult<()> {
-        self.uninterrupted(id, async |engine, id| engine.unpause(&id).await).await
+        self.engine.unpause(id).await.map_err(refused)
     }
 
     async fn update_container(
@@ -22,6 +23,6 @@ impl ContainerChanges for EmbeddedEngine {
         id: &str,
         body: ContainerUpdateBody,
     ) -> EngineResult<Vec<String>> {
-        self.uninterrupted(id, |engine, id| async move { engine.update(&id, body).await }).await
+        self.engine.update(id, body).await.map_err(refused)
     }
 }

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use bollard_stubs::models::{
-    ContainerSummaryStateEnum, DeviceInfo, IndexInfo, PluginsInfo, RegistryServiceConfig, Runtime,
-    SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum,
-    SystemInfoDefaultAddressPools,
+    ContainerSummaryStateEnum, DeviceInfo, FirewallInfo, IndexInfo, PluginsInfo,
+    RegistryServiceConfig, Runtime, SystemInfo, SystemInfoCgroupDriverEnum,
+    SystemInfoCgroupVersionEnum, SystemInfoDefaultAddressPools,
 };
 use swarm_engine::registry::RegistryConfig;
 use swarm_engine::{Engine, ListOptions, image};
@@ -125,6 +125,10 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
         cpu_set: Some(limits.cpuset),
         pids_limit: Some(limits.pids),
         security_options: Some(engine.security_options()),
+        nfd: fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as i64),
+        n_goroutines: Some(tokio::runtime::Handle::current().metrics().num_alive_tasks() as i64),
+        n_events_listener: Some(engine.events().subscribers() as i64),
+        firewall_backend: Some(FirewallInfo { driver: Some("nftables".to_owned()), info: None }),
         ..machine()
     })
 }

@@ -63,16 +63,11 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn enable(&self, name: &str, timeout_seconds: u64) -> EngineResult<()> {
-        let enable = |engine: Engine, name: String| async move {
-            engine.enable_plugin(&name, timeout_seconds).await
-        };
-        self.uninterrupted(name, enable).await
+        self.engine.enable_plugin(name, timeout_seconds).await.map_err(refused)
     }
 
     async fn disable(&self, name: &str, force: bool) -> EngineResult<()> {
-        let disable =
-            |engine: Engine, name: String| async move { engine.disable_plugin(&name, force).await };
-        self.uninterrupted(name, disable).await
+        self.engine.disable_plugin(name, force).await.map_err(refused)
     }
 
     async fn set(&self, name: &str, assignments: Vec<String>) -> EngineResult<()> {
@@ -80,9 +75,7 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn remove(&self, name: &str, force: bool) -> EngineResult<()> {
-        let remove =
-            |engine: Engine, name: String| async move { engine.remove_plugin(&name, force).await };
-        self.uninterrupted(name, remove).await
+        self.engine.remove_plugin(name, force).await.map_err(refused)
     }
 
     async fn volume_status(&self, volume: &str) -> EngineResult<Map<String, Value>> {

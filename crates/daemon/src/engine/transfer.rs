@@ -20,9 +20,7 @@ impl ImageTransfer for EmbeddedEngine {
         let name = (!reference.is_empty()).then(|| Reference::parse(&reference));
         let name = name.transpose().map_err(refused)?;
         let options = CommitOptions { name, author, comment, config, changes, pause };
-        let commit =
-            self.uninterrupted(id, |engine, id| async move { engine.commit(&id, options).await });
-        Ok(commit.await?.id.to_string())
+        Ok(self.engine.commit(id, options).await.map_err(refused)?.id.to_string())
     }
 
     async fn save_images(

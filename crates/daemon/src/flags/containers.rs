@@ -57,7 +57,7 @@ pub(crate) struct ContainerFlags {
     /// The host's resolv.conf
     #[arg(long, value_name = "path", default_value = "/etc/resolv.conf")]
     resolv_conf: PathBuf,
-    /// The address that "host-gateway" in --add-host stands for
+    /// An address that "host-gateway" in --add-host stands for
     #[arg(long, value_name = "ip")]
     host_gateway_ip: Vec<IpAddr>,
 }
@@ -100,21 +100,19 @@ impl ContainerFlags {
         config.dns_search.clone_from(&self.dns_search);
         config.dns_options.clone_from(&self.dns_options);
         config.resolv_conf.clone_from(&self.resolv_conf);
-        config.host_gateway = self.host_gateway_ip.iter().copied().min_by_key(IpAddr::is_ipv6);
+        config.host_gateways.clone_from(&self.host_gateway_ip);
         Ok(())
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let selinux = (self.selinux_enabled && !has_selinux())
             .then_some("selinux-enabled has no effect: the kernel has no SELinux");
-        let gateways = (self.host_gateway_ip.len() > 1)
-            .then_some("host-gateway-ips: only one address is used, that of IPv4");
         let realtime = ((self.cpu_rt_period, self.cpu_rt_runtime) != (0, 0)
             && !Realtime::is_supported())
         .then_some(
             "cpu-rt-period and cpu-rt-runtime have no effect: the kernel's cgroups lack them",
         );
-        [selinux, gateways, realtime].into_iter().flatten().map(str::to_owned)
+        [selinux, realtime].into_iter().flatten().map(str::to_owned)
     }
 }
 

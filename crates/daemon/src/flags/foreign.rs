@@ -23,22 +23,12 @@ enum Effect {
 }
 
 /// The flags that may stand without a value: their name, the value that needs no remark, and the effect of the other.
-const SWITCHES: [(&str, bool, Effect); 10] = [
-    (
-        "allow-direct-routing",
-        false,
-        Ignored("other hosts reach containers only through published ports"),
-    ),
+const SWITCHES: [(&str, bool, Effect); 8] = [
     ("api-enable-cors", false, Ignored("the API refuses the pages of other sites")),
     ("cri-containerd", false, Ignored(CONTAINERD)),
     ("disable-legacy-registry", true, Ignored("registries of version 1 are never used")),
     ("experimental", false, Ignored("there are no experimental features")),
     ("ip6tables", true, Ignored(FIREWALL)),
-    (
-        "iptables",
-        true,
-        Refused("the daemon always loads packet rules, so published ports would bypass your own"),
-    ),
     ("restart", true, Ignored("each container has its own restart policy")),
     ("rootless", false, Refused("the daemon and its containers run as root")),
     ("userland-proxy", true, Ignored(PROXY)),

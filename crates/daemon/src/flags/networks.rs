@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_engine::EngineConfig;
-use swarm_network::{BridgeConfig, subnet};
+use swarm_network::{BridgeConfig, DirectAccess, subnet};
 
 use super::boolean;
 
@@ -33,7 +33,13 @@ pub(crate) struct NetworkFlags {
     ip_forward: bool,
     /// Do not set the policy of the FORWARD chain to DROP when enabling IP forwarding
     #[arg(long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
-    pub(crate) ip_forward_no_drop: bool,
+    ip_forward_no_drop: bool,
+    /// Load packet rules for bridge networks
+    #[arg(long, value_name = "bool", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
+    iptables: bool,
+    /// Let other hosts reach published ports at the addresses of containers
+    #[arg(long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
+    allow_direct_routing: bool,
     /// Address pools for this node's networks (base=CIDR,size=BITS)
     #[arg(long = "default-address-pool", value_name = "pool", value_parser = pool)]
     pools: Vec<(IpNet, u8)>,
@@ -43,10 +49,17 @@ pub(crate) struct NetworkFlags {
 }
 
 impl NetworkFlags {
+    /// Whether the user decides what the host forwards, so that the daemon sets no policy.
+    pub(crate) fn leaves_forward_policy(&self) -> bool {
+        self.ip_forward_no_drop || !self.iptables
+    }
+
     /// Copies the settings into the engine's.
     pub(crate) fn apply(&self, config: &mut EngineConfig) -> anyhow::Result<()> {
         config.host_binding = self.ip.filter(|address| !address.is_unspecified());
         config.address_pools.clone_from(&self.pools);
+        config.has_packet_rules = self.iptables;
+        config.allows_direct_routing = self.allow_direct_routing;
         for text in &self.network_options {
             let parts = text
                 .split_once('=')
@@ -80,23 +93,41 @@ impl NetworkFlags {
         }
     }
 
-    /// Completes the default bridge. One that the user names may exist, and then keeps its address.
+    /// Completes the default bridge. `present` has the addresses of a bridge that the user has named, which it keeps.
     pub(crate) fn apply_to_bridge(
         &self,
         config: &mut BridgeConfig,
-        is_named: bool,
+        present: &[IpNet],
         engine_id: &str,
     ) {
         config.ip_forward = self.ip_forward;
         config.pools.clone_from(&self.pools);
-        config.bip =
-            config.bip.or(self.fixed_cidr.map(|range| range.trunc()).filter(|_| !is_named));
+        config.has_rules = self.iptables;
+        if self.allow_direct_routing {
+            config.direct_access = DirectAccess::Everybody;
+        }
+        let mut present_v4 = Vec::new();
+        let mut present_v6 = Vec::new();
+        for address in present {
+            match address {
+                IpNet::V4(address) => present_v4.push(*address),
+                IpNet::V6(address) if address.addr().is_unicast_link_local() => {}
+                IpNet::V6(address) => present_v6.push(*address),
+            }
+        }
+        config.keeps_addresses = config.bip.is_none() && !present_v4.is_empty();
+        let around_range =
+            present_v4.iter().find(|own| self.fixed_cidr.is_some_and(|it| own.contains(&it)));
+        let kept = around_range.or(present_v4.first()).copied();
+        config.bip = config.bip.or(kept).or(self.fixed_cidr.map(|range| range.trunc()));
         config.ranges.extend(self.fixed_cidr.map(IpNet::V4));
         if self.ipv6 {
             config.ranges.extend(self.fixed_cidr_v6.map(IpNet::V6));
             let subnet = self.fixed_cidr_v6.unwrap_or_else(|| self.default_subnet_v6(engine_id));
             let first = Ipv6Addr::from_bits(subnet.network().to_bits().saturating_add(1));
-            config.ipv6 = self.bip6.or(Ipv6Net::new(first, subnet.prefix_len()).ok());
+            let mut present = present_v6.into_iter();
+            let kept = present.find(|own| self.fixed_cidr_v6.is_none_or(|it| own.contains(&it)));
+            config.ipv6 = self.bip6.or(kept).or(Ipv6Net::new(first, subnet.prefix_len()).ok());
         }
     }
 
@@ -127,4 +158,43 @@ fn pool(text: &str) -> Result<(IpNet, u8), &'static str> {
     }
     // As in dockerd, a pool that is smaller than its subnets is one subnet.
     Ok((base, size.max(base.prefix_len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    #[test]
+    fn a_bridge_of_the_user_keeps_the_addresses_around_the_ranges() {
+        let all = "10.1.0.9/16 10.2.0.9/16 fe80::1/64 fd01::9/48 fd02::9/48";
+        for (flags, present, expect) in [
+            ("--ipv6", all, "10.1.0.9/16 fd01::9/48"),
+            (
+                "--ipv6 --fixed-cidr 10.2.5.0/24 --fixed-cidr-v6 fd02::/64",
+                all,
+                "10.2.0.9/16 fd02::9/48",
+            ),
+            (
+                "--ipv6 --fixed-cidr 10.3.0.0/24 --fixed-cidr-v6 fd03::/64",
+                all,
+                "10.1.0.9/16 fd03::1/64",
+            ),
+            (
+                "--ipv6 --fixed-cidr 10.3.0.0/24 --fixed-cidr-v6 fd03::/64",
+                "",
+                "10.3.0.0/24 fd03::1/64",
+            ),
+        ] {
+            let command = NetworkFlags::augment_args(clap::Command::new("").no_binary_name(true));
+            let parsed =
+                NetworkFlags::from_arg_matches(&command.get_matches_from(flags.split(' ')));
+            let present: Vec<IpNet> = present.split(' ').filter_map(|it| it.parse().ok()).collect();
+            let mut config = BridgeConfig::new("");
+            parsed.expect(flags).apply_to_bridge(&mut config, &present, "id");
+            let addresses = config.bip.zip(config.ipv6).expect("both addresses");
+            assert_eq!(format!("{} {}", addresses.0, addresses.1), expect, "{flags}");
+        }
+    }
 }

@@ -7,23 +7,33 @@ use std::io;
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::path::Path;
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::attacher::{AttachOptions, Attacher};
 use super::log_entry::LogSource;
+use super::progress::Progress;
 use super::{Container, Record, shim_client};
 use crate::engine::Engine;
 use crate::error::{Error, Result, io as io_error};
 
+/// How long a client waits for the exit code after the output has ended. Only a plugin that hangs takes this long.
+const END_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A connection to a container's streams.
 #[derive(Debug)]
-pub struct Attachment(Connection);
+pub struct Attachment {
+    connection: Connection,
+    progress: watch::Receiver<Progress>,
+    /// How often the container had ended before this run.
+    exits: u64,
+}
 
 #[derive(Debug)]
 enum Connection {
@@ -40,6 +50,8 @@ impl Engine {
                 "container {reference} is paused, unpause the container before attach"
             )));
         }
+        let progress = container.progress.subscribe();
+        let exits = progress.borrow().exits;
         let connection = match container.wait_for_start(options) {
             Some(connection) => Connection::AtNextStart(connection),
             None => {
@@ -48,7 +60,7 @@ impl Engine {
             }
         };
         container.publish(&self.inner.events, "attach", &[]);
-        Ok(Attachment(connection))
+        Ok(Attachment { connection, progress, exits })
     }
 
     /// Sets the size of a running container's terminal.
@@ -66,9 +78,19 @@ impl Engine {
 }
 
 impl Attachment {
+    /// Resolves when the engine has recorded the end of the run. Await it after the output has ended.
+    pub fn end(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut progress = self.progress.clone();
+        let exits = self.exits;
+        async move {
+            let recorded = progress.wait_for(|p| p.exits > exits || p.removed);
+            let _ = tokio::time::timeout(END_TIMEOUT, recorded).await;
+        }
+    }
+
     /// The streams, once the container runs; `None` if it never starts.
     pub async fn streams(self) -> Option<(Output, OwnedWriteHalf)> {
-        let connection = match self.0 {
+        let connection = match self.connection {
             Connection::Open(connection) => connection,
             Connection::AtNextStart(start) => start.await.ok()?,
         };

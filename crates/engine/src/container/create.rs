@@ -41,6 +41,7 @@ impl Engine {
         let name = name.as_deref().map(names::validate).transpose()?.map(str::to_owned);
         let (mut config, mut host, networks) = split(body);
         validate::check_network_mode(&config, &host)?;
+        normalize(&mut config, &mut host);
         let reference = config.image.clone().unwrap_or_default();
         let image = self.inner.images.find(&reference, platform)?;
         merge(&mut config, image.config());
@@ -134,10 +135,20 @@ impl Engine {
             }
         }
         let mode = host.network_mode.get_or_insert_default();
-        if mode.is_empty() || mode == "default" {
+        if ["", "default", "bridge"].contains(&mode.as_str()) {
             *mode = if self.bridge().is_some() { "bridge" } else { "none" }.to_owned();
         }
     }
+}
+
+/// Gives settings the one form in which Docker shows them.
+fn normalize(config: &mut ContainerConfig, host: &mut HostConfig) {
+    if let Some(directory) = &mut config.working_dir
+        && let Ok(clean) = super::mounts::destination(directory)
+    {
+        *directory = clean;
+    }
+    host.pids_limit = host.pids_limit.filter(|limit| *limit > 0);
 }
 
 /// Docker's warning about an image that this machine can only run by emulation, if at all.

@@ -2,20 +2,32 @@
 
 use bollard_stubs::models::{ContainerConfig, HostConfig, HostConfigCgroupnsModeEnum};
 
+use crate::config::DOCKERS_RUNTIME;
 use crate::engine::Engine;
 use crate::spec;
 
-/// The engine's defaults for its containers. The runtime is not among them, since a container may move to another
-/// engine, which does not know it.
+/// The stored limit of processes after `docker update` has lifted it. Docker shows 0 then. Records may have 0 or -1 from
+/// a container's creation, for which Docker shows no value.
+pub(super) const PIDS_LIMIT_LIFTED: i64 = i64::MIN;
+
+/// The engine's defaults for its containers.
 pub(super) struct Defaults {
     /// Whether a container sees its own cgroup as the root.
     private_cgroup: bool,
     limits_swap: bool,
+    runtime: Option<String>,
 }
 
 impl Defaults {
     pub(super) fn of(engine: &Engine) -> Self {
+        let config = engine.current_config();
+        // A client may send these options to another engine, so the built-in runtime has the name that all of them know.
+        let runtime = match config.default_runtime.as_deref() {
+            Some(name) if !config.is_built_in(name) => Some(name),
+            _ => Some(DOCKERS_RUNTIME).filter(|name| config.is_built_in(name)),
+        };
         Self {
+            runtime: runtime.map(str::to_owned),
             private_cgroup: engine.inner.cgroups.is_unified(),
             limits_swap: engine.limit_support().swap,
         }
@@ -31,6 +43,9 @@ impl Defaults {
         }
         if host.ipc_mode.as_deref().unwrap_or_default().is_empty() {
             host.ipc_mode = Some("private".to_owned());
+        }
+        if host.runtime.as_deref().unwrap_or_default().is_empty() {
+            host.runtime.clone_from(&self.runtime);
         }
         if host.shm_size.unwrap_or(0) == 0 {
             host.shm_size = Some(spec::SHM_SIZE_BYTES);
@@ -54,7 +69,10 @@ impl Defaults {
         }
         // Clients send these values for "no limit".
         host.memory_swappiness = host.memory_swappiness.filter(|swappiness| *swappiness >= 0);
-        host.pids_limit = host.pids_limit.filter(|limit| *limit > 0);
+        host.pids_limit = match host.pids_limit {
+            Some(PIDS_LIMIT_LIFTED) => Some(0),
+            other => other.filter(|limit| *limit > 0),
+        };
         host
     }
 }
@@ -72,7 +90,8 @@ mod tests {
 
     #[test]
     fn unset_options_show_their_defaults() {
-        let defaults = Defaults { private_cgroup: true, limits_swap: true };
+        let defaults =
+            Defaults { private_cgroup: true, limits_swap: true, runtime: Some("runc".to_owned()) };
         let sent = HostConfig {
             ipc_mode: Some(String::new()),
             memory: Some(5),
@@ -82,6 +101,7 @@ mod tests {
         };
         let shown = defaults.fill(sent.clone());
         assert_eq!(shown.ipc_mode.as_deref(), Some("private"));
+        assert_eq!(shown.runtime.as_deref(), Some("runc"));
         assert_eq!(shown.cgroupns_mode, Some(HostConfigCgroupnsModeEnum::PRIVATE));
         assert_eq!((shown.memory_swap, shown.shm_size), (Some(10), Some(64 << 20)));
         assert_eq!((shown.memory_swappiness, shown.pids_limit), (None, None));
@@ -96,11 +116,13 @@ mod tests {
 
     #[test]
     fn set_options_are_shown_unchanged() {
-        let defaults = Defaults { private_cgroup: false, limits_swap: true };
+        let defaults =
+            Defaults { private_cgroup: false, limits_swap: true, runtime: Some("runc".to_owned()) };
         let set = HostConfig {
             cgroupns_mode: Some(HostConfigCgroupnsModeEnum::PRIVATE),
             ipc_mode: Some("host".to_owned()),
             security_opt: Some(vec!["label=type:a".to_owned()]),
+            runtime: Some("crun".to_owned()),
             shm_size: Some(1),
             memory: Some(5),
             memory_swap: Some(-1),

@@ -19,7 +19,7 @@ use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
 use super::exec_instance::{Exec, State};
 use super::id::ContainerId;
-use super::record::Status;
+use super::record::{Record, Status};
 use super::shim_client::{ShimClient, ShimEnd, launch};
 use super::{Container, exec_request, start};
 use crate::engine::Engine;
@@ -30,7 +30,7 @@ use crate::shim::{
 };
 use crate::spec::capabilities::{self, CapabilitySet};
 use crate::spec::process;
-use crate::spec::user;
+use crate::spec::user::{self, ProcessUser};
 
 /// The file in an exec's folder that holds its [`ExecConfig`], for the next daemon.
 const REQUEST_FILE: &str = "request.json";
@@ -73,6 +73,9 @@ impl Engine {
         exec_request::check(&config)?;
         let container = self.container(reference)?;
         require_unpaused(&container, reference)?;
+        if config.user.as_deref().is_some_and(|user| !user.is_empty()) {
+            resolve_user(&container, &container.record(), &config)?;
+        }
         let exec = Exec::new(ContainerId::random().to_string(), container.id.clone(), config);
         exec.publish(self, &container, "exec_create", None);
         let id = exec.id.clone();
@@ -221,6 +224,7 @@ impl Engine {
     /// Sets the size of an exec's terminal.
     pub async fn resize_exec(&self, id: &str, rows: u16, columns: u16) -> Result<()> {
         let exec = self.exec(id)?;
+        require_running(&*self.container(exec.container.as_str())?)?;
         let mut state = exec.state.subscribe();
         let started =
             state.wait_for(|state| !matches!(state, State::Created | State::Running { pid: 0 }));
@@ -307,6 +311,24 @@ pub(super) fn require_running(container: &Container) -> Result<()> {
     }
 }
 
+/// Looks up the user of an exec in the container's files.
+fn resolve_user(
+    container: &Container,
+    record: &Record,
+    request: &ExecConfig,
+) -> Result<ProcessUser> {
+    let wanted = request.user.as_deref().filter(|user| !user.is_empty());
+    let root = Root::open(&container.overlay.merged());
+    let root = root.map_err(io_error("reading the container's root"))?;
+    let text = |path| root.read_text(Path::new(path)).map_err(io_error(path));
+    user::resolve(
+        wanted.or(record.config.user.as_deref()).unwrap_or_default(),
+        record.host.group_add.as_deref().unwrap_or_default(),
+        &text("/etc/passwd")?,
+        &text("/etc/group")?,
+    )
+}
+
 /// Writes what the shim needs to start the process.
 fn write_folder(
     exec: &Exec,
@@ -321,16 +343,9 @@ fn write_folder(
     let shim: ShimConfig = read_json(&container.bundle.join(CONFIG_FILE))?;
     let mut process = spec.process().clone().unwrap_or_default();
     let tty = request.tty.unwrap_or(false);
-    let wanted_user = request.user.as_deref().filter(|user| !user.is_empty());
-    let root = Root::open(&container.overlay.merged());
-    let root = root.map_err(io_error("reading the container's root"))?;
-    let text = |path| root.read_text(Path::new(path)).map_err(io_error(path));
-    let user = user::resolve(
-        wanted_user.or(record.config.user.as_deref()).unwrap_or_default(),
-        record.host.group_add.as_deref().unwrap_or_default(),
-        &text("/etc/passwd")?,
-        &text("/etc/group")?,
-    )?;
+    let size = size.or_else(|| process::terminal_size(request.console_size.as_deref()));
+    let size = size.filter(|_| tty);
+    let user = resolve_user(container, &record, request)?;
     let mut config = record.config.clone();
     config.env.get_or_insert_default().splice(..0, record.sandbox.link_env.clone());
     config.tty = Some(tty);
@@ -350,6 +365,7 @@ fn write_folder(
     };
     process
         .set_terminal(Some(tty))
+        .set_console_size(process::console_size(size)?)
         .set_args(request.cmd.clone())
         .set_env(Some(process::environment(&config, &user.home)))
         .set_user(process::user(&user)?)
@@ -358,7 +374,7 @@ fn write_folder(
         process.set_capabilities(Some(process::capability_sets(kept)?));
     }
     let pid = record.state.pid;
-    let command = ExecCommand { version: 1, pid, process, size: size.filter(|_| tty) };
+    let command = ExecCommand { version: 1, pid, process, size };
     let shim = ShimConfig {
         log_path: None,
         log_forwarding: None,

@@ -49,6 +49,8 @@ impl Engine {
         container.set_shim(None);
         self.tear_down(&container).await;
         let before = container.record();
+        // Read this before the end is announced, which lets the restart continue and finish.
+        let is_restarted = container.progress.borrow().is_restarted();
         let delay = restart_policy::next_start(
             before.host.restart_policy.as_ref(),
             &ended(&before, &exit, &container),
@@ -78,7 +80,7 @@ impl Engine {
         drop(operation);
         match delay {
             Some(delay) => self.restart_after(container, delay),
-            None if before.host.auto_remove == Some(true) => {
+            None if before.host.auto_remove == Some(true) && !is_restarted => {
                 let _ = self.remove(container.id.as_str(), true, true).await;
             }
             None => {}

@@ -8,6 +8,7 @@ use std::path::Path;
 use swarm_network::hosts::Hosts;
 use swarm_network::{Attachment, resolv};
 
+use super::network::ipv6;
 use super::sandbox::Sandbox;
 use super::{Container, Record};
 use crate::config::EngineConfig;
@@ -73,20 +74,30 @@ impl Engine {
     }
 
     fn with_hosts<T>(&self, record: &Record, work: impl FnOnce(Hosts<'_>) -> T) -> T {
-        let own_gateway =
-            || record.sandbox.attachments.values().next().map(|attachment| attachment.gateway);
+        let mut host_gateways = self.host_gateways();
+        if host_gateways.is_empty() {
+            let own = record.sandbox.attachments.values().map(|it| IpAddr::V4(it.gateway));
+            host_gateways.extend(own.filter(|address| !address.is_unspecified()).take(1));
+        }
         work(Hosts {
             addresses: &addresses(&record.sandbox),
-            hostname: record.config.hostname.as_deref().unwrap_or_default(),
+            hostname: &full_name(record),
             extra: record.host.extra_hosts.as_deref().unwrap_or_default(),
             links: &self.link_hosts(record),
-            host_gateway: self.host_gateway().or_else(|| own_gateway().map(IpAddr::V4)),
+            host_gateways: &host_gateways,
+            is_without_ipv6: ipv6::is_off(record),
         })
     }
 
-    /// What `host-gateway` in `--add-host` stands for.
-    pub fn host_gateway(&self) -> Option<IpAddr> {
-        self.inner.config.host_gateway.or_else(|| Some(self.bridge()?.gateway().into()))
+    /// What `host-gateway` in `--add-host` stands for, IPv4 first.
+    pub fn host_gateways(&self) -> Vec<IpAddr> {
+        let mut addresses = self.inner.config.host_gateways.clone();
+        if let Some(bridge) = self.bridge().filter(|_| addresses.is_empty()) {
+            addresses.push(bridge.gateway().into());
+            addresses.extend(bridge.config().ipv6.map(|own| IpAddr::V6(own.addr())));
+        }
+        addresses.sort_by_key(IpAddr::is_ipv6);
+        addresses
     }
 
     fn resolv_conf(&self, record: &Record) -> String {
@@ -99,6 +110,15 @@ impl Engine {
         } else {
             resolv::text(&upstream_resolv_conf(config), &overrides, false)
         }
+    }
+}
+
+/// The host name, followed by the domain if the container has one.
+fn full_name(record: &Record) -> String {
+    let hostname = record.config.hostname.as_deref().unwrap_or_default();
+    match record.config.domainname.as_deref().unwrap_or_default() {
+        "" => hostname.to_owned(),
+        domain => format!("{hostname}.{domain}"),
     }
 }
 

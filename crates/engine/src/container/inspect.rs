@@ -148,7 +148,11 @@ fn ports(record: &Record) -> HashMap<String, Option<Vec<PortBinding>>> {
         let key = format!("{}/{}", mapping.container_port, mapping.protocol);
         ports.entry(key).or_default().get_or_insert_default().push(PortBinding {
             host_ip: Some(mapping.host_ip.to_string()),
-            host_port: Some(mapping.host_port.to_string()),
+            host_port: Some(if mapping.is_routed() {
+                String::new()
+            } else {
+                mapping.host_port.to_string()
+            }),
         });
     }
     ports

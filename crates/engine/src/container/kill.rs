@@ -1,7 +1,6 @@
 //! Sends signals to a container (`docker kill`).
 
-use super::stop::stop_signal;
-use super::wait::WaitCondition;
+use super::stop::{await_auto_removal, stop_signal};
 use super::{Record, signal};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -30,6 +29,8 @@ impl Engine {
         if number == libc::SIGKILL || number == stop_signal {
             container.update_or_retry(true, |record| record.manually_stopped = true);
         }
+        let mut progress = container.progress.subscribe();
+        let exits = progress.borrow().exits;
         match shim.kill(number).await {
             Ok(()) => {}
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Err(not_running()),
@@ -46,7 +47,8 @@ impl Engine {
             self.resume(&container).await?;
         }
         if number == libc::SIGKILL {
-            self.wait(container.id.as_str(), WaitCondition::NotRunning).await?;
+            let _ = progress.wait_for(|p| p.exits > exits || p.has_ended()).await;
+            await_auto_removal(&container).await;
         }
         Ok(())
     }

@@ -27,6 +27,8 @@ pub(super) struct Surroundings {
     link_names: Vec<String>,
     /// The IDs of its networks, if they exist.
     network_ids: Vec<Option<String>>,
+    /// Whether it has annotations, and the client wants them.
+    shows_annotations: bool,
 }
 
 impl Engine {
@@ -66,6 +68,8 @@ impl Engine {
                     has_image_name: image_id.as_ref() == Some(&record.image_id),
                     link_names: link_names.remove(&container.id).unwrap_or_default(),
                     network_ids: record.networks.keys().map(|name| self.network_id(name)).collect(),
+                    shows_annotations: options.annotations
+                        && record.host.annotations.as_ref().is_some_and(|all| !all.is_empty()),
                 };
                 Ok::<_, String>(Some(describe(container, record, surroundings)))
             });
@@ -83,6 +87,10 @@ impl Engine {
         let image = if surroundings.has_image_name { &record.image } else { &record.image_id };
         summary.image = Some(image.clone());
         summary.names.get_or_insert_default().extend_from_slice(&surroundings.link_names);
+        if surroundings.shows_annotations {
+            let host = summary.host_config.get_or_insert_default();
+            host.annotations.clone_from(&record.host.annotations);
+        }
         summary
     }
 
@@ -95,7 +103,26 @@ impl Engine {
     }
 }
 
-fn summary(record: &Record, endpoints: HashMap<String, EndpointSettings>) -> ContainerSummary {
+/// Sets the texts and numbers that Docker sends even if they are empty.
+fn complete(endpoint: &mut EndpointSettings) {
+    for text in [
+        &mut endpoint.mac_address,
+        &mut endpoint.network_id,
+        &mut endpoint.endpoint_id,
+        &mut endpoint.gateway,
+        &mut endpoint.ip_address,
+        &mut endpoint.ipv6_gateway,
+        &mut endpoint.global_ipv6_address,
+    ] {
+        text.get_or_insert_default();
+    }
+    endpoint.ip_prefix_len.get_or_insert_default();
+    endpoint.global_ipv6_prefix_len.get_or_insert_default();
+    endpoint.gw_priority.get_or_insert_default();
+}
+
+fn summary(record: &Record, mut endpoints: HashMap<String, EndpointSettings>) -> ContainerSummary {
+    endpoints.values_mut().for_each(complete);
     let mode = record.host.network_mode.clone().unwrap_or_default();
     ContainerSummary {
         id: Some(record.id.to_string()),

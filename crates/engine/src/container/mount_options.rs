@@ -28,7 +28,7 @@ pub(super) fn check(mount: &Mount) -> Result<()> {
         }
     }
     if let Some(subpath) = subpath_of(mount) {
-        if mount.source.as_deref().is_none_or(str::is_empty) {
+        if kind == MountType::VOLUME && mount.source.as_deref().is_none_or(str::is_empty) {
             return invalid("must not set Subpath when using anonymous volumes");
         }
         if !super::subpath::is_local(subpath) {
@@ -87,13 +87,14 @@ pub(super) fn tmpfs(record: &Record, target: &Path) -> Vec<String> {
     all
 }
 
-/// The part of its volume that the mount at `target` asks for, unless that is the whole volume.
+/// The part of its volume or image that the mount at `target` asks for, unless that is all of it.
 pub(super) fn subpath<'a>(record: &'a Record, target: &Path) -> Option<&'a Path> {
     subpath_of(mount_at(record, target)?)
 }
 
 fn subpath_of(mount: &Mount) -> Option<&Path> {
-    let subpath = mount.volume_options.as_ref()?.subpath.as_deref()?;
+    let of_volume = mount.volume_options.as_ref().and_then(|options| options.subpath.as_deref());
+    let subpath = of_volume.or_else(|| mount.image_options.as_ref()?.subpath.as_deref())?;
     (!subpath.is_empty()).then(|| Path::new(subpath))
 }
 

@@ -1,4 +1,4 @@
-//! The mounts of a container: binds, volumes and tmpfs from `--volume`, `--mount`, `--tmpfs` and the image.
+//! The mounts of a container: binds, volumes, images and tmpfs from `--volume`, `--mount`, `--tmpfs` and the image.
 //!
 //! They are planned once, at creation, as mount points of the API, and anonymous volumes get their names then. Each
 //! start resolves them to paths. Mirrors moby's `daemon/volumes.go` and the messages of its mount parser.
@@ -23,6 +23,7 @@ use crate::volume::CreateVolume;
 const BIND: &str = "bind";
 pub(super) const VOLUME: &str = "volume";
 pub(super) const TMPFS: &str = "tmpfs";
+pub(super) const IMAGE: &str = "image";
 
 impl Engine {
     /// Plans the container's mounts and creates the volumes that they need. After an error the record lists the volumes
@@ -60,7 +61,8 @@ impl Engine {
 
     fn add_image_volumes(&self, record: &Record, points: &mut Vec<MountPoint>) -> Result<()> {
         for target in record.config.volumes.iter().flatten() {
-            let target = destination(target).map_err(|why| {
+            // Images have volumes such as `data` and `~/.m2`, which Docker mounts below the root.
+            let target = destination(&format!("/{target}")).map_err(|why| {
                 Error::invalid(format!("invalid volume specification: '{target}': {why}"))
             })?;
             if points.iter().any(|p| p.destination.as_deref() == Some(&target)) {
@@ -175,6 +177,13 @@ impl Engine {
                 }
                 Ok(point(TMPFS, "", &target, writable))
             }
+            MountType::IMAGE => {
+                if source.is_empty() {
+                    return Err(invalid(&name, "field Source must not be empty"));
+                }
+                let image = self.inner.images.find(source, None)?;
+                Ok(point(IMAGE, image.id.as_str(), &target, false))
+            }
             _ => Err(invalid(&name, "mount type unknown")),
         }
     }
@@ -218,6 +227,14 @@ impl Engine {
             let target = PathBuf::from(point.destination.clone().unwrap_or_default());
             let source = match point.typ.as_deref() {
                 Some(TMPFS) => MountSource::Tmpfs(tmpfs_options(record, &target)),
+                Some(IMAGE) => {
+                    let mut folder = self.mount_image(record, index)?;
+                    if let Some(subpath) = mount_options::subpath(record, &target) {
+                        let part = subpath::open(&folder, subpath)?;
+                        folder = self.pin_subpath(&record.id, index, &part)?;
+                    }
+                    MountSource::Path(folder)
+                }
                 Some(VOLUME) => {
                     let name = point.name.as_deref().unwrap_or_default();
                     let mounted = self.mount_volume(name, record.id.as_str());
@@ -297,7 +314,7 @@ impl Engine {
         let names = record.mounts.iter().filter_map(|point| point.name.as_deref());
         names
             .map(|name| self.inner.volumes.unmount(name, record.id.as_str()))
-            .fold(Ok(()), Result::and)
+            .fold(self.unmount_images(record), Result::and)
     }
 
     /// Releases the volumes of a container that is being removed. With `anonymous`, this also removes its anonymous
@@ -406,7 +423,13 @@ pub(super) fn shown_mounts(record: &Record) -> Vec<MountPoint> {
         let target = mount.destination.as_deref().unwrap_or_default();
         mount.typ.as_deref() == Some(TMPFS) && by_tmpfs_flag(record, Path::new(target)).is_some()
     };
-    record.mounts.iter().filter(|mount| !by_flag(mount)).cloned().collect()
+    let mut shown: Vec<_> = record.mounts.iter().filter(|mount| !by_flag(mount)).cloned().collect();
+    // In the record, only volumes have a name.
+    for point in shown.iter_mut().filter(|point| point.typ.as_deref() == Some(IMAGE)) {
+        let target = Path::new(point.destination.as_deref().unwrap_or_default());
+        point.name = mount_options::mount_at(record, target).and_then(|mount| mount.source.clone());
+    }
+    shown
 }
 
 /// The options of the `--tmpfs` flag that this mount comes from.

@@ -13,7 +13,7 @@ use oci_spec::runtime::{LinuxNamespaceType, Spec};
 
 use super::{ContainerId, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
+use crate::error::{Error, ErrorClass, Result, io as io_error};
 use crate::spec::SHM_SIZE_BYTES;
 use crate::spec::mounts::{MountSource, ResolvedMount};
 
@@ -107,7 +107,10 @@ impl Engine {
         match record.state.status {
             // After a reboot, a record says "running" until the daemon has found that the shim is gone.
             Status::Running if other.shim().is_some() => Ok(record),
-            _ => Err(Error::conflict(failed(format!("container {} is not running", other.id)))),
+            _ => {
+                let class = if kind == "PID" { ErrorClass::System } else { ErrorClass::Conflict };
+                Err(Error::new(class, failed(format!("container {} is not running", other.id))))
+            }
         }
     }
 

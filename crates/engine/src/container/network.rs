@@ -9,6 +9,7 @@ mod dependencies;
 mod describe;
 mod endpoint_sysctls;
 mod gateway;
+pub(super) mod ipv6;
 pub(super) mod lease;
 mod link_env;
 mod links;

@@ -27,7 +27,7 @@ pub(super) fn ports(record: &Record) -> Vec<PortSummary> {
         all.push(PortSummary {
             ip: Some(mapping.host_ip.to_string()),
             private_port: mapping.container_port,
-            public_port: Some(mapping.host_port),
+            public_port: (!mapping.is_routed()).then_some(mapping.host_port),
             typ: Some(port_type(mapping.protocol)),
         });
     }

@@ -13,8 +13,8 @@ pub(crate) struct Progress {
     pub(crate) health: Option<HealthStatus>,
     pub(crate) paused: bool,
     pub(crate) restarting: bool,
-    /// A user is restarting the container, so it will run again.
-    pub(crate) is_restarted: bool,
+    /// How many users are restarting the container.
+    pub(crate) restarts_in_progress: u32,
     pub(crate) removed: bool,
     /// How often the container has ended since the engine loaded it.
     pub(crate) exits: u64,
@@ -31,7 +31,7 @@ impl Progress {
             health: record.health_status(),
             restarting: record.state.status == Status::Restarting,
             paused: record.state.paused,
-            is_restarted: false,
+            restarts_in_progress: 0,
             removed: false,
             exits: 0,
             exit_code: record.state.exit_code,
@@ -42,6 +42,11 @@ impl Progress {
     /// Whether the container has ended, and will only run again if a user starts it.
     pub(crate) fn has_ended(&self) -> bool {
         self.removed || (!self.running && !self.restarting)
+    }
+
+    /// Whether a user is restarting the container, so that it will run again.
+    pub(crate) fn is_restarted(&self) -> bool {
+        self.restarts_in_progress > 0
     }
 
     /// Applies a change of the record.

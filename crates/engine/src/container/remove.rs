@@ -30,6 +30,12 @@ impl Engine {
                         container.read(|record| record.name.clone())
                     )));
                 }
+                Status::Restarting if !force => {
+                    return Err(Error::conflict(format!(
+                        "cannot remove container \"/{}\": container is restarting: stop the container before removing or force remove",
+                        container.read(|record| record.name.clone())
+                    )));
+                }
                 Status::Restarting => self.cancel_restart(&container),
                 Status::Running => {
                     container.update_or_retry(false, |record| record.manually_stopped = true);
@@ -64,7 +70,7 @@ impl Engine {
             container.update_or_retry(false, |record| record.state.status = Status::Removing);
         let network = self.detach_networks(container).await;
         container.copies.end().await;
-        let overlay = container.overlay.remove();
+        let overlay = self.unmount_images(&record).and_then(|()| container.overlay.remove());
         self.inner.cgroups.remove(&container.cgroup);
         self.remove_memory_files(&container.id);
         let _ = fs::remove_dir_all(&container.bundle);

@@ -14,6 +14,7 @@ pub(crate) struct Security {
     /// path.
     seccomp: Option<String>,
     pub(crate) no_new_privileges: bool,
+    pub(crate) writable_cgroups: bool,
     /// The values of `label=`.
     pub(super) labels: Vec<String>,
 }
@@ -29,12 +30,19 @@ impl Security {
                 security.no_new_privileges = true;
                 continue;
             }
+            if option == "writable-cgroups" {
+                security.writable_cgroups = true;
+                continue;
+            }
             let pair = option.split_once('=').or_else(|| option.split_once(':'));
             let (key, value) = pair.ok_or_else(|| invalid(1))?;
             match key {
                 "no-new-privileges" => {
                     security.no_new_privileges =
                         swarm_base::boolean(value).ok_or_else(|| invalid(2))?;
+                }
+                "writable-cgroups" => {
+                    security.writable_cgroups = value.parse().map_err(|_| invalid(2))?;
                 }
                 "seccomp" if value == "builtin" => security.seccomp = None,
                 "seccomp" => security.seccomp = Some(value.to_owned()),

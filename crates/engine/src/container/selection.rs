@@ -30,6 +30,8 @@ pub struct ListOptions {
     pub limit: Option<usize>,
     /// Include the size of each container's own layer.
     pub size: bool,
+    /// Include each container's annotations.
+    pub annotations: bool,
     /// The API's filters.
     pub filters: Filters,
 }

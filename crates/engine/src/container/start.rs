@@ -205,7 +205,11 @@ impl Engine {
             &root.read_text(Path::new("/etc/passwd")).map_err(in_root)?,
             &root.read_text(Path::new("/etc/group")).map_err(in_root)?,
         )?;
-        identity.additional_gids.extend(&edits.groups);
+        for group in &edits.groups {
+            if !identity.additional_gids.contains(group) {
+                identity.additional_gids.push(*group);
+            }
+        }
         let security = Security::of(host)?;
         let kept = capabilities::effective(
             spec::is_privileged(host),
@@ -258,6 +262,7 @@ impl Engine {
             capabilities: runtime.is_some().then_some(kept),
             seccomp: profile.clone().filter(|_| runtime.is_some()),
             no_new_privileges: security.no_new_privileges,
+            writable_cgroups: security.writable_cgroups,
             apparmor,
         })?;
         shared.apply(&mut specification);

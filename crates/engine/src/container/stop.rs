@@ -12,6 +12,8 @@ use crate::shim::StopSettings;
 const STOP_TIMEOUT_SECONDS: i64 = 10;
 /// How long a killed container may take to end. The kernel may be busy freeing its memory.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stop waits for the removal that `--rm` asks for. A container with many files takes longer.
+const AUTO_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How to stop a container. An option that is absent defaults to the container's own setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,14 +44,14 @@ struct Restart<'a>(&'a Container);
 
 impl<'a> Restart<'a> {
     fn of(container: &'a Container) -> Self {
-        container.progress.send_modify(|progress| progress.is_restarted = true);
+        container.progress.send_modify(|progress| progress.restarts_in_progress += 1);
         Self(container)
     }
 }
 
 impl Drop for Restart<'_> {
     fn drop(&mut self) {
-        self.0.progress.send_modify(|progress| progress.is_restarted = false);
+        self.0.progress.send_modify(|progress| progress.restarts_in_progress -= 1);
     }
 }
 
@@ -62,6 +64,15 @@ pub(crate) fn stop_signal(record: &Record) -> i32 {
 /// A negative number means no timeout.
 fn timeout(seconds: i64) -> Option<Duration> {
     u64::try_from(seconds).ok().map(Duration::from_secs)
+}
+
+/// Waits until a container with `--rm` that has just ended is gone, so that its name is free.
+pub(super) async fn await_auto_removal(container: &Container) {
+    if container.read(|record| record.host.auto_remove == Some(true)) {
+        let mut progress = container.progress.subscribe();
+        let settled = progress.wait_for(|p| p.removed || p.running || p.is_restarted());
+        let _ = tokio::time::timeout(AUTO_REMOVAL_TIMEOUT, settled).await;
+    }
 }
 
 impl Engine {
@@ -81,6 +92,7 @@ impl Engine {
         }
         self.stop_running(&container, options).await?;
         container.publish(&self.inner.events, "stop", &[]);
+        await_auto_removal(&container).await;
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use std::fs;
 
 use bollard_stubs::models::{ContainerUpdateBody, HostConfig, RestartPolicyNameEnum};
 
+use super::effective::PIDS_LIMIT_LIFTED;
 use super::{Container, Status, unsupported_limits, validate};
 use crate::engine::Engine;
 use crate::error::{Error, Result, io as io_error};
@@ -130,7 +131,8 @@ fn merge(before: &HostConfig, body: ContainerUpdateBody, limits_swap: bool) -> R
     }
     host.cpuset_cpus = body.cpuset_cpus.filter(|set| !set.is_empty()).or(host.cpuset_cpus);
     host.cpuset_mems = body.cpuset_mems.filter(|set| !set.is_empty()).or(host.cpuset_mems);
-    host.pids_limit = body.pids_limit.or(host.pids_limit);
+    let pids_limit = body.pids_limit.map(|limit| if limit > 0 { limit } else { PIDS_LIMIT_LIFTED });
+    host.pids_limit = pids_limit.or(host.pids_limit);
     host.blkio_weight = body.blkio_weight.filter(|weight| *weight != 0).or(host.blkio_weight);
     host.blkio_weight_device = body.blkio_weight_device.or(host.blkio_weight_device);
     host.blkio_device_read_bps = body.blkio_device_read_bps.or(host.blkio_device_read_bps);

@@ -36,7 +36,7 @@ impl Engine {
             WaitCondition::NotRunning => {
                 p.removed || p.exits > seen || (!p.running && !p.restarting)
             }
-            WaitCondition::Ended => p.has_ended() && !p.is_restarted,
+            WaitCondition::Ended => p.has_ended() && !p.is_restarted(),
             WaitCondition::NextExit => p.removed || p.exits > seen,
             WaitCondition::Removed => p.removed,
         };

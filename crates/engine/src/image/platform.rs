@@ -54,6 +54,12 @@ impl Platform {
             !part.is_empty()
                 && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
         };
+        if !valid(&parts[0]) {
+            return Err(Error::invalid(format!(
+                "\"{}\" is an invalid OS component of \"{text}\": invalid argument",
+                parts[0]
+            )));
+        }
         if !parts.iter().all(valid) || parts.len() > 3 {
             return Err(Error::invalid(format!(
                 "\"{text}\" is an invalid OS/architecture specifier: invalid argument"

@@ -7,7 +7,7 @@ use bollard_stubs::models::{ImageSummary, ImagesDiskUsage};
 use super::digest::Digest;
 use super::list::ListOptions;
 use super::remove::ImageUsers;
-use super::store::ImageStore;
+use super::store::{ImageStore, State};
 use crate::error::{Error, Result};
 
 /// The disk usage of all images.
@@ -27,12 +27,21 @@ impl ImageStore {
             let users = users(&Digest::parse(&summary.id)?);
             summary.containers = i64::try_from(users.len()).unwrap_or(i64::MAX);
         }
+        self.add_shared_sizes(&mut images);
         let state = self.state();
-        let mut sharers: HashMap<Digest, u32> = HashMap::new();
-        for image in state.images.values() {
-            image.chain_ids().into_iter().for_each(|layer| *sharers.entry(layer).or_default() += 1);
-        }
-        for summary in &mut images {
+        let sharers = sharers(&state);
+        // What only the builder's cache has is counted there.
+        let is_counted = |chain| sharers.contains_key(chain) || !state.pinned.contains(chain);
+        let counted = state.layers.iter().filter(|(chain, _)| is_counted(*chain));
+        let layers_size_bytes = counted.map(|(_, layer)| layer.size_bytes).sum();
+        Ok(ImageUsage { images, layers_size_bytes })
+    }
+
+    /// Fills in the size of the layers that each image shares with others.
+    pub fn add_shared_sizes(&self, images: &mut [ImageSummary]) {
+        let state = self.state();
+        let sharers = sharers(&state);
+        for summary in images {
             let Some(image) = Digest::parse(&summary.id).ok().and_then(|id| state.images.get(&id))
             else {
                 continue;
@@ -46,12 +55,16 @@ impl ImageStore {
                 .sum();
             summary.shared_size = i64::try_from(shared).unwrap_or(i64::MAX);
         }
-        // What only the builder's cache has is counted there.
-        let is_counted = |chain| sharers.contains_key(chain) || !state.pinned.contains(chain);
-        let counted = state.layers.iter().filter(|(chain, _)| is_counted(*chain));
-        let layers_size_bytes = counted.map(|(_, layer)| layer.size_bytes).sum();
-        Ok(ImageUsage { images, layers_size_bytes })
     }
+}
+
+/// The number of images that have each layer.
+fn sharers(state: &State) -> HashMap<Digest, u32> {
+    let mut sharers = HashMap::new();
+    for layer in state.images.values().flat_map(|image| image.chain_ids()) {
+        *sharers.entry(layer).or_default() += 1;
+    }
+    sharers
 }
 
 impl ImageUsage {

@@ -28,10 +28,10 @@ impl Subnet {
         if prefix != prefix.trunc() {
             return Err(refused(&format!("it should be {}", prefix.trunc())));
         }
-        if prefix.prefix_len() + 2 > prefix.max_prefix_len() {
+        if prefix.prefix_len() == prefix.max_prefix_len() {
             return Err(refused("it is too small for a gateway and a container"));
         }
-        let is_special = matches!(first, IpAddr::V6(first) if first.is_unicast_link_local() || first.to_ipv4_mapped().is_some());
+        let is_special = matches!(first, IpAddr::V6(first) if first.to_ipv4_mapped().is_some());
         if is_special || first.is_unspecified() || first.is_loopback() || first.is_multicast() {
             return Err(refused("its addresses are reserved"));
         }
@@ -132,9 +132,10 @@ mod tests {
             (r#"{"Subnet":"10.1.0.0/16","Gateway":"fd00::1"}"#, "invalid gateway fd00::1"),
             (r#"{"Subnet":"10.1.0.0/16","IPRange":"10.0.0.0/8"}"#, "invalid ip-range 10.0.0.0/8"),
             (r#"{"Subnet":"10.1.0.1/16"}"#, "it should be 10.1.0.0/16"),
-            (r#"{"Subnet":"10.1.0.0/31"}"#, "too small"),
+            (r#"{"Subnet":"10.1.0.0/31"}"#, "10.1.0.0"),
+            (r#"{"Subnet":"10.1.0.0/32"}"#, "too small"),
             (r#"{"Subnet":"0.0.0.0/0"}"#, "reserved"),
-            (r#"{"Subnet":"fe80::/64"}"#, "reserved"),
+            (r#"{"Subnet":"fe80::/64"}"#, "fe80::1"),
             (r#"{"Subnet":"x"}"#, "invalid subnet: x"),
             (r#"{"Gateway":"10.1.0.1"}"#, "corresponding subnet"),
             (r#"{"Subnet":"10.1.0.0/16"},{"Subnet":"10.2.0.0/16"}"#, "10.1.0.1 10.2.0.1"),

@@ -48,11 +48,20 @@ pub(super) fn copy(definition: &mut Definition, store: &NetworkStore) -> Result<
     let source = source.ok_or_else(|| {
         Error::not_found(format!("configuration network {name:?} does not exist"))
     })?;
-    let Definition { subnets, enable_ipv6, ipam_options, options, mut labels, .. } =
-        source.definition.clone();
+    let Definition {
+        subnets, enable_ipv6, disable_ipv4, ipam_options, options, mut labels, ..
+    } = source.definition.clone();
     labels.extend(definition.labels.drain());
-    *definition =
-        Definition { subnets, enable_ipv6, ipam_options, options, labels, ..definition.clone() };
+    let disable_ipv4 = disable_ipv4 || definition.disable_ipv4;
+    *definition = Definition {
+        subnets,
+        enable_ipv6,
+        disable_ipv4,
+        ipam_options,
+        options,
+        labels,
+        ..definition.clone()
+    };
     Ok(())
 }
 

@@ -10,10 +10,10 @@ use swarm_network::{Bridge, BridgeConfig};
 
 use super::addressing::{self, Subnet};
 use super::config_only;
-use super::definition::{BRIDGE, Definition, HOST, VERSION, is_predefined};
+use super::definition::{BRIDGE, Definition, HOST, is_predefined};
 use super::gateway_bridge::GATEWAY_INTERFACE;
 use super::lan_options::{IPVLAN, MACVLAN};
-use super::options::ENABLE_IPV6;
+use super::options::{ENABLE_IPV4, ENABLE_IPV6};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::timestamp;
@@ -80,12 +80,20 @@ impl Engine {
         for (key, value) in
             self.inner.config.network_options.get(&definition.driver).into_iter().flatten()
         {
-            definition.options.entry(key.clone()).or_insert_with(|| value.clone());
+            let is_overridden = (key == ENABLE_IPV4 && definition.has_chosen_ipv4)
+                || (key == ENABLE_IPV6 && definition.enable_ipv6);
+            if !is_overridden {
+                definition.options.entry(key.clone()).or_insert_with(|| value.clone());
+            }
         }
         if !definition.config_only {
             definition.enable_ipv6 |= definition.flag(ENABLE_IPV6)? == Some(true);
+            if !definition.has_chosen_ipv4 && !definition.of_swarm {
+                definition.disable_ipv4 |= definition.flag(ENABLE_IPV4)? == Some(false);
+            }
             self.complete_subnets(&mut definition)?;
         }
+        definition.version = definition.oldest_version();
         if definition.driver == BRIDGE {
             let config = definition.bridge_config(&store.defaults)?;
             let interface = config.name.clone();
@@ -115,13 +123,21 @@ impl Engine {
 
     /// Checks that the subnets are free, and chooses those that are missing.
     fn complete_subnets(&self, definition: &mut Definition) -> Result<()> {
-        let local = self.prefixes(|_| true);
+        if definition.disable_ipv4 {
+            if !definition.has_ipv6() {
+                return Err(Error::invalid("IPv4 or IPv6 must be enabled"));
+            }
+            definition.subnets.retain(Subnet::is_ipv6);
+        }
+        let mut local = self.prefixes(|_| true);
+        // Each link has its own link-local addresses.
+        local.retain(|taken| !matches!(taken, IpNet::V6(it) if it.addr().is_unicast_link_local()));
         if local.iter().any(|taken| definition.subnets.iter().any(|own| own.overlaps(*taken))) {
             return Err(Error::forbidden("Pool overlaps with other one on this address space"));
         }
         let taken = self.taken_prefixes();
         let pools = &self.inner.config.address_pools;
-        if definition.subnets.iter().all(Subnet::is_ipv6) {
+        if !definition.disable_ipv4 && definition.subnets.iter().all(Subnet::is_ipv6) {
             let prefix = self.choose_subnet(&definition.name, &taken)?;
             definition.subnets.push(Subnet::new(prefix.into(), &IpamConfig::default())?);
         }
@@ -163,7 +179,6 @@ pub(super) fn define(id: &str, request: NetworkCreateRequest) -> Result<Definiti
     };
     let ipam = request.ipam.unwrap_or_default();
     let mut definition = Definition {
-        version: if driver == BRIDGE { 1 } else { VERSION },
         config_only,
         config_from,
         id: id.to_owned(),
@@ -180,6 +195,10 @@ pub(super) fn define(id: &str, request: NetworkCreateRequest) -> Result<Definiti
     let has_ipv6 = request.enable_ipv6.or(definition.flag(ENABLE_IPV6)?).unwrap_or(false);
     definition.subnets = addressing::requested(&ipam.config.unwrap_or_default(), has_ipv6)?;
     definition.enable_ipv6 = has_ipv6;
+    let has_ipv4 = request.enable_ipv4.or(definition.flag(ENABLE_IPV4)?);
+    definition.has_chosen_ipv4 = has_ipv4.is_some();
+    definition.disable_ipv4 = has_ipv4 == Some(false);
+    definition.version = definition.oldest_version();
     if definition.is_lan() {
         definition.lan_config(Path::new(""), Path::new(""))?;
     } else if !config_only {
@@ -232,7 +251,6 @@ fn check_features(request: &NetworkCreateRequest) -> Result<()> {
         () if request.ingress == Some(true) => {
             Error::forbidden("Ingress network can only be global scope network")
         }
-        () if request.enable_ipv4 == Some(false) => Error::unsupported("a network without IPv4"),
         () if !["", "local", "swarm"].contains(&scope) => {
             Error::invalid(format!("invalid scope {scope:?}: it must be local or swarm"))
         }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::addressing::Subnet;
 use crate::timestamp;
 
-/// Version of the file's format. Bridges are still written as version 1, whose readers take every network for a bridge.
-pub(super) const VERSION: u32 = 2;
+/// The newest version of the file's format. A network is written in the oldest one that can express it.
+pub(super) const VERSION: u32 = 3;
 
 pub(crate) const BRIDGE: &str = "bridge";
 pub(crate) const HOST: &str = "host";
@@ -45,6 +45,12 @@ pub(crate) struct Definition {
     /// Whether the network needs a subnet for IPv6, even if it names none.
     #[serde(default)]
     pub(crate) enable_ipv6: bool,
+    /// Whether containers get no IPv4 address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) disable_ipv4: bool,
+    /// Whether the request said so, one way or the other. The daemon's default options apply otherwise.
+    #[serde(skip)]
+    pub(super) has_chosen_ipv4: bool,
     /// A bridge has at most one for each address family, IPv4 first.
     pub(crate) subnets: Vec<Subnet>,
     pub(crate) ipam_options: Option<HashMap<String, String>>,
@@ -66,6 +72,18 @@ impl Definition {
             created: timestamp::ZERO.to_owned(),
             driver: driver.to_owned(),
             ..Self::default()
+        }
+    }
+
+    /// The version for the network's file. Readers of version 1 take every network for a bridge, and those of version 2
+    /// give every network IPv4.
+    pub(super) fn oldest_version(&self) -> u32 {
+        if self.disable_ipv4 {
+            3
+        } else if self.driver == BRIDGE {
+            1
+        } else {
+            2
         }
     }
 

@@ -1,7 +1,7 @@
 //! `docker network ls` and `docker network inspect`.
 
-use bollard_stubs::models::{ConfigReference, EndpointResource, Ipam, NetworkInspect};
-use swarm_network::Attachment;
+use bollard_stubs::models::{ConfigReference, EndpointResource, Ipam, IpamConfig, NetworkInspect};
+use swarm_network::{Attachment, Bridge};
 
 use super::addressing::Subnet;
 use super::store::Network;
@@ -20,8 +20,9 @@ impl Engine {
         let attachments = attachments.chain(self.inner.overlays.attachments(&definition.id));
         let containers =
             attachments.map(|(id, attachment)| (id.clone(), self.describe_member(&id, attachment)));
+        let subnets = definition.subnets.iter().map(|subnet| show(network, subnet)).collect();
         NetworkInspect {
-            enable_ipv4: Some(true),
+            enable_ipv4: Some(!definition.disable_ipv4),
             enable_ipv6: Some(definition.has_ipv6()),
             name: Some(definition.name),
             id: Some(definition.id),
@@ -30,7 +31,7 @@ impl Engine {
             driver: Some(definition.driver),
             ipam: Some(Ipam {
                 driver: Some("default".to_owned()),
-                config: Some(definition.subnets.iter().map(Subnet::json).collect()),
+                config: Some(subnets),
                 options: definition.ipam_options,
             }),
             internal: Some(definition.internal),
@@ -49,14 +50,28 @@ impl Engine {
 
     fn describe_member(&self, id: &str, attachment: Attachment) -> EndpointResource {
         let name = self.container(id).map(|container| container.read(|record| record.name.clone()));
+        let has_ipv4 = attachment.has_ipv4();
         EndpointResource {
             name: Some(name.unwrap_or_default()),
             endpoint_id: Some(attachment.endpoint_id),
             mac_address: Some(attachment.mac.to_string()),
-            ipv4_address: Some(format!("{}/{}", attachment.ipv4, attachment.prefix_len)),
+            ipv4_address: Some(if has_ipv4 {
+                format!("{}/{}", attachment.ipv4, attachment.prefix_len)
+            } else {
+                String::new()
+            }),
             ipv6_address: Some(
                 attachment.ipv6.map(|ipv6| ipv6.address.to_string()).unwrap_or_default(),
             ),
         }
     }
+}
+
+/// A subnet, without the gateway's address if containers have no gateway.
+fn show(network: &Network, subnet: &Subnet) -> IpamConfig {
+    let has_gateway = network.bridge.as_ref().map(Bridge::config).is_none_or(|config| {
+        if subnet.is_ipv6() { config.has_gateway_v6() } else { config.has_gateway_v4() }
+    });
+    let shown = subnet.json();
+    IpamConfig { gateway: shown.gateway.filter(|_| has_gateway), ..shown }
 }

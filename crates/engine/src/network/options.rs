@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use ipnet::{Ipv4Net, Ipv6Net};
-use swarm_network::BridgeConfig;
+use swarm_network::{BridgeConfig, DirectAccess, GatewayMode};
 
 use super::addressing::parse_optional;
 use super::definition::Definition;
@@ -18,25 +18,19 @@ const MTU: &str = "com.docker.network.driver.mtu";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
 pub(super) const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
-/// Docker's other options, with the only value that this engine supports. Like Docker, it ignores unknown ones.
-const FIXED: [(&str, &str); 8] = [
-    (DEFAULT_BRIDGE, "false"),
-    ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
-    ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
-    ("com.docker.network.bridge.inhibit_ipv4", "false"),
-    ("com.docker.network.bridge.trusted_host_interfaces", ""),
-    ("com.docker.network.enable_ipv4", "true"),
-    ("com.docker.network.host_ipv4", ""),
-    ("com.docker.network.host_ipv6", ""),
-];
+pub(super) const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
+const MODE_V4: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+const MODE_V6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
+const INHIBIT_IPV4: &str = "com.docker.network.bridge.inhibit_ipv4";
+const TRUSTED_INTERFACES: &str = "com.docker.network.bridge.trusted_host_interfaces";
+const HOST_IPV4: &str = "com.docker.network.host_ipv4";
+const HOST_IPV6: &str = "com.docker.network.host_ipv6";
 
 impl Definition {
-    /// The bridge of a user-defined network. Fails if an option is wrong.
+    /// The bridge of a user-defined network. Fails if an option is wrong. Like Docker, this ignores unknown ones.
     pub(super) fn bridge_config(&self, defaults: &BridgeConfig) -> Result<BridgeConfig> {
-        for (key, supported) in FIXED {
-            if let Some(value) = self.option(key).filter(|value| *value != supported) {
-                return Err(Error::unsupported(format!("the option {key}={value}")));
-            }
+        if let Some(value) = self.option(DEFAULT_BRIDGE).filter(|value| *value != "false") {
+            return Err(Error::unsupported(format!("the option {DEFAULT_BRIDGE}={value}")));
         }
         if self.subnets.iter().filter(|own| own.is_ipv6()).count() > 1
             || self.subnets.iter().filter(|own| !own.is_ipv6()).count() > 1
@@ -62,6 +56,12 @@ impl Definition {
             ip_masq: self.flag(MASQUERADE)?.unwrap_or(true),
             internal: self.internal,
             lowest_first: true,
+            has_ipv4: !self.disable_ipv4,
+            mode_v4: self.gateway_mode(MODE_V4)?,
+            mode_v6: self.gateway_mode(MODE_V6)?,
+            inhibit_ipv4: self.flag(INHIBIT_IPV4)?.unwrap_or(false),
+            direct_access: self.direct_access(&defaults.direct_access)?,
+            outgoing_addresses: self.outgoing_addresses()?,
             ..defaults.clone()
         };
         for subnet in &self.subnets {
@@ -74,6 +74,33 @@ impl Definition {
             config.reserved.extend(subnet.reserved.values());
         }
         Ok(config)
+    }
+
+    fn gateway_mode(&self, key: &str) -> Result<GatewayMode> {
+        let mode = self.option(key).unwrap_or("nat").parse();
+        let mode = mode.map_err(|error| Error::invalid(format!("invalid {key}: {error}")))?;
+        if mode == GatewayMode::Isolated && !self.internal {
+            return Err(Error::invalid(
+                "gateway mode 'isolated' can only be used for an internal network",
+            ));
+        }
+        Ok(mode)
+    }
+
+    fn direct_access(&self, of_daemon: &DirectAccess) -> Result<DirectAccess> {
+        let names = self.option(TRUSTED_INTERFACES).unwrap_or_default().split(':');
+        let names: Vec<_> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        names.iter().try_for_each(|name| check_interface_name(name))?;
+        if names.is_empty() || *of_daemon == DirectAccess::Everybody {
+            return Ok(of_daemon.clone());
+        }
+        Ok(DirectAccess::Interfaces(names))
+    }
+
+    fn outgoing_addresses(&self) -> Result<Vec<IpAddr>> {
+        let v4 = parse_optional(HOST_IPV4, self.option(HOST_IPV4))?.map(IpAddr::V4);
+        let v6 = parse_optional(HOST_IPV6, self.option(HOST_IPV6))?.map(IpAddr::V6);
+        Ok(v4.into_iter().chain(v6).collect())
     }
 
     /// The host's address for published ports that name none; `None` means all addresses.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
 use swarm_base::file::{self, Durability};
-use swarm_network::{AttachRequest, Attachment, Bridge, BridgeConfig, Lan};
+use swarm_network::{AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, Lan};
 
 use super::addressing::Subnet;
 use super::definition::{BRIDGE, Definition, HOST, NONE, VERSION};
@@ -98,6 +98,10 @@ impl NetworkStore {
     /// Loads the networks and restores their bridges. A network that fails does not affect the others.
     pub(crate) async fn open(config: &EngineConfig, bridge: Option<Bridge>) -> Result<Self> {
         let mut defaults = BridgeConfig::new(config.data_root.join("network"));
+        defaults.has_rules = config.has_packet_rules;
+        if config.allows_direct_routing {
+            defaults.direct_access = DirectAccess::Everybody;
+        }
         if let Some(bridge) = &bridge {
             defaults.ports = bridge.config().ports.clone();
             defaults.ip_forward = bridge.config().ip_forward;

@@ -179,6 +179,16 @@ async fn read(mut response: Response) -> Result<Vec<u8>, Cause> {
     Ok(body)
 }
 
+/// Go's decoder stops after the first JSON value, and some plugins send more.
+fn first_value(body: &[u8]) -> &[u8] {
+    let mut values =
+        serde_json::Deserializer::from_slice(body).into_iter::<serde::de::IgnoredAny>();
+    match values.next() {
+        Some(Ok(_)) => &body[..values.byte_offset()],
+        _ => body,
+    }
+}
+
 fn decode<T: DeserializeOwned>(method: &str, is_success: bool, body: &[u8]) -> Result<T, Failure> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
@@ -187,6 +197,7 @@ fn decode<T: DeserializeOwned>(method: &str, is_success: bool, body: &[u8]) -> R
         error: String,
     }
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
+    let body = if is_success { first_value(body) } else { body };
     let outcome: Outcome = swarm_http::json::from_bytes(body).unwrap_or_default();
     match (is_success, outcome.error.is_empty()) {
         (true, true) => swarm_http::json::from_bytes(body)
@@ -251,6 +262,7 @@ mod tests {
         for (is_success, body, error) in [
             (true, "", None),
             (true, r#"{"Err":null}"#, None),
+            (true, "{}\n{} and more", None),
             (true, r#"{"err":"full"}"#, Some("full")),
             (false, r#"{"Err":"full"}"#, Some("M: full")),
             (false, "404 page not found\n", Some("M: 404 page not found")),

@@ -46,7 +46,8 @@ pub(super) fn prepare(
             tmpfs.insert(mount.destination.clone(), options);
             let point = bind(Path::new(""), &mount.destination);
             mounts.push(MountPoint { typ: Some(mount.kind.clone()), ..point });
-        } else {
+        } else if mount.source.as_deref() != Some("") {
+            // An empty source marks a mount as optional, until the user sets one.
             mounts.push(own_bind(plugin, mount)?);
         }
     }
@@ -108,7 +109,7 @@ fn host_config(Record { config, settings, .. }: &Record) -> HostConfig {
 
 /// A bind of the plugin's config.
 fn own_bind(plugin: &Managed, mount: &Mount) -> Result<MountPoint> {
-    let source = mount.source.as_deref().filter(|source| !source.is_empty());
+    let source = mount.source.as_deref();
     let mut source = PathBuf::from(source.ok_or(Error::invalid("mount source is not specified"))?);
     if source == Path::new(DOCKERS_FOLDER) && !source.exists() {
         source = plugin.folder.with_file_name("");

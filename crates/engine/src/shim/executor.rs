@@ -68,6 +68,7 @@ impl Executor for ContainerExecutor {
         if self.loopback {
             sys::loopback_up().map_err(failed("loopback interface"))?;
         }
+        resize_terminal(spec).map_err(failed("size of the terminal"))?;
         self.cgroup_view.apply().map_err(failed("cgroup mounts"))?;
         self.propagation.apply().map_err(failed("mount propagation"))?;
         if let Some(label) = &self.mount_label {
@@ -96,6 +97,15 @@ fn close_device_folders(spec: &Spec) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Gives the terminal its first size, which libcontainer ignores.
+fn resize_terminal(spec: &Spec) -> io::Result<()> {
+    let Some(size) = spec.process().as_ref().and_then(|process| process.console_size()) else {
+        return Ok(());
+    };
+    let rows = size.height().try_into().map_err(io::Error::other)?;
+    sys::resize(&io::stdin(), rows, size.width().try_into().map_err(io::Error::other)?)
 }
 
 struct Command {

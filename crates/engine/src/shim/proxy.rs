@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -49,7 +49,7 @@ fn take_over(channel: impl AsFd) -> io::Result<(Vec<ProxiedPort>, OwnedFd)> {
 fn parse(text: &str, socket: OwnedFd) -> Option<ProxiedPort> {
     let (address, port) = text.split_once(' ')?;
     let (port, protocol) = parse_port(port).ok()?;
-    Some(ProxiedPort { protocol, socket, to: SocketAddrV4::new(address.parse().ok()?, port) })
+    Some(ProxiedPort { protocol, socket, to: SocketAddr::new(address.parse().ok()?, port) })
 }
 
 /// Runs the proxy of a bundle's container until the container ends.
@@ -115,7 +115,7 @@ mod tests {
         let tcp = TcpListener::bind(anywhere).expect("a port");
         let udp = UdpSocket::bind(anywhere).expect("a port");
         let wanted = [tcp.local_addr(), udp.local_addr()].map(|a| a.expect("an address"));
-        let to = SocketAddrV4::new([172, 17, 0, 2].into(), 80);
+        let to = SocketAddr::new([172, 17, 0, 2].into(), 80);
         let ports = [
             ProxiedPort { protocol: Protocol::Tcp, socket: tcp.into(), to },
             ProxiedPort { protocol: Protocol::Udp, socket: udp.into(), to },

@@ -74,7 +74,10 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         exit_code: 128,
         message: "the container has no process".to_owned(),
     })?;
-    if let Err(failure) = restrict_devices(config, &spec).and_then(|()| limit_block_io(config)) {
+    let limited = restrict_devices(config, &spec)
+        .and_then(|()| limit_block_io(config))
+        .and_then(|()| disable_oom_killer(config, &spec));
+    if let Err(failure) = limited {
         let _ = container.delete(true);
         return Err(failure);
     }
@@ -100,6 +103,15 @@ fn restrict_devices(config: &ShimConfig, spec: &Spec) -> Result<(), Failure> {
 fn limit_block_io(config: &ShimConfig) -> Result<(), Failure> {
     let Some(limits) = &config.block_io else { return Ok(()) };
     limits.apply().map_err(|e| internal("limiting block I/O", e))
+}
+
+/// Applies `--oom-kill-disable`, which libcontainer ignores. Only cgroups of version 1 have it.
+fn disable_oom_killer(config: &ShimConfig, spec: &Spec) -> Result<(), Failure> {
+    let resources = spec.linux().as_ref().and_then(|linux| linux.resources().as_ref());
+    let memory = resources.and_then(|resources| resources.memory().as_ref());
+    let is_wanted = memory.and_then(|memory| memory.disable_oom_killer()) == Some(true);
+    let Some(control) = config.oom_path.as_ref().filter(|_| is_wanted) else { return Ok(()) };
+    fs::write(control, "1").map_err(|e| internal("disabling the OOM killer", e))
 }
 
 /// Creates and starts the container in the current directory with an OCI runtime's command line.

@@ -39,6 +39,8 @@ pub(crate) struct SpecInput<'a> {
     /// For external runtimes; our own executor installs a compiled program.
     pub(crate) seccomp: Option<LinuxSeccomp>,
     pub(crate) no_new_privileges: bool,
+    /// Whether the container may change its cgroups without being privileged.
+    pub(crate) writable_cgroups: bool,
     /// The name of the AppArmor profile, if the kernel has AppArmor.
     pub(crate) apparmor: Option<String>,
 }

@@ -46,6 +46,7 @@ pub(crate) enum MountSource {
 pub(super) struct DefaultMounts<'a> {
     pub(super) shm_size_bytes: i64,
     pub(super) privileged: bool,
+    pub(super) writable_cgroups: bool,
     /// The container's cgroup in each hierarchy of version 1, by name. If this is empty, the runtime mounts the
     /// cgroups.
     pub(super) cgroup_views: &'a [(String, PathBuf)],
@@ -112,7 +113,8 @@ fn kernel_mounts(defaults: &DefaultMounts<'_>) -> Result<Vec<Mount>> {
     for (destination, kind, source, options) in table {
         all.push(entry(Path::new(destination), kind, Path::new(source), &options)?);
     }
-    all.extend(cgroup_mounts(defaults.cgroup_views, sys_mode)?);
+    let cgroup_mode = if defaults.writable_cgroups { "rw" } else { sys_mode };
+    all.extend(cgroup_mounts(defaults.cgroup_views, cgroup_mode)?);
     let shm = Path::new("/dev/shm");
     match defaults.ipc_mode {
         "none" => {}

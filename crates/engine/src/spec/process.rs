@@ -2,8 +2,8 @@
 
 use bollard_stubs::models::ContainerConfig;
 use oci_spec::runtime::{
-    Capabilities, LinuxCapabilities, LinuxCapabilitiesBuilder, Process, ProcessBuilder, User,
-    UserBuilder,
+    Box as ConsoleSize, BoxBuilder, Capabilities, LinuxCapabilities, LinuxCapabilitiesBuilder,
+    Process, ProcessBuilder, User, UserBuilder,
 };
 
 use super::built::built;
@@ -35,9 +35,25 @@ pub(super) fn process(input: &SpecInput<'_>) -> Result<Process> {
     if !input.no_new_privileges {
         process.set_no_new_privileges(None);
     }
+    if input.config.tty == Some(true) {
+        process.set_console_size(console_size(terminal_size(input.host.console_size.as_deref()))?);
+    }
     process.set_apparmor_profile(input.apparmor.clone());
     process.set_capabilities(input.capabilities.map(capability_sets).transpose()?);
     Ok(process)
+}
+
+/// The rows and columns of the API's `ConsoleSize`; `None` unless both are set, and fit a terminal.
+pub(crate) fn terminal_size<T: Copy + TryInto<u16>>(size: Option<&[T]>) -> Option<(u16, u16)> {
+    let &[rows, columns] = size? else { return None };
+    let size = (rows.try_into().ok()?, columns.try_into().ok()?);
+    (size != (0, 0)).then_some(size)
+}
+
+/// Rows and columns, as a specification has them.
+pub(crate) fn console_size(size: Option<(u16, u16)>) -> Result<Option<ConsoleSize>> {
+    let Some((rows, columns)) = size else { return Ok(None) };
+    built(BoxBuilder::default().height(rows).width(columns).build()).map(Some)
 }
 
 /// The IDs of a process.

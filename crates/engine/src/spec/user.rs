@@ -4,6 +4,8 @@
 //! Mirrors moby's `daemon/oci_linux.go` (`getUser`) and its user library's messages. The caller finds the files and
 //! reads them inside the container's root.
 
+use std::collections::HashSet;
+
 use crate::error::{Error, Result};
 
 /// The greatest ID that Docker accepts. For the kernel, 4294967295 means "do not change", which would keep root's.
@@ -54,6 +56,8 @@ pub(crate) fn resolve(
     if !additional_gids.contains(&gid) {
         additional_gids.insert(0, gid);
     }
+    let mut seen = HashSet::new();
+    additional_gids.retain(|gid| seen.insert(*gid));
     let home = if home.is_empty() { "/".to_owned() } else { home };
     let additional_gids = additional_gids.into_iter().map(id).collect::<Result<_>>()?;
     Ok(ProcessUser { uid: id(uid)?, gid: id(gid)?, additional_gids, home })

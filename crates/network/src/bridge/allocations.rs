@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex};
 
@@ -14,6 +14,7 @@ use crate::ports::{PortError, PortTable};
 use crate::proxy::{self, ProxiedPort};
 use crate::{Error, MacAddress, PortMapping, PortRequest, Protocol, Result};
 
+use super::publication::{Method, Publication};
 use super::state::Record;
 use super::{AttachRequest, Attachment, BridgeConfig, Ipv6Attachment, lock};
 
@@ -22,8 +23,13 @@ const CONTAINER_INTERFACE: &str = "eth0";
 
 #[derive(Debug)]
 pub(super) struct Allocations {
-    subnet: Ipv4Net,
+    /// The bridge's own address and its subnet; none if it has no IPv4.
+    subnet: Option<Ipv4Net>,
     addresses: Ipam,
+    /// Unspecified if containers have none.
+    gateway: Ipv4Addr,
+    gateway_v6: Ipv6Addr,
+    publication: Publication,
     lowest_first: bool,
     /// The bridge's own IPv6 address, and the pool of its subnet.
     ipv6: Option<(Ipv6Net, Ipam<Ipv6Addr>)>,
@@ -46,8 +52,8 @@ struct Endpoint {
 struct Sockets {
     /// Sockets that are never read: packets for these ports are translated before they arrive there.
     translated: Vec<OwnedFd>,
-    /// The sockets on IPv6, in the order of the attachment, until the container's proxy gets them.
-    proxied: Vec<OwnedFd>,
+    /// The sockets for the container's proxy, until it gets them.
+    proxied: Vec<(PortMapping<IpAddr>, OwnedFd)>,
 }
 
 /// The ports of a container that is being connected.
@@ -59,16 +65,15 @@ struct Published {
 }
 
 impl Published {
-    fn add(&mut self, mapping: &PortMapping<IpAddr>, socket: Option<OwnedFd>) {
+    fn add(&mut self, mapping: PortMapping<IpAddr>, socket: Option<OwnedFd>, how: Publication) {
         match mapping.host_ip {
-            IpAddr::V4(address) => {
-                self.ports.push(mapping.on(address));
-                self.sockets.translated.extend(socket);
-            }
-            IpAddr::V6(address) => {
-                self.ports_v6.push(mapping.on(address));
-                self.sockets.proxied.extend(socket);
-            }
+            IpAddr::V4(address) => self.ports.push(mapping.on(address)),
+            IpAddr::V6(address) => self.ports_v6.push(mapping.on(address)),
+        }
+        if how.is_proxied(&mapping) {
+            self.sockets.proxied.extend(socket.map(|socket| (mapping, socket)));
+        } else {
+            self.sockets.translated.extend(socket);
         }
     }
 }
@@ -77,7 +82,10 @@ impl Allocations {
     /// Starts empty or with the recorded allocations, except those that no longer fit the subnet.
     pub(super) fn new(config: &BridgeConfig, subnet: Ipv4Net, recorded: Option<Record>) -> Self {
         let mut allocations = Self {
-            subnet,
+            subnet: config.has_ipv4.then_some(subnet),
+            gateway: subnet.addr(),
+            gateway_v6: config.ipv6.map_or(Ipv6Addr::UNSPECIFIED, |own| own.addr()),
+            publication: Publication::of(config),
             addresses: Ipam::new(subnet, subnet.addr())
                 .restricted(&config.ranges, &config.reserved),
             lowest_first: config.lowest_first,
@@ -89,6 +97,14 @@ impl Allocations {
             generation: 1,
             changed_udp_ports: BTreeSet::new(),
         };
+        if !config.has_gateway_v4() {
+            allocations.addresses.release(subnet.addr());
+            allocations.gateway = Ipv4Addr::UNSPECIFIED;
+        }
+        if let Some((own, pool)) = allocations.ipv6.as_mut().filter(|_| !config.has_gateway_v6()) {
+            pool.release(own.addr());
+            allocations.gateway_v6 = Ipv6Addr::UNSPECIFIED;
+        }
         if let Some(record) = recorded {
             allocations.addresses.set_cursor(record.cursor);
             for (container_id, attachment) in record.endpoints {
@@ -107,13 +123,16 @@ impl Allocations {
         }
         let endpoint_id = new_endpoint_id();
         let ipv4 = self.plan_address(request.ipv4)?;
-        let ipv6 =
-            self.plan_address_v6(request.ipv6).inspect_err(|_| self.addresses.release(ipv4))?;
+        let mut ipv6 = None;
+        if !request.is_without_ipv6 {
+            let planned = self.plan_address_v6(request.ipv6);
+            ipv6 = planned.inspect_err(|_| self.addresses.release(ipv4))?;
+        }
         let attachment = Attachment {
             ipv4,
-            prefix_len: self.subnet.prefix_len(),
-            gateway: self.subnet.addr(),
-            mac: request.mac.unwrap_or_else(|| MacAddress::from_ipv4(ipv4)),
+            prefix_len: self.subnet.map_or(0, |subnet| subnet.prefix_len()),
+            gateway: self.gateway,
+            mac: request.mac.unwrap_or_else(|| MacAddress::for_endpoint(ipv4)),
             interface: request.interface.clone().unwrap_or_else(|| CONTAINER_INTERFACE.into()),
             // A link's name has at most 15 characters.
             host_interface: format!("veth{}", &endpoint_id[..11]),
@@ -184,24 +203,25 @@ impl Allocations {
         self.generation += 1;
     }
 
-    /// Returns the sockets of a container's ports on IPv6, for its proxy. Another call opens new ones, for which the
+    /// Returns the sockets of the ports that a container's proxy serves. Another call opens new ones, for which the
     /// previous ones must be closed. A port that can't be opened again only causes a warning, since the container is
     /// running.
     pub(super) fn take_proxied(&mut self, container_id: &str) -> Vec<ProxiedPort> {
         let Some(endpoint) = self.endpoints.get_mut(container_id) else { return Vec::new() };
         let attachment = &endpoint.attachment;
-        let planned = std::mem::take(&mut endpoint.sockets.proxied);
-        let mut sockets: Vec<Option<OwnedFd>> = planned.into_iter().map(Some).collect();
+        let mut sockets = std::mem::take(&mut endpoint.sockets.proxied);
         if sockets.is_empty() {
-            sockets.extend(attachment.ports_v6.iter().map(|port| {
-                let address = SocketAddr::new(port.host_ip.into(), port.host_port);
-                reserve_again(container_id, address, port.protocol)
-            }));
+            for port in attachment.published().iter().filter(|it| self.publication.is_proxied(it)) {
+                let socket = reserve_again(container_id, port, self.publication);
+                sockets.extend(socket.map(|socket| (*port, socket)));
+            }
         }
-        let ports = attachment.ports_v6.iter().zip(sockets);
-        let ports = ports.filter_map(|(port, socket)| {
-            let to = SocketAddrV4::new(attachment.ipv4, port.container_port);
-            Some(ProxiedPort { protocol: port.protocol, socket: socket?, to })
+        // More programs listen on IPv4 than on IPv6.
+        let Some(&address) = attachment.addresses().first() else { return Vec::new() };
+        let ports = sockets.into_iter().map(|(port, socket)| ProxiedPort {
+            protocol: port.protocol,
+            socket,
+            to: SocketAddr::new(address, port.container_port),
         });
         ports.collect()
     }
@@ -230,12 +250,23 @@ impl Allocations {
         attachments.flat_map(|a| a.ports.iter().map(|port| (*port, a.ipv4))).collect()
     }
 
+    /// The ports on IPv6 of the containers that have such an address, with that address.
+    pub(super) fn published_v6(&self) -> Vec<(PortMapping<Ipv6Addr>, Ipv6Addr)> {
+        let mut published = Vec::new();
+        for Endpoint { attachment, .. } in self.endpoints.values() {
+            let Some(ipv6) = attachment.ipv6 else { continue };
+            published.extend(attachment.ports_v6.iter().map(|port| (*port, ipv6.address.addr())));
+        }
+        published
+    }
+
     pub(super) fn record(&self, subnet: Ipv4Net) -> Record {
         Record::new(subnet, self.addresses.cursor(), self.attachments())
     }
 
     fn plan_address(&mut self, requested: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
         match requested {
+            _ if self.subnet.is_none() => Ok(Ipv4Addr::UNSPECIFIED),
             Some(address) => self.addresses.reserve(address).map(|()| address),
             None if self.lowest_first => self.addresses.allocate_lowest(),
             None => self.addresses.allocate(),
@@ -249,7 +280,7 @@ impl Allocations {
             None => pool.allocate_lowest()?,
         };
         let address = Ipv6Net::new_assert(address, own.prefix_len());
-        Ok(Some(Ipv6Attachment { address, gateway: own.addr() }))
+        Ok(Some(Ipv6Attachment { address, gateway: self.gateway_v6 }))
     }
 
     /// Allocates all of the ports, or none.
@@ -257,20 +288,30 @@ impl Allocations {
         let mut published = Published::default();
         let has_ipv6 = !ports.is_empty() && proxy::is_ipv6_available();
         for port in ports {
-            let allocated = lock(&self.ports).allocate(port, has_ipv6, reserve);
-            match allocated {
-                Ok(allocated) => {
-                    allocated.into_iter().for_each(|(mapping, socket)| {
-                        published.add(&mapping, socket);
-                    });
-                }
-                Err(error) => {
-                    self.release(&published.ports, &published.ports_v6);
-                    return Err(error);
-                }
+            if let Err(error) = self.plan_port(port, has_ipv6, &mut published) {
+                self.release(&published.ports, &published.ports_v6);
+                return Err(error);
             }
         }
         Ok(published)
+    }
+
+    fn plan_port(
+        &self,
+        port: &PortRequest,
+        has_ipv6: bool,
+        published: &mut Published,
+    ) -> std::result::Result<(), PortError> {
+        let how = self.publication;
+        let parts = how.divide(port, has_ipv6)?;
+        if let Some(request) = parts.on_host {
+            let bind = |address, protocol| reserve(address, protocol, how);
+            for (mapping, socket) in lock(&self.ports).allocate(&request, has_ipv6, bind)? {
+                published.add(mapping, socket, how);
+            }
+        }
+        parts.routed.into_iter().for_each(|mapping| published.add(mapping, None, how));
+        Ok(())
     }
 
     fn release(&mut self, ports: &[PortMapping], ports_v6: &[PortMapping<Ipv6Addr>]) {
@@ -281,7 +322,9 @@ impl Allocations {
     /// Restores an endpoint from before a restart. Its container is running, so what can't be restored only causes a
     /// warning.
     fn adopt(&mut self, container_id: &str, attachment: Attachment) {
-        if let Err(error) = self.addresses.reserve(attachment.ipv4) {
+        if attachment.has_ipv4()
+            && let Err(error) = self.addresses.reserve(attachment.ipv4)
+        {
             tracing::warn!(container.id = container_id, %error, "can't restore an endpoint from before the restart");
             return;
         }
@@ -291,13 +334,13 @@ impl Allocations {
             tracing::warn!(container.id = container_id, %error, "can't restore an IPv6 address from before the restart");
         }
         let mut sockets = Sockets::default();
-        for port in &attachment.ports {
+        for port in attachment.published().iter().filter(|port| !port.is_routed()) {
             lock(&self.ports).take(port);
-            let address = SocketAddr::new(port.host_ip.into(), port.host_port);
-            sockets.translated.extend(reserve_again(container_id, address, port.protocol));
+            // The container's proxy has the sockets of its ports.
+            if !self.publication.is_proxied(port) {
+                sockets.translated.extend(reserve_again(container_id, port, self.publication));
+            }
         }
-        // The container's proxy has the sockets of these.
-        attachment.ports_v6.iter().for_each(|port| lock(&self.ports).take(port));
         self.insert(container_id, attachment, sockets);
     }
 
@@ -309,7 +352,7 @@ impl Allocations {
     fn note_change(&mut self, attachment: &Attachment) {
         let udp = attachment.ports.iter().filter(|port| port.protocol == Protocol::Udp);
         self.changed_udp_ports.extend(udp.map(|port| port.host_port));
-        if !attachment.ports.is_empty() {
+        if !attachment.ports.is_empty() || !attachment.ports_v6.is_empty() {
             self.generation += 1;
         }
     }
@@ -322,8 +365,17 @@ fn log_dropped(attachment: Option<Attachment>) {
 }
 
 /// Reserves a port with the kernel, so that no other program gets it. Returns none if only the port table protects it.
-fn reserve(address: SocketAddr, protocol: Protocol) -> io::Result<Option<OwnedFd>> {
+fn reserve(
+    address: SocketAddr,
+    protocol: Protocol,
+    how: Publication,
+) -> io::Result<Option<OwnedFd>> {
     Ok(match (address, protocol) {
+        // The proxy's code for datagrams uses IPv6 sockets, which serve IPv4 at its mapped addresses.
+        (SocketAddr::V4(address), Protocol::Udp | Protocol::Sctp) if how.v4 == Method::Proxied => {
+            let mapped = SocketAddrV6::new(address.ip().to_ipv6_mapped(), address.port(), 0, 0);
+            Some(proxy::listen(mapped, protocol)?)
+        }
         (SocketAddr::V6(address), _) => Some(proxy::listen(address, protocol)?),
         (SocketAddr::V4(_), Protocol::Tcp) => Some(TcpListener::bind(address)?.into()),
         (SocketAddr::V4(_), Protocol::Udp) => Some(UdpSocket::bind(address)?.into()),
@@ -332,8 +384,14 @@ fn reserve(address: SocketAddr, protocol: Protocol) -> io::Result<Option<OwnedFd
 }
 
 /// Reserves a port again for a container that is already running.
-fn reserve_again(container_id: &str, address: SocketAddr, protocol: Protocol) -> Option<OwnedFd> {
-    reserve(address, protocol).unwrap_or_else(|error| {
+fn reserve_again(
+    container_id: &str,
+    port: &PortMapping<IpAddr>,
+    how: Publication,
+) -> Option<OwnedFd> {
+    let address = SocketAddr::new(port.host_ip, port.host_port);
+    let protocol = port.protocol;
+    reserve(address, protocol, how).unwrap_or_else(|error| {
         tracing::warn!(container.id = container_id, %address, %protocol, %error, "another program took a published port");
         None
     })

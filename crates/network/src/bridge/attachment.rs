@@ -28,6 +28,8 @@ pub struct AttachRequest {
     pub interface: Option<String>,
     /// Whether the container's default route for IPv4 stays as it is.
     pub is_secondary: bool,
+    /// Whether the container has turned IPv6 off, and so gets no such address.
+    pub is_without_ipv6: bool,
     /// The requested Ethernet address, if any.
     pub mac: Option<MacAddress>,
     /// Ports to publish.
@@ -39,7 +41,7 @@ pub struct AttachRequest {
 pub struct Attachment {
     /// The endpoint's ID, 64 hexadecimal digits.
     pub endpoint_id: String,
-    /// The container's address.
+    /// The container's address; unspecified if the network has no IPv4.
     pub ipv4: Ipv4Addr,
     /// The length of the subnet's prefix.
     pub prefix_len: u8,
@@ -51,7 +53,7 @@ pub struct Attachment {
     pub interface: String,
     /// The name of the interface's other end, on the host.
     pub host_interface: String,
-    /// The ports published on IPv4, which the kernel translates.
+    /// The ports published on IPv4, which the kernel translates. A host port of 0 means that the port is routed.
     pub ports: Vec<PortMapping>,
     /// The ports published on IPv6, which the container's proxy serves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -71,8 +73,26 @@ pub struct Ipv6Attachment {
 }
 
 impl Attachment {
+    /// Whether the container has an IPv4 address here.
+    pub fn has_ipv4(&self) -> bool {
+        !self.ipv4.is_unspecified()
+    }
+
+    /// Makes this the default route for IPv6, if it has IPv6, through a connection in the container's namespace.
+    pub fn add_default_route_v6(&self, netlink: &mut crate::netlink::Netlink) -> crate::Result<()> {
+        let Some(ipv6) = self.ipv6 else { return Ok(()) };
+        let index = netlink.link_index(&self.interface)?;
+        if ipv6.gateway.is_unspecified() {
+            return netlink.add_default_route_on(index, true);
+        }
+        netlink.add_default_route_v6(index, ipv6.gateway)
+    }
+
     /// Makes this the default route for IPv4, through a connection in the container's namespace.
     pub fn add_default_route(&self, netlink: &mut crate::netlink::Netlink) -> crate::Result<()> {
+        if !self.has_ipv4() {
+            return Ok(());
+        }
         if !self.gateway.is_unspecified() {
             return netlink.add_default_route(self.gateway);
         }
@@ -83,7 +103,7 @@ impl Attachment {
     /// The container's addresses, IPv4 first.
     pub fn addresses(&self) -> Vec<IpAddr> {
         let ipv6 = self.ipv6.map(|ipv6| ipv6.address.addr().into());
-        std::iter::once(self.ipv4.into()).chain(ipv6).collect()
+        self.has_ipv4().then_some(self.ipv4.into()).into_iter().chain(ipv6).collect()
     }
 
     /// All published ports. Those of one container port are in Docker's order: by host port from the highest down, so

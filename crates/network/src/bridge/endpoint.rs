@@ -83,7 +83,7 @@ fn create_pair(
     netlink.set_bridge_port(index, true, port.isolated)
 }
 
-/// Configures a container's link, in its namespace.
+/// Configures a container's link, in its namespace. The default route for IPv6 is left to the caller.
 pub(crate) fn set_up_inside(
     is_internal: bool,
     request: &AttachRequest,
@@ -102,7 +102,9 @@ pub(crate) fn set_up_inside(
     sysctl::set(&format!("ipv4/conf/{name}/arp_notify"), "1")?;
     let mut netlink = Netlink::open()?;
     let index = netlink.link_index(name)?;
-    netlink.add_address(index, Ipv4Net::new_assert(attachment.ipv4, attachment.prefix_len))?;
+    if attachment.has_ipv4() {
+        netlink.add_address(index, Ipv4Net::new_assert(attachment.ipv4, attachment.prefix_len))?;
+    }
     netlink.link_up(index)?;
     for address in &request.link_local {
         match *address {
@@ -114,11 +116,6 @@ pub(crate) fn set_up_inside(
     }
     if let Some(ipv6) = attachment.ipv6 {
         netlink.add_address_v6(index, ipv6.address)?;
-        if !is_internal && ipv6.gateway.is_unspecified() {
-            netlink.add_default_route_on(index, true)?;
-        } else if !is_internal {
-            netlink.add_default_route_v6(index, ipv6.gateway)?;
-        }
     }
     if is_internal || request.is_secondary {
         return Ok(());

@@ -10,12 +10,12 @@ use crate::firewall::forwarding::{self, IpVersion};
 use crate::netlink::{Netlink, link_kind};
 use crate::{Error, MacAddress, Result, subnet, sysctl};
 
-use super::config::BridgeConfig;
+use super::{BridgeConfig, GatewayMode};
 
 /// Creates the bridge or takes it over; returns its index, and its address with the subnet's prefix.
 ///
 /// The subnet is the configured one, or else that of an existing bridge, or else the one in the state file if it is
-/// still free, or else the first free one.
+/// still free, or else the first free one. A bridge without IPv4 gets 0.0.0.0/0, which nothing uses.
 pub(super) fn ensure(
     netlink: &mut Netlink,
     config: &BridgeConfig,
@@ -29,23 +29,31 @@ pub(super) fn ensure(
         Some(link) => addresses_of(netlink, link.header.index)?,
         None => Vec::new(),
     };
-    let subnet = match config.bip.or_else(|| present.first().copied()) {
-        Some(subnet) => subnet,
-        None => choose(netlink, recorded, &[], &config.pools)?,
-    };
-    let subnet = subnet::gateway(subnet).ok_or(Error::SubnetTooSmall(subnet))?;
+    let mut subnet = Ipv4Net::default();
+    if config.has_ipv4 {
+        let chosen = match config.bip.or_else(|| present.first().copied()) {
+            Some(subnet) => subnet,
+            None => choose(netlink, recorded, &[], &config.pools)?,
+        };
+        subnet = subnet::gateway(chosen).ok_or(Error::SubnetTooSmall(chosen))?;
+    }
     let index = match existing {
         Some(link) => link.header.index,
         None => create(netlink, config, subnet.addr())?,
     };
-    for other in present.iter().filter(|address| **address != subnet) {
-        netlink.delete_address(index, *other)?;
+    if config.has_address_v4() {
+        for other in present.iter().filter(|other| **other != subnet && !config.keeps_addresses) {
+            netlink.delete_address(index, *other)?;
+        }
+        netlink.add_address(index, subnet)?;
     }
-    netlink.add_address(index, subnet)?;
     let name = &config.name;
     // A container must not become the host's router by sending router advertisements.
     sysctl::set_if_present(&format!("ipv6/conf/{name}/accept_ra"), "0")?;
-    if let Some(address) = config.ipv6 {
+    if config.mode_v6 == GatewayMode::Isolated {
+        // Containers would reach the host at the bridge's link-local address.
+        sysctl::set_if_present(&format!("ipv6/conf/{name}/disable_ipv6"), "1")?;
+    } else if let Some(address) = config.ipv6 {
         sysctl::set(&format!("ipv6/conf/{name}/accept_dad"), "0")?;
         sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
         netlink.add_address_v6(index, address)?;
@@ -62,10 +70,12 @@ pub(super) fn allow_forwarding(config: &BridgeConfig) -> Result<()> {
     if config.ip_forward && config.ipv6.is_some() {
         forwarding::enable(IpVersion::V6)?;
     }
-    if config.ip_forward {
+    if config.ip_forward && config.has_ipv4 {
         forwarding::enable(IpVersion::V4)?;
     }
-    sysctl::set(&format!("ipv4/conf/{}/route_localnet", config.name), "1")
+    // Only the packet rules keep containers from the host's loopback.
+    let routes_loopback = if config.has_rules && config.has_ipv4 { "1" } else { "0" };
+    sysctl::set(&format!("ipv4/conf/{}/route_localnet", config.name), routes_loopback)
 }
 
 /// Makes the bridge's frames pass the packet rules, whatever the host's setting is. Returns false if the kernel has not
@@ -83,7 +93,7 @@ pub fn free_subnet(taken: &[Ipv4Net], pools: &[(IpNet, u8)]) -> Result<Ipv4Net> 
 }
 
 fn create(netlink: &mut Netlink, config: &BridgeConfig, address: Ipv4Addr) -> Result<u32> {
-    netlink.add_bridge(&config.name, MacAddress::from_ipv4(address), config.mtu)?;
+    netlink.add_bridge(&config.name, MacAddress::for_endpoint(address), config.mtu)?;
     match netlink.link_by_name(&config.name)? {
         Some(link) => Ok(link.header.index),
         None => Err(Error::NotABridge(config.name.clone())),

@@ -22,7 +22,7 @@ impl Bridge {
     pub(super) async fn load_rules(&self) -> Result<()> {
         let wanted = self.allocations().generation();
         let mut loaded = self.inner.rules_loaded.lock().await;
-        if *loaded < wanted {
+        if *loaded < wanted && self.inner.config.has_rules {
             let inner = self.inner.clone();
             *loaded = blocking(move || inner.load_rules()).await?;
         }
@@ -32,6 +32,14 @@ impl Bridge {
     /// Keeps the rules in place, and other firewalls open, for as long as the bridge is open.
     pub(super) async fn keep_rules(self) -> Result<Self> {
         blocking(move || {
+            if !self.inner.config.has_rules {
+                // An earlier daemon may have had them.
+                firewall::remove(self.name())?;
+                return match nft::delete(self.name(), self.inner.config.ipv6.is_some()) {
+                    Ok(()) | Err(crate::Error::NftMissing) => Ok(self),
+                    Err(error) => Err(error),
+                };
+            }
             let (inner, table) = (self.inner.clone(), nft::table(self.name()));
             let mut tables = vec![(Family::Ip, table.as_str())];
             tables.extend(inner.config.ipv6.map(|_| (Family::Ip6, table.as_str())));
@@ -78,7 +86,12 @@ impl Inner {
     fn rules(&self, allocations: &Allocations) -> Rules {
         Rules {
             bridge: self.config.name.clone(),
-            subnet: self.subnet,
+            subnet: self.config.has_ipv4.then_some(self.subnet),
+            mode_v4: self.config.mode_v4,
+            mode_v6: self.config.mode_v6,
+            direct_access: self.config.direct_access.clone(),
+            outgoing_addresses: self.config.outgoing_addresses.clone(),
+            published_v6: allocations.published_v6(),
             subnet_v6: self.config.ipv6,
             internal: self.config.internal,
             icc: self.config.icc,

@@ -133,7 +133,7 @@ impl Netlink {
             false => RouteMessageBuilder::<Ipv4Addr>::new().output_interface(index).build(),
             true => {
                 let route = RouteMessageBuilder::<Ipv6Addr>::new().output_interface(index);
-                route.priority(DEFAULT_METRIC_V6.saturating_add(index)).build()
+                route.priority(DEFAULT_METRIC_V6).build()
             }
         };
         self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {

@@ -22,7 +22,7 @@ pub(crate) fn is_ipv6_available() -> bool {
     UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
-/// Opens a port on IPv6 only, so that the same port on IPv4 remains independent.
+/// Opens a port on IPv6 only, so that the same port on IPv4 remains independent. A mapped address opens it on IPv4 only.
 pub(crate) fn listen(address: SocketAddrV6, protocol: Protocol) -> io::Result<OwnedFd> {
     let kind = match protocol {
         Protocol::Tcp => SockType::Stream,
@@ -31,7 +31,7 @@ pub(crate) fn listen(address: SocketAddrV6, protocol: Protocol) -> io::Result<Ow
     };
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let socket = socket(AddressFamily::Inet6, kind, flags, None)?;
-    setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
+    setsockopt(&socket, sockopt::Ipv6V6Only, &address.ip().to_ipv4_mapped().is_none())?;
     if protocol == Protocol::Tcp {
         // Connections of the previous container may still be closing.
         setsockopt(&socket, sockopt::ReuseAddr, &true)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::net::{Shutdown, SocketAddrV4};
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 
 use mio::net::{TcpListener, TcpStream};
@@ -24,7 +24,7 @@ pub(super) struct Relay {
 
 struct Listener {
     socket: TcpListener,
-    to: SocketAddrV4,
+    to: SocketAddr,
 }
 
 struct Connection {
@@ -119,10 +119,10 @@ impl Relay {
 impl Connection {
     fn open(
         mut client: TcpStream,
-        to: SocketAddrV4,
+        to: SocketAddr,
         context: &mut Context,
     ) -> io::Result<(Token, Self)> {
-        let mut container = TcpStream::connect(to.into())?;
+        let mut container = TcpStream::connect(to)?;
         // The writer decides which data is sent together.
         client.set_nodelay(true)?;
         container.set_nodelay(true)?;

@@ -27,7 +27,6 @@ struct Proxy {
 
 impl Proxy {
     fn start(protocol: Protocol, to: SocketAddr, connections_max: usize) -> Self {
-        let SocketAddr::V4(to) = to else { panic!("containers have IPv4") };
         let any = SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, 0, 0, 0);
         let socket = listen(any, protocol).expect("a free port");
         let copy = socket.try_clone().expect("a copy");
@@ -212,7 +211,7 @@ fn inactive_clients_are_replaced() {
         return;
     }
     let server = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind");
-    let SocketAddr::V4(to) = server.local_addr().expect("an address") else { return };
+    let to = server.local_addr().expect("an address");
     let socket = listen(SocketAddrV6::new(Ipv6Addr::LOCALHOST, 0, 0, 0), Protocol::Udp);
     let socket = std::net::UdpSocket::from(socket.expect("a free port"));
     let address = socket.local_addr().expect("an address");

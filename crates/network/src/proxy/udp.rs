@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4, SocketAddrV6};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ pub(super) struct Relay {
 
 struct Port {
     socket: UdpSocket,
-    to: SocketAddrV4,
+    to: SocketAddr,
 }
 
 struct Client {
@@ -128,15 +128,19 @@ impl Relay {
     fn add_client(
         &mut self,
         flow: Flow,
-        to: SocketAddrV4,
+        to: SocketAddr,
         context: &mut Context,
         now: Instant,
     ) -> io::Result<Token> {
         if self.clients.len() >= self.clients_max {
             self.drop_oldest();
         }
-        let mut socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
-        socket.connect(to.into())?;
+        let any = match to {
+            SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+            SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+        };
+        let mut socket = UdpSocket::bind(any)?;
+        socket.connect(to)?;
         let token = context.token();
         context.watch(&mut socket, token, Interest::READABLE)?;
         self.clients.insert(token, Client { flow, socket, last_active: now });

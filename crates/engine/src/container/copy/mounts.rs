@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use super::view::{Layout, Mount};
-use crate::container::mounts::{default_files, skips_copy_up};
+use crate::container::mounts::{IMAGE, default_files, skips_copy_up};
 use crate::container::{Container, Record, mount_options, subpath};
 use crate::engine::Engine;
 use crate::error::Result;
@@ -44,10 +44,13 @@ impl Engine {
                 read_only_below: false,
             });
         }
-        for point in &record.mounts {
+        for (index, point) in record.mounts.iter().enumerate() {
             let destination = PathBuf::from(point.destination.clone().unwrap_or_default());
             let mut source = PathBuf::from(point.source.clone().unwrap_or_default());
             let subpath = mount_options::subpath(record, &destination);
+            if point.typ.as_deref() == Some(IMAGE) {
+                source = self.mount_image(record, index)?;
+            }
             if let Some(name) = &point.name {
                 source = self.mount_volume(name, record.id.as_str())?;
                 // The first start would not fill a volume into which something was copied.

@@ -53,7 +53,7 @@ impl Engine {
         drop(container);
         let verdict = |progress: &Progress| match (progress.running, progress.has_ended()) {
             (true, _) => judge(progress),
-            (false, true) if !progress.is_restarted => Some(Verdict::Ended),
+            (false, true) if !progress.is_restarted() => Some(Verdict::Ended),
             // A restart policy or a user will start it again.
             (false, _) => None,
         };

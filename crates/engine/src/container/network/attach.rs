@@ -6,7 +6,7 @@ use swarm_network::{AttachRequest, netns};
 
 use super::plan::{check_attachable, check_disjoint};
 use super::port_requests::port_requests;
-use super::settings;
+use super::{ipv6, settings};
 use crate::container::sandbox::Sandbox;
 use crate::container::{Container, Record, proxy};
 use crate::engine::Engine;
@@ -74,6 +74,7 @@ impl Engine {
             self.attach_endpoint(record, &name).await?;
             self.apply_endpoint_sysctls(record, &name)?;
         }
+        self.route_ipv6(record)?;
         self.publish_names(record).await?;
         Ok(NetworkNamespace::Path(path))
     }
@@ -122,13 +123,27 @@ impl Engine {
                     .values()
                     .all(|other| settings::interface(other) != Some(interface))
         };
+        let interface = requested
+            .interface
+            .or_else(|| (0..).map(|number| format!("{prefix}{number}")).find(is_free))
+            .unwrap_or_default();
+        if record.sandbox.attachments.values().any(|other| other.interface == interface) {
+            return Err(Error::invalid(format!(
+                "error renaming interface to {interface:?}: file exists: the container has an interface of that name"
+            )));
+        }
+        let is_without_ipv6 = ipv6::is_off_on(record, name, &interface);
+        if is_without_ipv6 && network.definition.disable_ipv4 {
+            return Err(Error::invalid(format!(
+                "network {name} has only IPv6, which a sysctl of the container turns off"
+            )));
+        }
         let request = AttachRequest {
             container_id: record.id.to_string(),
             name: record.name.clone(),
             netns: self.inner.config.netns_path(record.id.as_str()),
-            interface: requested
-                .interface
-                .or_else(|| (0..).map(|number| format!("{prefix}{number}")).find(is_free)),
+            interface: Some(interface),
+            is_without_ipv6,
             is_secondary: !is_gateway,
             ports: if is_gateway {
                 port_requests(record, network.definition.host_binding()?)?

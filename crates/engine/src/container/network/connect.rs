@@ -49,10 +49,12 @@ impl Engine {
             name = self.take_lease(&mut record, &name).await?;
         }
         if is_running && (was_connected || record.sandbox.attachments.contains_key(&name)) {
-            return Err(Error::forbidden(format!(
-                "endpoint with name {} already exists in network {name}",
-                record.name
-            )));
+            let mut message =
+                format!("endpoint with name {} already exists in network {name}", record.name);
+            if record.sandbox.leases.contains_key(&name) {
+                message = format!("{} is already attached to network {name}: {message}", record.id);
+            }
+            return Err(Error::forbidden(message));
         }
         self.change_networks(&container, record, &name).await?;
         if let Some(network) = self.find_network(&name).ok().filter(|_| is_running) {
@@ -153,6 +155,10 @@ impl Engine {
         gateway: Option<String>,
     ) -> Result<()> {
         self.move_gateway(container, record, gateway).await?;
+        // A container may have set a route of its own, which stays while our choice does.
+        if self.choose_gateway_v6(record) != self.choose_gateway_v6(&container.record()) {
+            self.route_ipv6(record)?;
+        }
         self.publish_names(record).await?;
         let saved = container.update(true, |stored| {
             stored.networks.clone_from(&record.networks);

@@ -18,6 +18,13 @@ impl Engine {
             .collect()
     }
 
+    /// The MAC address that the user chose for the network of `--network`.
+    pub fn chosen_mac_address(&self, reference: &str) -> Option<String> {
+        let record = self.container(reference).ok()?.record();
+        let settings = record.networks.get(&self.network_name(&record, record.network_mode()))?;
+        settings.mac_address.clone().filter(|address| !address.is_empty())
+    }
+
     fn endpoint(
         &self,
         record: &Record,
@@ -25,6 +32,11 @@ impl Engine {
         requested: &EndpointSettings,
     ) -> EndpointSettings {
         let mut endpoint = requested.clone();
+        if let Some(service) = service_name(record) {
+            // These are only the way in which a node's own network gets the names of a service.
+            let own = ["", "tasks.", "peers."].map(|prefix| format!("{prefix}{service}"));
+            endpoint.aliases.iter_mut().for_each(|all| all.retain(|alias| !own.contains(alias)));
+        }
         // A container joins its networks at its first start.
         if record.state.status != Status::Created {
             let leased = record.sandbox.leases.get(name).map(|lease| lease.network_id.clone());
@@ -38,7 +50,7 @@ impl Engine {
             endpoint_id: Some(attachment.endpoint_id.clone()),
             gateway: (is_bridge && !attachment.gateway.is_unspecified())
                 .then(|| attachment.gateway.to_string()),
-            ip_address: Some(attachment.ipv4.to_string()),
+            ip_address: attachment.has_ipv4().then(|| attachment.ipv4.to_string()),
             ip_prefix_len: Some(attachment.prefix_len.into()),
             mac_address: Some(attachment.mac.to_string()),
             ipv6_gateway: attachment
@@ -50,4 +62,9 @@ impl Engine {
             ..endpoint
         }
     }
+}
+
+fn service_name(record: &Record) -> Option<&String> {
+    let labels = record.config.labels.as_ref().filter(|_| record.is_task())?;
+    labels.get("com.docker.swarm.service.name")
 }

@@ -34,6 +34,12 @@ pub(super) fn parse(settings: &EndpointSettings) -> Result<Vec<Setting<'_>>> {
     list.into_iter().flat_map(|list| list.split(',')).map(read).collect()
 }
 
+/// Whether the settings turn IPv6 off on the endpoint.
+pub(super) fn disables_ipv6(settings: &EndpointSettings) -> bool {
+    let off = Setting { family: "ipv6", group: "conf", name: "disable_ipv6", value: "1" };
+    parse(settings).is_ok_and(|all| all.contains(&off))
+}
+
 fn setting(text: &str) -> Option<Setting<'_>> {
     let (key, value) = text.split_once('=')?;
     let parts: Vec<&str> = key.split('.').collect();

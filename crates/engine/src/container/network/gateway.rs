@@ -14,13 +14,17 @@ use crate::network::GATEWAY_BRIDGE;
 impl Engine {
     /// Chooses as Docker does: by `--gw-priority`, then networks with IPv6, then by name. But the present gateway wins
     /// a tie of priorities, since a change breaks the container's connections. An overlay network has no gateway, so a
-    /// container without another one gets the gateway bridge.
+    /// container without another one gets the gateway bridge. A network without IPv4 comes last.
     pub(super) fn choose_gateway(&self, record: &Record) -> Option<String> {
         let ranked = record.networks.iter().filter_map(|(name, settings)| {
             let network = self.network_of(record, name).ok()?;
             let is_present = record.sandbox.gateway.as_ref() == Some(name);
-            let rank =
-                (settings.gw_priority.unwrap_or(0), is_present, network.definition.has_ipv6());
+            let rank = (
+                !network.definition.disable_ipv4,
+                settings.gw_priority.unwrap_or(0),
+                is_present,
+                network.definition.has_ipv6(),
+            );
             (network.is_usable() && network.definition.has_gateway())
                 .then_some((rank, Reverse(name)))
         });

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::link_env;
 use super::settings::split_link;
@@ -27,6 +28,14 @@ impl Engine {
         let parent =
             parent.ok_or_else(|| Error::not_found(format!("No such container: {name}")))?;
         parent.update(true, |record| drop(record.links.remove(alias))).map(drop)
+    }
+
+    /// The container that has this name through a link: `PARENT/ALIAS`.
+    pub(crate) fn linked_as(&self, name: &str) -> Option<Arc<Container>> {
+        let (parent, alias) = name.trim_start_matches('/').split_once('/')?;
+        let parent = self.container(parent).ok()?;
+        let id = parent.read(|record| record.links.get(alias).cloned())?;
+        self.container(id.as_str()).ok()
     }
 
     /// Looks up the linked containers of a new record.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use bollard_stubs::models::HostConfig;
+use bollard_stubs::models::{HostConfig, PortBinding};
 use swarm_network::{Attachment, HostPort, PortRequest};
 
 use crate::container::Record;
@@ -22,7 +22,13 @@ pub(super) fn port_requests(
     sorted.sort_by_key(|(port, _)| port.as_str());
     for (port, bindings) in sorted {
         let (container_port, protocol) = parse_port(port)?;
-        for binding in bindings.iter().flatten() {
+        // Docker treats an empty list as one binding that leaves everything open.
+        let any = [PortBinding::default()];
+        let bindings = match bindings.as_deref() {
+            Some([]) => &any,
+            other => other.unwrap_or_default(),
+        };
+        for binding in bindings {
             let host_ip = parse_optional("IP address", binding.host_ip.as_deref())?.or(default_ip);
             let host_port = parse_host_port(binding.host_port.as_deref().unwrap_or_default())?;
             requests.push(PortRequest { container_port, protocol, host_ip, host_port });
@@ -46,6 +52,7 @@ pub(super) fn port_requests(
 /// Makes the requests that leave the host port open ask for the one that the running container has.
 pub(super) fn keep_chosen(requests: &mut [PortRequest], record: &Record) {
     let published = record.sandbox.attachments.values().flat_map(Attachment::published);
+    let published = published.filter(|port| !port.is_routed());
     let mut chosen: BTreeSet<_> =
         published.map(|port| (port.protocol, port.container_port, port.host_port)).collect();
     requests.sort_by_key(|request| !matches!(request.host_port, HostPort::Fixed(_)));
