@@ -111,7 +111,9 @@ impl NetworkFlags {
         for address in present {
             match address {
                 IpNet::V4(address) => present_v4.push(*address),
-                IpNet::V6(address) if address.addr().is_unicast_link_local() => {}
+                // The kernel gives every interface such an address.
+                IpNet::V6(address) if address.addr().segments().starts_with(&[0xfe80, 0, 0, 0]) => {
+                }
                 IpNet::V6(address) => present_v6.push(*address),
             }
         }

@@ -124,7 +124,8 @@ impl Engine {
     /// Checks that the subnets are free, and chooses those that are missing.
     fn complete_subnets(&self, definition: &mut Definition) -> Result<()> {
         if definition.disable_ipv4 {
-            if !definition.has_ipv6() {
+            // On the LAN, a container may get its addresses from a DHCP server.
+            if !definition.has_ipv6() && !definition.is_lan() {
                 return Err(Error::invalid("IPv4 or IPv6 must be enabled"));
             }
             definition.subnets.retain(Subnet::is_ipv6);

@@ -111,8 +111,11 @@ impl Attachment {
     pub fn published(&self) -> Vec<PortMapping<IpAddr>> {
         let ipv4 = self.ports.iter().map(|port| port.on(port.host_ip.into()));
         let ipv6 = self.ports_v6.iter().map(|port| port.on(port.host_ip.into()));
-        let mut published: Vec<_> = ipv4.chain(ipv6).collect();
-        published.sort_by_key(|port| (port.container_port, port.protocol, Reverse(port.host_port)));
+        let mut published: Vec<PortMapping<IpAddr>> = ipv4.chain(ipv6).collect();
+        published.sort_by_key(|port| {
+            let is_first = port.is_routed() && port.host_ip.is_ipv4();
+            (port.container_port, port.protocol, Reverse((is_first, port.host_port)))
+        });
         published
     }
 }

@@ -93,7 +93,9 @@ pub fn free_subnet(taken: &[Ipv4Net], pools: &[(IpNet, u8)]) -> Result<Ipv4Net> 
 }
 
 fn create(netlink: &mut Netlink, config: &BridgeConfig, address: Ipv4Addr) -> Result<u32> {
-    netlink.add_bridge(&config.name, MacAddress::for_endpoint(address), config.mtu)?;
+    // If the bridge does not take the subnet's first address, a container or a router has it, and its Ethernet address.
+    let own = if config.has_address_v4() { address } else { Ipv4Addr::UNSPECIFIED };
+    netlink.add_bridge(&config.name, MacAddress::for_endpoint(own), config.mtu)?;
     match netlink.link_by_name(&config.name)? {
         Some(link) => Ok(link.header.index),
         None => Err(Error::NotABridge(config.name.clone())),
