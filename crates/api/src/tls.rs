@@ -75,7 +75,7 @@ pub fn server_config(
     files: &TlsFiles,
     clients: ClientCertificates,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = swarm_ca::provider();
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Configure)?;
@@ -98,9 +98,8 @@ pub fn server_config(
             builder.with_client_cert_verifier(Arc::new(Pinned::new(pinned, verifier)))
         }
     };
-    let mut config = builder
-        .with_single_cert(certificates(&files.cert)?, private_key(&files.key)?)
-        .map_err(TlsError::Configure)?;
+    let own = swarm_ca::key_pair(certificates(&files.cert)?, private_key(&files.key)?);
+    let mut config = builder.with_cert_resolver(own.map_err(TlsError::Configure)?);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -7,6 +7,8 @@ use rustls::crypto::{
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
+use crate::foreign::restated::key_only;
+
 /// Accepts any server that has the key of the certificate it presents. The connection is encrypted, but the server is
 /// not authenticated.
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms)
+        verify_tls12_signature(message, &key_only(cert), dss, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -48,7 +50,7 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
+        verify_tls13_signature(message, &key_only(cert), dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

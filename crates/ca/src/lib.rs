@@ -17,6 +17,7 @@ mod disk;
 mod error;
 mod external;
 mod files;
+mod foreign;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod grace;
@@ -42,6 +43,7 @@ pub use cipher::{Cipher, SEALED_FORM, SecretKey};
 pub use error::{CaError, rpc_error_text};
 pub use external::{ExternalCa, is_external_url};
 pub use files::CertificateFiles;
+pub use foreign::{ClientCertificates, key_pair, provider};
 pub use grace::{GRACE_MAX, is_expired, remaining_time};
 pub use identity::{CA_NAME, Identity, PeerIdentity, Role};
 pub use key_file::RaftKeys;

@@ -1,9 +1,9 @@
-//! Trusts certificates that are themselves in a file of trusted certificates.
+//! Verifies peers as Go does, which also trusts certificates that are themselves in a file of trusted certificates.
 //!
 //! `openssl req -x509` makes a CA certificate that signs itself, and strictly by RFC 5280 a CA certificate is not a
 //! server certificate. Go accepts such a certificate if the pool of roots contains it, so everything made for Docker
 //! relies on that: a registry's certificate in `certs.d`, or one file for both `--tlscacert` and `--tlscert`. rustls
-//! always refuses it.
+//! always refuses it. `foreign` has the other differences.
 
 use std::sync::Arc;
 
@@ -17,22 +17,28 @@ use rustls::{
     SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
+use webpki::KeyUsage;
+use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension};
 
+use crate::foreign::restated::{Chain, key_only};
 use crate::pem;
 
-/// Checks a peer whose certificate is in the list by its name, validity and purpose. Leaves all others to the inner
-/// verifier.
+/// Checks a peer whose certificate is in the list by its name, validity and purpose, and all others by their chain. The
+/// inner verifier gives the reason for a refusal, and checks the handshake.
 #[derive(Debug)]
 pub struct Pinned<V: ?Sized> {
     list: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
     others: Arc<V>,
 }
 
 impl<V: ?Sized> Pinned<V> {
-    /// Accepts the certificates in `list`, compared byte for byte, as well as those that `others` accepts.
+    /// Accepts the certificates in `list`, compared byte for byte, and those issued by them. `others` must trust the
+    /// same list.
     pub fn new(list: Vec<CertificateDer<'static>>, others: Arc<V>) -> Self {
-        Self { list, others }
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(list.iter().cloned());
+        Self { list, roots: Arc::new(roots), others }
     }
 
     fn has(&self, certificate: &CertificateDer<'_>) -> bool {
@@ -51,8 +57,10 @@ impl Pinned<dyn ServerCertVerifier> {
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, VerifierBuilderError> {
         roots.add_parsable_certificates(list.iter().cloned());
-        let others = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()?;
-        Ok(Self::new(list, others))
+        let roots = Arc::new(roots);
+        let others =
+            WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build()?;
+        Ok(Self { list, roots, others })
     }
 }
 
@@ -89,6 +97,21 @@ fn check(
     Ok(())
 }
 
+/// Whether a wildcard of the certificate covers the name. webpki ignores those right below a top-level domain, such as
+/// `*.internal`.
+fn has_wildcard_for(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+    let ServerName::DnsName(name) = name else { return false };
+    let Some((_, parent)) = name.as_ref().split_once('.') else { return false };
+    let Ok(parsed) = pem::parse(certificate) else { return false };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+    let wildcard = format!("*.{parent}");
+    names
+        .value
+        .general_names
+        .iter()
+        .any(|own| matches!(own, GeneralName::DNSName(own) if own.eq_ignore_ascii_case(&wildcard)))
+}
+
 impl ServerCertVerifier for Pinned<dyn ServerCertVerifier> {
     fn verify_server_cert(
         &self,
@@ -98,18 +121,21 @@ impl ServerCertVerifier for Pinned<dyn ServerCertVerifier> {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.has(end_entity) {
-            let others = &self.others;
-            return others.verify_server_cert(
-                end_entity,
-                intermediates,
+        let chain = Chain::new(end_entity, intermediates);
+        if self.has(end_entity) {
+            check(end_entity, now, |usage| usage.server_auth)?;
+        } else if !chain.is_valid(&self.roots, KeyUsage::server_auth(), now) {
+            return self.others.verify_server_cert(
+                &chain.end_entity,
+                &chain.intermediates,
                 server_name,
                 ocsp_response,
                 now,
             );
         }
-        check(end_entity, now, |usage| usage.server_auth)?;
-        verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        if !has_wildcard_for(end_entity, server_name) {
+            verify_server_name(&ParsedCertificate::try_from(&chain.end_entity)?, server_name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -119,7 +145,7 @@ impl ServerCertVerifier for Pinned<dyn ServerCertVerifier> {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.others.verify_tls12_signature(message, cert, dss)
+        self.others.verify_tls12_signature(message, &key_only(cert), dss)
     }
 
     fn verify_tls13_signature(
@@ -128,7 +154,7 @@ impl ServerCertVerifier for Pinned<dyn ServerCertVerifier> {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.others.verify_tls13_signature(message, cert, dss)
+        self.others.verify_tls13_signature(message, &key_only(cert), dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -155,10 +181,12 @@ impl ClientCertVerifier for Pinned<dyn ClientCertVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !self.has(end_entity) {
-            return self.others.verify_client_cert(end_entity, intermediates, now);
+        let chain = Chain::new(end_entity, intermediates);
+        if self.has(end_entity) {
+            check(end_entity, now, |usage| usage.client_auth)?;
+        } else if !chain.is_valid(&self.roots, KeyUsage::client_auth(), now) {
+            return self.others.verify_client_cert(&chain.end_entity, &chain.intermediates, now);
         }
-        check(end_entity, now, |usage| usage.client_auth)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -168,7 +196,7 @@ impl ClientCertVerifier for Pinned<dyn ClientCertVerifier> {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.others.verify_tls12_signature(message, cert, dss)
+        self.others.verify_tls12_signature(message, &key_only(cert), dss)
     }
 
     fn verify_tls13_signature(
@@ -177,7 +205,7 @@ impl ClientCertVerifier for Pinned<dyn ClientCertVerifier> {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.others.verify_tls13_signature(message, cert, dss)
+        self.others.verify_tls13_signature(message, &key_only(cert), dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -190,13 +218,12 @@ mod tests {
     use std::time::Duration;
 
     use rcgen::{
-        BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa,
-        KeyPair, date_time_ymd,
+        BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
+        ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, NameConstraints, date_time_ymd,
     };
     use rustls::server::WebPkiClientVerifier;
 
     use super::*;
-    use crate::tls::provider;
 
     /// A certificate as `openssl req -x509 -addext subjectAltName=DNS:registry.test` makes it, with changes.
     fn certificate(change: impl FnOnce(&mut CertificateParams)) -> CertificateDer<'static> {
@@ -227,7 +254,7 @@ mod tests {
         let list = vec![listed.clone(), for_clients.clone(), unknown.clone()];
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(list.clone());
-        let provider = Arc::new(provider().clone());
+        let provider = crate::provider();
         let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
         let clients = Pinned::new(list.clone(), clients.build().expect("a verifier"));
         let servers = Pinned::servers(list, RootCertStore::empty(), provider).expect("another");
@@ -240,7 +267,7 @@ mod tests {
             (&listed, "registry.test", after, "Expired", "Expired"),
             (&for_clients, "registry.test", now, "InvalidPurpose", ""),
             (&unknown, "registry.test", now, "UnhandledCritical", "UnhandledCritical"),
-            (&other, "registry.test", now, "CaUsedAsEndEntity", "CaUsedAsEndEntity"),
+            (&other, "registry.test", now, "BadSignature", "BadSignature"),
         ] {
             let name = ServerName::try_from(name).expect("a name");
             let said = servers.verify_server_cert(certificate, &[], &name, &[], moment(time));
@@ -252,5 +279,92 @@ mod tests {
                 said.map(|_| ()).map_or_else(|error| format!("{error:?}"), |()| String::new());
             assert!(said.contains(client) && said.is_empty() == client.is_empty(), "{said}");
         }
+    }
+
+    /// The parameters of an authority.
+    fn authority(name: &str) -> CertificateParams {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params
+    }
+
+    /// Whether a server is accepted whose certificate has `CA:TRUE`, and comes from an intermediate authority.
+    fn is_accepted(
+        change_intermediate: fn(&mut CertificateParams),
+        change_server: fn(&mut CertificateParams),
+    ) -> bool {
+        let key = || KeyPair::generate().expect("a key");
+        let root = CertifiedIssuer::self_signed(authority("root"), key()).expect("a root");
+        let mut intermediate = authority("intermediate");
+        change_intermediate(&mut intermediate);
+        let intermediate = CertifiedIssuer::signed_by(intermediate, key(), &root).expect("signed");
+        let mut server = authority("server");
+        name(&mut server, "registry.test");
+        change_server(&mut server);
+        let server = server.signed_by(&key(), &intermediate).expect("signed");
+        let list = vec![root.der().clone()];
+        let servers = Pinned::servers(list, RootCertStore::empty(), crate::provider());
+        let servers = servers.expect("a verifier");
+        let name = ServerName::try_from("registry.test").expect("a name");
+        let chain = [intermediate.der().clone()];
+        let now = moment(1_780_000_000);
+
+        // A change in a part that is dropped before webpki sees the certificate must break its signature too.
+        let mut changed = server.der().to_vec();
+        let constraints = changed.windows(6).position(|it| it == [0x55, 0x1d, 19, 1, 1, 0xff]);
+        changed[constraints.expect("basic constraints") + 5] = 0;
+        assert!(servers.verify_server_cert(&changed.into(), &chain, &name, &[], now).is_err());
+
+        servers.verify_server_cert(server.der(), &chain, &name, &[], now).is_ok()
+    }
+
+    fn name(params: &mut CertificateParams, name: &str) {
+        let named = CertificateParams::new(vec![name.to_owned()]).expect("a name");
+        params.subject_alt_names = named.subject_alt_names;
+    }
+
+    fn purpose(params: &mut CertificateParams, purpose: ExtendedKeyUsagePurpose) {
+        params.extended_key_usages = vec![purpose];
+    }
+
+    fn critical(params: &mut CertificateParams, id: &[u64]) {
+        // A list with the policy 1.2.3.
+        let value = vec![0x30, 6, 0x30, 4, 6, 2, 0x2a, 3];
+        let mut extension = CustomExtension::from_oid_content(id, value);
+        extension.set_criticality(true);
+        params.custom_extensions = vec![extension];
+    }
+
+    fn only_for_another_name(params: &mut CertificateParams) {
+        let permitted_subtrees = vec![GeneralSubtree::DnsName("else.test".to_owned())];
+        params.name_constraints =
+            Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    }
+
+    #[test]
+    fn chains_that_go_accepts_are_accepted() {
+        assert!(is_accepted(|_| {}, |_| {}));
+        assert!(is_accepted(|_| {}, |it| name(it, "*.test")));
+        assert!(is_accepted(|_| {}, |it| purpose(it, ExtendedKeyUsagePurpose::Any)));
+        assert!(is_accepted(|it| purpose(it, ExtendedKeyUsagePurpose::Any), |_| {}));
+        assert!(is_accepted(
+            |it| critical(it, &[2, 5, 29, 32]),
+            |it| critical(it, &[2, 5, 29, 32])
+        ));
+    }
+
+    #[test]
+    fn chains_that_go_refuses_are_refused() {
+        assert!(!is_accepted(|it| it.is_ca = IsCa::NoCa, |_| {}));
+        assert!(!is_accepted(|it| it.is_ca = IsCa::ExplicitNoCa, |_| {}));
+        assert!(!is_accepted(|it| it.not_after = date_time_ymd(2020, 1, 1), |_| {}));
+        assert!(!is_accepted(only_for_another_name, |_| {}));
+        assert!(!is_accepted(only_for_another_name, |it| name(it, "*.test")));
+        assert!(!is_accepted(|_| {}, |it| it.not_after = date_time_ymd(2020, 1, 1)));
+        assert!(!is_accepted(|_| {}, |it| name(it, "else.test")));
+        assert!(!is_accepted(|_| {}, |it| name(it, "*.registry.test")));
+        assert!(!is_accepted(|_| {}, |it| purpose(it, ExtendedKeyUsagePurpose::ClientAuth)));
+        assert!(!is_accepted(|_| {}, |it| critical(it, &[1, 2, 3, 4])));
     }
 }

@@ -70,7 +70,7 @@ impl TlsFiles {
             warn_of_invalid(file.as_ref(), &listed, Purpose::Authorities);
         }
         let failed = |error: &dyn std::fmt::Display| TlsError::KeyPair(error.to_string());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarm_ca::provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| failed(&error))?;
@@ -96,7 +96,8 @@ impl TlsFiles {
                 warn_of_invalid(certificate.as_ref(), &chain, Purpose::Own);
                 let key = PrivateKeyDer::from_pem_slice(&text(key)?)
                     .map_err(|error| failed(&format_args!("{key}: {error}")))?;
-                builder.with_client_auth_cert(chain, key).map_err(|error| failed(&error))?
+                let own = swarm_ca::key_pair(chain, key).map_err(|error| failed(&error))?;
+                builder.with_client_cert_resolver(own)
             }
         };
         Ok(Tls(Arc::new(config)))

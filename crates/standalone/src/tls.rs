@@ -56,7 +56,7 @@ impl Tls {
         };
         let (chain, key) =
             read_key_pair(&files.cert, &files.key).map_err(|error| key_pair(error.to_string()))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarm_ca::provider();
         let roots = files.ca.as_deref().map(read_roots).transpose()?;
         warn_of_invalid(&files.cert, &chain, Purpose::Own);
         if let (Some(path), Some(roots)) = (&files.ca, &roots) {
@@ -89,13 +89,10 @@ impl Tls {
                     .with_custom_certificate_verifier(Arc::new(AnyCertificate::new(&provider))),
             ),
         };
-        let mut server = server
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(|error| key_pair(error.to_string()))?;
+        let own = swarm_ca::key_pair(chain, key).map_err(|error| key_pair(error.to_string()))?;
+        let mut server = server.with_cert_resolver(own.clone());
         server.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let client = client
-            .with_client_auth_cert(chain, key)
-            .map_err(|error| key_pair(error.to_string()))?;
+        let client = client.with_client_cert_resolver(own);
         Ok(Self { server: Arc::new(server), client: Arc::new(client) })
     }
 }

@@ -144,7 +144,7 @@ fn docker(user: &Host, folder: &Path, certificate: &str, arguments: &[&str]) -> 
 pub(crate) fn make_certificates(folder: &Path) {
     let openssl = |arguments: &str| {
         let mut command = Command::new("openssl");
-        Output::of(command.current_dir(folder).args(arguments.split(' '))).ok();
+        Output::of(command.current_dir(folder).args(arguments.split_whitespace())).ok();
     };
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
     for ca in ["ca", "other"] {
@@ -157,9 +157,11 @@ pub(crate) fn make_certificates(folder: &Path) {
     std::fs::write(folder.join("extensions"), extensions).expect("write the extensions");
     for (name, ca) in [("server", "ca"), ("client", "ca"), ("stranger", "other")] {
         openssl(&format!("req -new {key} -keyout {name}-key.pem -out {name}.csr -subj /CN={name}"));
+        // Without extensions, OpenSSL before 3.2 makes certificates of version 1, as many users have them.
+        let extensions = if name == "server" { "-extfile extensions" } else { "" };
         openssl(&format!(
             "x509 -req -in {name}.csr -CA {ca}.pem -CAkey {ca}-key.pem -CAcreateserial -days 2 \
-             -extfile extensions -out {name}.pem"
+             {extensions} -out {name}.pem"
         ));
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn config(&self) -> io::Result<Arc<ClientConfig>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = swarm_ca::provider();
         let verifier: Arc<dyn ServerCertVerifier> = if self.skips_verification {
             Arc::new(AnyCertificate::new(&provider))
         } else {
@@ -41,9 +41,8 @@ impl Tls {
             (Some(certificate), Some(path)) => {
                 let key =
                     PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|e| unreadable(path, e))?;
-                builder
-                    .with_client_auth_cert(certificates(certificate)?, key)
-                    .map_err(io::Error::other)?
+                let own = swarm_ca::key_pair(certificates(certificate)?, key);
+                builder.with_client_cert_resolver(own.map_err(io::Error::other)?)
             }
             (None, None) => builder.with_no_client_auth(),
             _ => {

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
@@ -33,7 +32,7 @@ impl Certificates {
     /// # Errors
     /// [`TlsError`], with the file at fault.
     pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = swarm_ca::provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?;
         let builder = match (&self.ca, self.is_verified) {
@@ -56,7 +55,7 @@ impl Certificates {
         let text = text.map_err(|error| unreadable("key", key_path, &error))?;
         let key = PrivateKeyDer::from_pem_slice(&text);
         let key = key.map_err(|error| unreadable("key", key_path, &error))?;
-        Ok(builder.with_client_auth_cert(chain, key)?)
+        Ok(builder.with_client_cert_resolver(swarm_ca::key_pair(chain, key)?))
     }
 }
 
