@@ -4,8 +4,10 @@
 //! the stored blob, whose bytes are never rewritten, since their digest is the image's ID.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use bollard_stubs::models::ImageConfig;
+use regex::{Captures, Regex};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
@@ -62,11 +64,11 @@ pub struct ConfigFile {
 /// The layers of an image by the digests of their uncompressed archives, lowest first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct RootFs {
-    /// Always `layers`.
-    #[serde(rename = "type")]
+    /// `layers`. Docker does not check it.
+    #[serde(rename = "type", default)]
     pub kind: String,
     /// The digests.
-    #[serde(default, deserialize_with = "null_is_empty")]
+    #[serde(default)]
     pub diff_ids: Vec<Digest>,
 }
 
@@ -91,13 +93,14 @@ pub struct History {
 }
 
 impl Image {
-    /// Parses a config, whose digest becomes the ID.
+    /// Parses a config as Go's decoder does. Its digest becomes the ID.
     pub fn parse(bytes: &[u8]) -> Result<Self> {
-        let file: ConfigFile = serde_json::from_slice(bytes)
-            .map_err(|e| Error::invalid(format!("invalid image config: {e}")).with_source(e))?;
-        if file.rootfs.kind != "layers" {
-            return Err(Error::invalid("invalid image JSON, no RootFS key"));
-        }
+        let file: ConfigFile = swarm_http::json::from_text(&text(bytes)).map_err(|error| {
+            if error.to_string() == "missing field `rootfs`" {
+                return Error::invalid("invalid image JSON, no RootFS key");
+            }
+            Error::invalid(format!("invalid image config: {error}")).with_source(error)
+        })?;
         Ok(Self { id: Digest::of(bytes), file })
     }
 
@@ -121,6 +124,25 @@ impl Image {
     }
 }
 
+/// The text of a config. Like Go, this replaces invalid UTF-8, and escapes of half a surrogate pair.
+pub(super) fn text(bytes: &[u8]) -> String {
+    // Pairs and other escapes are matched too, so that no match begins in the middle of them.
+    static ESCAPE: LazyLock<Regex> = LazyLock::new(|| {
+        let hex = "[0-9a-fA-F]{2}";
+        let pair = format!(r"u[dD][89abAB]{hex}\\u[dD][c-fC-F]{hex}");
+        Regex::new(&format!(r"\\(?:{pair}|(u[dD][89a-fA-F]{hex})|.)")).expect("a valid expression")
+    });
+    let text = String::from_utf8_lossy(bytes);
+    if !(text.contains(r"\ud") || text.contains(r"\uD")) {
+        return text.into_owned();
+    }
+    let repair = |found: &Captures<'_>| match found.get(1) {
+        Some(_) => char::REPLACEMENT_CHARACTER.to_string(),
+        None => found[0].to_owned(),
+    };
+    ESCAPE.replace_all(&text, repair).into_owned()
+}
+
 /// The chain IDs of a stack of layers, lowest first.
 pub(crate) fn chain_ids(diff_ids: &[Digest]) -> Vec<Digest> {
     let mut chain: Vec<Digest> = Vec::with_capacity(diff_ids.len());
@@ -128,12 +150,6 @@ pub(crate) fn chain_ids(diff_ids: &[Digest]) -> Vec<Digest> {
         chain.push(Digest::chain(chain.last(), diff_id));
     }
     chain
-}
-
-fn null_is_empty<'de, D: serde::Deserializer<'de>>(
-    deserializer: D,
-) -> std::result::Result<Vec<Digest>, D::Error> {
-    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 fn steps<'de, D: serde::Deserializer<'de>>(
@@ -146,10 +162,6 @@ fn steps<'de, D: serde::Deserializer<'de>>(
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("a list of steps")
-        }
-
-        fn visit_unit<E>(self) -> std::result::Result<Self::Value, E> {
-            Ok(None)
         }
 
         fn visit_seq<A: SeqAccess<'de>>(
@@ -168,12 +180,42 @@ fn steps<'de, D: serde::Deserializer<'de>>(
         }
     }
 
-    deserializer.deserialize_any(Steps)
+    deserializer.deserialize_seq(Steps)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn configs_are_read_as_go_reads_them() {
+        let text = br#"{
+            "Architecture": "amd64", "os": "windows", "os": "linux", "variant": null, "author": null,
+            "comment": "\udcff \ud83d\ude00 \\udcff",
+            "config": {
+                "cmd": "serve", "Entrypoint": null, "Env": ["A=1", null], "Labels": {"a": null},
+                "Volumes": {"/data": null}, "ExposedPorts": {"80/tcp": {"x": 1}}, "Healthcheck": {"test": ["NONE"]}
+            },
+            "history": [null, {"Created_By": "a", "comment": null, "empty_layer": null}],
+            "RootFS": {"diff_ids": null}
+        }"#;
+        let image = Image::parse(text).expect("a config");
+        assert_eq!(image.platform().to_string(), "linux/amd64");
+        assert_eq!(image.file.comment, "\u{fffd} \u{1f600} \\udcff");
+        let config = serde_json::json!(image.config());
+        assert_eq!(config["Cmd"], serde_json::json!(["serve"]));
+        assert_eq!(config["Labels"], serde_json::json!({"a": ""}));
+        assert_eq!(config["Volumes"], serde_json::json!({"/data": {}}));
+        assert_eq!(config["ExposedPorts"], serde_json::json!({"80/tcp": {}}));
+        assert_eq!(config["Healthcheck"]["Test"], serde_json::json!(["NONE"]));
+        assert_eq!(image.file.history.expect("steps")[1].created_by, "a");
+        let latin1 = Image::parse(b"{\"author\":\"J\xf6rg\",\"rootfs\":{}}").expect("a config");
+        assert_eq!(latin1.file.author, "J\u{fffd}rg");
+
+        let refusal = |text: &str| Image::parse(text.as_bytes()).expect_err(text).to_string();
+        assert_eq!(refusal(r#"{"rootfs":null}"#), "invalid image JSON, no RootFS key");
+        assert!(refusal(r#"{"rootfs":{},"config":{"Env":"A=1"}}"#).ends_with("(at config.Env)"));
+    }
 
     #[test]
     fn long_histories_are_refused() {

@@ -6,7 +6,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use bzip2::bufread::MultiBzDecoder;
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use lzma_rust2::XzReader;
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
@@ -28,7 +28,7 @@ pub(crate) fn decompress<'a>(
     let (head, source) = peek::<6>(source)?;
     let source = BufReader::with_capacity(BUFFER, source);
     if head.starts_with(&GZIP) {
-        return Ok(Box::new(MultiGzDecoder::new(source)));
+        return Ok(Box::new(Gzip(Some(GzDecoder::new(source)))));
     }
     if head.starts_with(&ZSTD) || is_skippable(&head) {
         return Ok(Box::new(Zstd { source, decoder: FrameDecoder::new(), inside: false }));
@@ -51,6 +51,36 @@ fn peek<const N: usize>(mut source: impl Read) -> io::Result<(Vec<u8>, impl Read
 
 fn is_skippable(head: &[u8]) -> bool {
     head.len() >= 4 && head[0] & 0xf0 == 0x50 && head[1..4] == ZSTD_SKIPPABLE
+}
+
+/// A gzip stream may consist of many members, and end in zeros: bsdtar fills up the last block when it writes to a pipe.
+struct Gzip<R>(Option<GzDecoder<R>>);
+
+impl<R: BufRead> Read for Gzip<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            let count = member.read(buffer)?;
+            if count > 0 || buffer.is_empty() {
+                return Ok(count);
+            }
+            let has_more = skip_zeros(member.get_mut())?;
+            let source = self.0.take().filter(|_| has_more).map(GzDecoder::into_inner);
+            self.0 = source.map(GzDecoder::new);
+        }
+        Ok(0)
+    }
+}
+
+/// Returns whether anything follows the zeros.
+fn skip_zeros(source: &mut impl BufRead) -> io::Result<bool> {
+    loop {
+        let buffered = source.fill_buf()?;
+        let zeros = buffered.iter().take_while(|byte| **byte == 0).count();
+        if zeros == 0 {
+            return Ok(!buffered.is_empty());
+        }
+        source.consume(zeros);
+    }
 }
 
 /// Replaces the error for archives that need too much memory by one that names the limit.
@@ -202,6 +232,7 @@ mod tests {
             let member = compress(text);
             check(&[member.clone(), member].concat(), &[text.as_slice(), text].concat());
         }
+        check(&[gzip(text), vec![0; 100_000]].concat(), text);
         let frame = compress_to_vec(text.as_slice(), CompressionLevel::Fastest);
         let skip = [0x52, 0x2a, 0x4d, 0x18, 3, 0, 0, 0, 1, 2, 3];
         check(

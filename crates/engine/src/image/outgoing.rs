@@ -82,9 +82,36 @@ impl ImageStore {
 impl HeldImage {
     /// The config with all its fields, including those that the engine does not read.
     pub(crate) fn config_json(&self) -> Result<serde_json::Map<String, serde_json::Value>> {
-        serde_json::from_slice(&self.config).map_err(|error| {
+        let failed = |error: serde_json::Error| {
             Error::system(format!("image config {}: {error}", self.image.id)).with_source(error)
-        })
+        };
+        let mut fields: serde_json::Map<_, _> =
+            serde_json::from_str(&super::config::text(&self.config)).map_err(failed)?;
+        // The fields that the engine reads may be spelled in any way that Go accepts. Callers expect the usual one.
+        let read = serde_json::to_value(&self.image.file).map_err(failed)?;
+        for (name, value) in read.as_object().into_iter().flatten() {
+            let is_usual = fields.get(name).is_some_and(|own| includes(own, value));
+            if !is_usual && *value != "" {
+                fields.retain(|own, _| !own.eq_ignore_ascii_case(name));
+                fields.insert(name.clone(), value.clone());
+            }
+        }
+        Ok(fields)
+    }
+}
+
+/// Whether `whole` has everything that `part` has, in the same form.
+fn includes(whole: &serde_json::Value, part: &serde_json::Value) -> bool {
+    use serde_json::Value::{Array, Object};
+    match (whole, part) {
+        (Object(whole), Object(part)) => {
+            part.iter().all(|(name, part)| whole.get(name).is_some_and(|own| includes(own, part)))
+        }
+        (Array(whole), Array(part)) => {
+            whole.len() == part.len()
+                && whole.iter().zip(part).all(|(own, part)| includes(own, part))
+        }
+        _ => whole == part,
     }
 }
 

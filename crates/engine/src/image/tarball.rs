@@ -172,7 +172,9 @@ impl<R: Read> Tarball<R> {
     fn skip(&mut self) -> io::Result<()> {
         self.copy(self.content, &mut io::sink())?;
         let padding = std::mem::take(&mut self.padding);
-        self.copy(padding, &mut io::sink())
+        // An archive may end within the padding, as those of umoci and stacker do.
+        copy_with(&mut self.buffer, &mut self.source.by_ref().take(padding), &mut io::sink())?;
+        Ok(())
     }
 }
 

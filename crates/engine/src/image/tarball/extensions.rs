@@ -9,7 +9,7 @@ use nix::sys::time::TimeSpec;
 use tar::{EntryType, Header};
 
 use super::error::invalid;
-use super::header::{device, has_content, number, size_field, text, unsigned};
+use super::header::{device, has_content, number, size_field, text};
 use super::member::{Member, inside};
 use super::records::Records;
 
@@ -40,16 +40,12 @@ impl Extensions {
             None if has_content(kind) => size_field(header)?,
             _ => 0,
         };
-        let id = |given: Option<u64>, field: &[u8]| -> io::Result<u32> {
-            let id = given.map_or_else(|| unsigned(field), Ok)?;
-            u32::try_from(id).map_err(|_| invalid(format!("invalid owner {id}")))
-        };
         let member = Member {
             kind,
             path: inside(Path::new(&name)),
             target: target.into(),
-            uid: id(records.uid, &old.uid)?,
-            gid: id(records.gid, &old.gid)?,
+            uid: owner(records.uid, &old.uid)?,
+            gid: owner(records.gid, &old.gid)?,
             mode: u32::try_from(number(&old.mode)? & 0o7777).unwrap_or_default(),
             modified: match records.modified {
                 Some(modified) => modified,
@@ -61,6 +57,13 @@ impl Extensions {
         };
         Ok((member, size))
     }
+}
+
+/// The ID of a user or a group. Some systems write the highest IDs as negative numbers, such as -2 for `nobody`.
+fn owner(record: Option<i64>, field: &[u8]) -> io::Result<u32> {
+    let id = record.map_or_else(|| number(field), Ok)?;
+    let fitting = u32::try_from(id).or_else(|_| i32::try_from(id).map(i32::cast_unsigned));
+    fitting.map_err(|_| invalid(format!("invalid owner {id}")))
 }
 
 /// The first text that is not empty.

@@ -3,6 +3,7 @@
 //! Mirrors POSIX, "pax Extended Header", with the keys of star (`SCHILY.xattr`) and GNU tar (`GNU.sparse`).
 
 use std::io;
+use std::str::FromStr;
 
 use nix::sys::time::TimeSpec;
 
@@ -16,8 +17,8 @@ const NANOSECONDS: i64 = 1_000_000_000;
 pub(super) struct Records {
     pub(super) path: Vec<u8>,
     pub(super) target: Vec<u8>,
-    pub(super) uid: Option<u64>,
-    pub(super) gid: Option<u64>,
+    pub(super) uid: Option<i64>,
+    pub(super) gid: Option<i64>,
     pub(super) size: Option<u64>,
     pub(super) modified: Option<TimeSpec>,
     pub(super) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
@@ -70,7 +71,7 @@ impl Records {
             b"gid" => self.gid = optional(value)?,
             b"size" => self.size = optional(value)?,
             b"mtime" => self.modified = time(value)?,
-            b"GNU.sparse.major" => self.sparse.major = decimal(value)?,
+            b"GNU.sparse.major" => self.sparse.major = optional(value)?.unwrap_or_default(),
             b"GNU.sparse.realsize" | b"GNU.sparse.size" => self.sparse.size = optional(value)?,
             b"GNU.sparse.offset" | b"GNU.sparse.numbytes" => self.sparse.map.push(decimal(value)?),
             b"GNU.sparse.map" if !value.is_empty() => {
@@ -95,13 +96,17 @@ fn record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 
 /// Parses a decimal number.
 pub(super) fn decimal(digits: &[u8]) -> io::Result<u64> {
+    parsed(digits)
+}
+
+fn parsed<T: FromStr>(digits: &[u8]) -> io::Result<T> {
     let text = std::str::from_utf8(digits).ok();
     text.and_then(|text| text.parse().ok())
         .ok_or_else(|| invalid(format!("invalid number {:?}", String::from_utf8_lossy(digits))))
 }
 
-fn optional(value: &[u8]) -> io::Result<Option<u64>> {
-    if value.is_empty() { Ok(None) } else { decimal(value).map(Some) }
+fn optional<T: FromStr>(value: &[u8]) -> io::Result<Option<T>> {
+    if value.is_empty() { Ok(None) } else { parsed(value).map(Some) }
 }
 
 /// Parses seconds since 1970 with a fraction; before 1970 both are negative.

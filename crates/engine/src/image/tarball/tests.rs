@@ -219,6 +219,26 @@ fn inconsistent_maps_are_refused() {
 }
 
 #[test]
+fn an_archive_may_end_without_its_last_padding() {
+    let whole = member(EntryType::Regular, "a", b"hello");
+    for length in [517, 600] {
+        let members = read(&whole[..length]).expect("an archive");
+        assert_eq!(members, [("a".to_owned(), b"hello".to_vec())]);
+    }
+    refused(&whole[..516], "the archive is truncated");
+}
+
+#[test]
+fn owners_may_be_negative() {
+    let mut negative = header(EntryType::Regular, "a", 0);
+    negative.as_old_mut().uid = (-2i64).to_be_bytes();
+    let records = member(EntryType::XHeader, "x", record("gid", "-3").as_bytes());
+    let archive = [records, blocks(negative, b"")].concat();
+    let member = Tarball::new(archive.as_slice()).next().expect("an archive").expect("a member");
+    assert_eq!((member.uid, member.gid), (u32::MAX - 1, u32::MAX - 2));
+}
+
+#[test]
 fn invalid_archives_are_refused() {
     let good = member(EntryType::Regular, "a", &[1; 600]);
     let mut flipped = good.clone();
