@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use serde_json::{Map, Value};
+use swarm_http::url::masked;
 
 /// Keys whose names differ from their flags'.
 const PLURALS: &[(&str, &str)] = &[
@@ -33,22 +34,22 @@ const PLURALS: &[(&str, &str)] = &[
     ("storage-opts", "storage-opt"),
 ];
 
-/// Converts the file at `path` to arguments. `is_flag` tells whether the daemon has a flag of this name, `is_given`
-/// whether the command line already sets it.
+/// Converts the file at `path` to arguments. `is_flag` tells whether the daemon has a flag of this name, and `given`
+/// returns its value if the command line already sets it.
 pub(crate) fn arguments(
     path: &Path,
     is_flag: impl Fn(&str) -> bool,
-    is_given: impl Fn(&str) -> bool,
+    given: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<Vec<String>> {
     let failed = || format!("unable to configure the Docker daemon with file {}", path.display());
     let text = swarm_base::read_text(path).with_context(failed)?;
-    parse(&text, is_flag, is_given).with_context(failed)
+    parse(&text, is_flag, given).with_context(failed)
 }
 
 fn parse(
     text: &str,
     is_flag: impl Fn(&str) -> bool,
-    is_given: impl Fn(&str) -> bool,
+    given: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<Vec<String>> {
     let mut options: Map<String, Value> = match text.trim() {
         "" => Map::new(),
@@ -75,8 +76,21 @@ fn parse(
     }
     // dockerd's documentation shows every key with an empty value. An empty group is root's.
     options.retain(|key, value| !value.is_null() && (*value != "" || key == "group"));
-    let twice: Vec<&str> =
-        options.keys().filter(|key| is_given(&named(key))).map(String::as_str).collect();
+    let mut twice = Vec::new();
+    for (key, value) in &options {
+        let Some(flag) = given(&named(key)) else { continue };
+        let file = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        // Options of log drivers and stores may be secrets.
+        if value.is_object() {
+            twice.push(key.clone());
+        } else {
+            twice.push(format!(
+                "{key}: (from flag: {}, from file: {})",
+                masked(&flag),
+                masked(&file)
+            ));
+        }
+    }
     if !twice.is_empty() {
         bail!(
             "the following directives are specified both as a flag and in the configuration file: {}",
@@ -209,8 +223,12 @@ mod tests {
             "default-ulimit",
             "no-proxy",
         ];
-        parse(text, |name| flags.contains(&name), |name| name == "bip")
-            .map_err(|error| format!("{error:#}"))
+        parse(
+            text,
+            |name| flags.contains(&name),
+            |name| (name == "bip").then(|| "a:b@c".to_owned()),
+        )
+        .map_err(|error| format!("{error:#}"))
     }
 
     #[test]
@@ -245,7 +263,10 @@ mod tests {
     fn errors_name_the_option() {
         for (text, expect) in [
             (r#"{"nope": 1}"#, "don't match any configuration option: nope"),
-            (r#"{"bip": "10.0.0.1/8"}"#, "both as a flag and in the configuration file: bip"),
+            (
+                r#"{"bip": "10.0.0.1/8"}"#,
+                "both as a flag and in the configuration file: bip: (from flag: xxxxx:xxxxx@c, from file: 10.0.0.1/8)",
+            ),
             (r#"{"labels": [1]}"#, "labels must be a list of strings"),
             (
                 r#"{"default-ulimits": {"nproc": {"Soft": 1}}}"#,

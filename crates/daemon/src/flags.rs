@@ -224,12 +224,13 @@ impl Flags {
         let given = command.clone().try_get_matches_from(arguments)?;
         let of =
             |name: &str| command.get_arguments().find(|argument| argument.get_long() == Some(name));
-        let is_given = |name: &str| {
-            of(name).is_some_and(|argument| {
-                given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine)
-            })
+        let value = |name: &str| {
+            let id = of(name)?.get_id().as_str();
+            given.value_source(id).filter(|source| *source == ValueSource::CommandLine)?;
+            let values = given.get_raw(id).into_iter().flatten();
+            Some(values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(" "))
         };
-        let from_file = config_file::arguments(path, |name| of(name).is_some(), is_given)?;
+        let from_file = config_file::arguments(path, |name| of(name).is_some(), value)?;
         let merged = command.try_get_matches_from(arguments.iter().chain(&from_file));
         let merged = merged.with_context(|| {
             format!("unable to configure the Docker daemon with file {}", path.display())
