@@ -33,7 +33,7 @@ use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
 use swarm_buildkit::BuildKit;
 use swarm_cluster_store::ClusterStore;
 use swarm_engine::events::EventBus;
-use swarm_engine::registry::{RegistryConfig, Transfers, set_proxies};
+use swarm_engine::registry::{Proxies, RegistryConfig, Transfers};
 use swarm_engine::{Engine, EngineConfig, LogDefaults};
 use swarm_network::firewall::forwarding;
 use swarm_network::{Bridge, BridgeConfig};
@@ -137,18 +137,16 @@ async fn serve(
         Some(address) => Some(metrics::bind(address).await?),
         None => None,
     };
+    let proxies = Proxies {
+        http: flags.http_proxy.clone().unwrap_or_default(),
+        https: flags.https_proxy.clone().unwrap_or_default(),
+        exempt: flags.no_proxy.clone().unwrap_or_default(),
+    };
+    proxies.install();
     let id = engine::engine_id(&flags.data_root);
     let bridge = open_bridge(&flags, &id).await?;
     let engine_config = EngineConfig { id: id.clone(), expects_lessor: has_store, ..engine_config };
     let engine = Engine::open(engine_config, bridge).await.context("opening the engine")?;
-    let proxies = [
-        ("http_proxy", &flags.http_proxy),
-        ("https_proxy", &flags.https_proxy),
-        ("no_proxy", &flags.no_proxy),
-    ];
-    set_proxies(
-        proxies.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect(),
-    );
     let registries = registry_config(&flags);
     let generic_resources = executor_config.generic_resources.clone();
     let (tunnel_sink, tunnels) = mpsc::channel(1);

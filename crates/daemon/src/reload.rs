@@ -9,6 +9,7 @@ use bollard_stubs::models::EventMessageTypeEnum;
 use serde_json::json;
 use swarm_agent::ContainerExecutor;
 use swarm_engine::Engine;
+use swarm_engine::registry::Proxies;
 use tokio::signal::unix::Signal;
 use tracing::{error, info, warn};
 
@@ -29,13 +30,13 @@ pub(crate) struct Reloader {
 impl Reloader {
     pub(crate) async fn run(self, mut hangup: Signal) {
         while hangup.recv().await.is_some() {
-            // A terminal that closes sends this signal too.
-            if self.command_line.config_file.is_none() {
-                warn!("SIGHUP is ignored: the daemon has no --config-file");
-                continue;
-            }
+            let proxies = Proxies::current().masked();
             match self.reload() {
-                Ok(()) => info!("reloaded the configuration"),
+                Ok(()) => info!(
+                    http_proxy = proxies.http,
+                    https_proxy = proxies.https,
+                    "Reloaded configuration"
+                ),
                 Err(cause) => error!(
                     error = format!("{cause:#}"),
                     "reloading the configuration failed; nothing has changed"

@@ -24,6 +24,7 @@ mod layer_record;
 pub(crate) mod layers;
 pub(crate) mod lease;
 mod list;
+pub(crate) mod origin;
 pub(crate) mod outgoing;
 pub(crate) mod pack;
 mod pins;

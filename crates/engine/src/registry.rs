@@ -1,12 +1,15 @@
 //! Registries: pulls, pushes and inspects images over the OCI distribution protocol.
 //!
 //! [`RegistryClient`] is the entry point. `endpoint` decides where to send requests (mirrors, plain HTTP where it is
-//! allowed). `remote` talks to one endpoint about one repository, over `http`, which gets its TLS settings from `trust`.
-//! `session` reads from a repository, and `pull` adds an image to the store. `upload` writes to a repository, and `push`
-//! sends an image. `failure` turns errors into dockerd's.
+//! allowed). `remote` talks to one endpoint about one repository, over `http`, which gets its TLS settings from `trust`
+//! and its proxies from `proxy`. `session` reads from a repository, and `pull` adds an image to the store; `task`
+//! does so for a swarm. `upload` writes to a repository, and `push` sends an image. `failure` turns errors into
+//! dockerd's.
 
 mod auth;
+mod authorizations;
 mod challenge;
+mod connection_error;
 mod download;
 mod endpoint;
 mod extraction;
@@ -19,6 +22,7 @@ mod known;
 mod login;
 mod manifest;
 mod plugin;
+mod proxy;
 mod publisher;
 mod pull;
 mod push;
@@ -27,6 +31,7 @@ mod retry;
 mod search;
 mod session;
 mod tags;
+mod task;
 mod token;
 mod trust;
 mod tuning;
@@ -36,10 +41,11 @@ pub mod web;
 pub use auth::{AuthConfig, RegistryAuth, parse_auth, parse_registry_config};
 pub use endpoint::RegistryConfig;
 pub use helper::CredentialHelper;
+pub use proxy::Proxies;
 pub use pull::PullRequest;
 pub use push::PushRequest;
 pub use search::SearchResult;
-pub use tuning::{Transfers, set_proxies};
+pub use tuning::Transfers;
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -2,6 +2,8 @@
 
 #[path = "transfer/credentials.rs"]
 mod credentials;
+#[path = "transfer/pull.rs"]
+mod pull;
 #[path = "transfer/push.rs"]
 mod push;
 #[path = "transfer/save.rs"]
@@ -29,6 +31,7 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
+        pull::install_proxy();
         let root = TempDir::new().expect("temporary folder");
         let images = ImageStore::open(root.path()).expect("open");
         Self {

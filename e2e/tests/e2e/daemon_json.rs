@@ -41,7 +41,7 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
         "no-new-privileges": true,
         "labels": ["a=1"],
         "max-concurrent-downloads": 1,
-        "proxies": { "https-proxy": "http://127.0.0.1:3128", "no-proxy": "127.0.0.1" },
+        "proxies": { "https-proxy": "http://me:secret@127.0.0.1:3128", "no-proxy": "*.test" },
         "log-format": "json",
     });
     save(&file);
@@ -101,9 +101,14 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
     assert_eq!(daemon.docker(&info).ok(), "[a=1] false []");
     file["default-runtime"] = Value::Null;
     save(&file);
-    hang_up("reloaded the configuration");
+    hang_up("Reloaded configuration");
     assert_eq!(daemon.docker(&info).ok(), "[a=2] true [http://127.0.0.1:5000/]");
     assert!(script(&daemon, "", "cat /proc/mounts").ok().contains("size=16384k"));
+    let format = "{{.HTTPSProxy}} {{.NoProxy}} {{json .RegistryConfig.InsecureRegistryCIDRs}}";
+    assert_eq!(
+        daemon.docker(&["info", "--format", format]).ok(),
+        r#"http://xxxxx:xxxxx@127.0.0.1:3128 *.test ["::1/128","127.0.0.0/8"]"#
+    );
     // The new mirror is asked for Docker Hub's images, and the proxy for other registries.
     for (address, image, expect) in [
         ("127.0.0.1:5000", "absent", "GET /v2/"),

@@ -9,10 +9,12 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use swarm_testkit::{
-    Daemon, Engine, Host, Lab, busybox_image_tar, require_command, start_registry,
+    Daemon, Engine, Host, Lab, busybox_image_tar, require_command, start_registry, wait_until,
 };
 
-use swarm_e2e::{IMAGE, await_output, await_running, can_run};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run};
+
+use crate::container_changes::run;
 
 /// The user `user` with the password `secret`.
 pub(crate) const HTPASSWD: &str =
@@ -40,6 +42,7 @@ fn images_are_pulled_and_services_keep_their_digest() {
     pull_with_password(&manager);
     join(&manager, &worker);
     keep_digest(&manager, &worker, &open, &first);
+    follow_tag(&manager, &open);
     pass_password_to_worker(&manager, &worker);
     resolve_images_of_stacks(&manager, &closed);
     closed.push("team/secret", "v2", "later");
@@ -124,6 +127,40 @@ fn keep_digest(manager: &Daemon, worker: &Daemon, registry: &Registry, first: &s
     assert_eq!(manager.docker(&image).ok(), format!("{tag}@{second}"));
     await_running(manager, "app", 2);
     manager.docker(&["service", "rm", "app"]).ok();
+}
+
+/// Without a digest, a new task runs what the tag is now. If the registry refuses, it runs the node's image.
+fn follow_tag(manager: &Daemon, registry: &Registry) {
+    let tag = "10.77.0.1:5000/team/moving:v1";
+    let image_of_task = |number: usize| {
+        let ps = ["ps", "--quiet", "--filter", &format!("label=number={number}")];
+        let id = await_output(manager, &ps, |ids| ids.lines().count() == 1);
+        manager.docker(&["inspect", "--format", "{{.Image}}", &id]).ok()
+    };
+    let update = |number: usize, image: &str| {
+        let line = format!(
+            "service update --detach --no-resolve-image --force --image {image} \
+             --container-label-add number={number} moving"
+        );
+        run(manager, &line).ok();
+        image_of_task(number)
+    };
+    registry.push("team/moving", "v1", "first");
+    let create = "service create --detach --no-resolve-image --name moving --stop-signal KILL \
+                  --constraint node.role==manager --container-label number=0";
+    run(manager, &format!("{create} {tag} sleep 1000")).ok();
+    let first = image_of_task(0);
+    registry.push("team/moving", "v1", "second");
+    // A busy machine may miss the time limit of the check.
+    let mut number = 0;
+    let second = wait_until(PATIENCE, "a task with the new image", || {
+        number += 1;
+        Some(update(number, tag)).filter(|image| *image != first)
+    });
+    let unknown = "10.77.0.1:5000/team/moving:unknown";
+    manager.docker(&["tag", tag, unknown]).ok();
+    assert_eq!(update(number + 1, unknown), second);
+    manager.docker(&["service", "rm", "moving"]).ok();
 }
 
 /// The worker has no password of its own, but receives it with the task.

@@ -382,13 +382,14 @@ impl ContainerController {
         Ok(())
     }
 
-    /// Pulls the image if the node does not have it. The pull stops with its caller, as nothing else waits for it.
+    /// Pulls the image if the node lacks it or its tag has moved. The pull stops with its caller.
     async fn fetch(&self, reference: &str) -> Result<(), ControllerError> {
-        if self.engine.images().resolve(reference).is_ok() {
-            return Ok(());
-        }
         let options = container_spec(&self.task).and_then(|spec| spec.pull_options.as_ref());
         let auth = options.map_or("", |options| &options.registry_auth);
+        if self.engine.images().resolve(reference).is_ok() {
+            self.pulls.update(reference, auth).await;
+            return Ok(());
+        }
         self.pulls.pull(reference, auth).await
     }
 

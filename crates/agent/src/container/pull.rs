@@ -1,7 +1,6 @@
 //! Pulls a task's image with the task's registry credentials, or with those of the node's credential helper.
 //!
-//! An image that the node already has is used without asking the registry. The service's reference contains the digest
-//! that the manager resolved, so the local image is the right one, and an unreachable registry causes no delay.
+//! An image that the node already has is used whatever its registry does; see `docs/decisions/0003`.
 //! Concurrent tasks with the same image share one pull and its result.
 
 use std::collections::HashMap;
@@ -46,6 +45,23 @@ impl Pulls {
         };
         let pulled = self.running.join(reference, auth, pull.boxed()).await;
         pulled.map_err(|error| failed(reference, &error))
+    }
+
+    /// Brings the node's image up to date with its registry, if the registry allows that.
+    pub(crate) async fn update(&self, reference: &str, auth: &str) {
+        // The reference may be the ID of an image.
+        let Ok(request) = request(reference, auth) else { return };
+        let registries = self.registries.clone();
+        let update = async move {
+            registries.update_for_task(request).await.map_err(|error| error.to_string())
+        };
+        if let Err(error) = self.running.join(reference, auth, update.boxed()).await {
+            tracing::warn!(
+                image = reference,
+                error,
+                "the task uses the node's image, which may be outdated"
+            );
+        }
     }
 }
 

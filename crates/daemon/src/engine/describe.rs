@@ -9,7 +9,7 @@ use bollard_stubs::models::{
     RegistryServiceConfig, Runtime, SystemInfo, SystemInfoCgroupDriverEnum,
     SystemInfoCgroupVersionEnum, SystemInfoDefaultAddressPools,
 };
-use swarm_engine::registry::RegistryConfig;
+use swarm_engine::registry::{Proxies, RegistryConfig};
 use swarm_engine::{Engine, ListOptions, image};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -75,7 +75,11 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
         engine.overlays().known_support().into_iter().flat_map(|support| support.warnings()),
     );
     warnings.extend(swarm_network::firewall::forwarding::warnings());
+    let proxies = Proxies::current().masked();
     Ok(SystemInfo {
+        http_proxy: Some(proxies.http),
+        https_proxy: Some(proxies.https),
+        no_proxy: Some(proxies.exempt),
         containers: Some(total),
         containers_running: Some(running),
         containers_paused: Some(paused),
@@ -200,13 +204,19 @@ fn registry_config(config: &RegistryConfig) -> RegistryServiceConfig {
         secure: Some(true),
         official: Some(true),
     };
-    let cidrs = config.insecure.iter().filter(|host| host.contains('/')).cloned();
+    let mut cidrs: Vec<_> =
+        config.insecure.iter().filter(|host| host.contains('/')).cloned().collect();
+    for loopback in ["::1/128", "127.0.0.0/8"].map(str::to_owned) {
+        if !cidrs.contains(&loopback) {
+            cidrs.push(loopback);
+        }
+    }
     let hosts = config.insecure.iter().filter(|host| !host.contains('/')).map(|host| {
         let (name, mirrors) = (Some(host.clone()), Some(Vec::new()));
         (host.clone(), IndexInfo { name, mirrors, secure: Some(false), official: Some(false) })
     });
     RegistryServiceConfig {
-        insecure_registry_cidrs: Some(cidrs.chain(["127.0.0.0/8".to_owned()]).collect()),
+        insecure_registry_cidrs: Some(cidrs),
         index_configs: Some(hosts.chain([("docker.io".to_owned(), hub)]).collect()),
         mirrors: Some(config.mirrors.clone()),
     }

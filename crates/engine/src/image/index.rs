@@ -9,6 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
+use super::origin::Origin;
 use super::platform::Platform;
 use super::reference::Reference;
 use crate::error::{Error, Result, io as io_error};
@@ -34,6 +35,9 @@ pub(crate) struct Record {
     /// Platforms that registries offered it for, although its config names another one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) platforms: Vec<Platform>,
+    /// The manifests from which it was pulled, latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) origins: Vec<Origin>,
     /// The image of the container that it was committed from. That image may be gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent: Option<Digest>,

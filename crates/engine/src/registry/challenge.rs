@@ -13,6 +13,8 @@ pub(super) enum Challenge {
         realm: String,
         /// The registry's name at the token service.
         service: Option<String>,
+        /// What the token must allow for the refused request.
+        scope: Option<String>,
     },
 }
 
@@ -34,7 +36,7 @@ impl Challenge {
             found.map(|(_, value)| value.clone())
         };
         let realm = parameter("realm").filter(|_| scheme.eq_ignore_ascii_case("bearer"))?;
-        Some(Self::Bearer { realm, service: parameter("service") })
+        Some(Self::Bearer { realm, service: parameter("service"), scope: parameter("scope") })
     }
 }
 
@@ -66,20 +68,28 @@ mod tests {
 
     #[test]
     fn challenges_are_read() {
-        let bearer = |realm: &str, service: Option<&str>| {
-            Some(Challenge::Bearer { realm: realm.to_owned(), service: service.map(str::to_owned) })
+        let bearer = |realm: &str, service: Option<&str>, scope: Option<&str>| {
+            Some(Challenge::Bearer {
+                realm: realm.to_owned(),
+                service: service.map(str::to_owned),
+                scope: scope.map(str::to_owned),
+            })
         };
         for (text, expect) in [
             ("Basic realm=\"x\"", Some(Challenge::Basic)),
             ("basic", Some(Challenge::Basic)),
             (
                 r#"Bearer realm="https://a.example/token",service="r.example",scope="repository:a:pull,push""#,
-                bearer("https://a.example/token", Some("r.example")),
+                bearer(
+                    "https://a.example/token",
+                    Some("r.example"),
+                    Some("repository:a:pull,push"),
+                ),
             ),
-            (r#"bearer service=s, Realm="a\"b""#, bearer("a\"b", Some("s"))),
+            (r#"bearer service=s, Realm="a\"b""#, bearer("a\"b", Some("s"), None)),
             ("Bearer service=s", None),
             ("Negotiate", None),
-            ("Bearer realm=\"open", bearer("open", None)),
+            ("Bearer realm=\"open", bearer("open", None, None)),
             ("", None),
         ] {
             assert_eq!(Challenge::parse(text), expect, "{text}");

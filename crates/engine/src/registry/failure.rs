@@ -1,10 +1,8 @@
 //! Registry failures as dockerd's messages and error classes.
 //!
-//! Mirrors moby's distribution/errors.go, and Go's messages for failed connections, which users search for.
+//! Mirrors moby's distribution/errors.go.
 
-use std::error::Error as StdError;
-use std::io;
-
+use super::connection_error::{Route, describe};
 use super::endpoint::Endpoint;
 use super::http::Problem;
 use super::remote::{Login, Remote};
@@ -56,7 +54,7 @@ impl Failure {
             return Self { error, unreachable: false, timed_out: false, temporary };
         };
         let (timed_out, unreachable) = match &problem {
-            Problem::Transport(request) => {
+            Problem::Transport(request, _) => {
                 let timed_out = request.is_timeout();
                 (timed_out, request.is_connect() || timed_out || request.is_request())
             }
@@ -123,7 +121,10 @@ fn cause(code: &str, message: &str) -> String {
 /// Why no complete response arrived, if that is the problem.
 pub(super) fn broken(problem: &Problem, host: &str) -> Option<String> {
     match problem {
-        Problem::Transport(request) => Some(transport(request, host)),
+        Problem::Transport(request, Some(route)) => Some(describe(request, route)),
+        Problem::Transport(request, None) => {
+            Some(describe(request, &Route { host: host.to_owned(), proxy: None }))
+        }
         Problem::Stalled(_) => Some(problem.to_string()),
         _ => None,
     }
@@ -164,96 +165,9 @@ fn details(reason: &str) -> String {
     found.unwrap_or(fallback).to_owned()
 }
 
-/// The innermost cause, with Go's message if Go has one for it.
-fn transport(error: &(dyn StdError + 'static), host: &str) -> String {
-    let mut innermost = error;
-    let mut chain = Vec::new();
-    while let Some(next) = innermost.source() {
-        innermost = next;
-        chain.push(next.to_string());
-    }
-    let kind = innermost.downcast_ref::<io::Error>().map(io::Error::kind);
-    let text = innermost.to_string();
-    if kind == Some(io::ErrorKind::ConnectionRefused) {
-        return format!("dial tcp {host}: connect: connection refused");
-    }
-    if chain.iter().any(|cause| cause.contains("failed to lookup address")) {
-        let name = host.split(':').next().unwrap_or(host);
-        return format!("dial tcp: lookup {name}: no such host");
-    }
-    if kind == Some(io::ErrorKind::TimedOut)
-        || text.contains("timed out")
-        || text.contains("deadline has elapsed")
-    {
-        return format!("dial tcp {host}: i/o timeout");
-    }
-    if text.contains("InvalidContentType") {
-        return "http: server gave HTTP response to HTTPS client".to_owned();
-    }
-    if text.contains("invalid peer certificate") {
-        return format!("tls: failed to verify certificate: x509: {}", certificate(&text));
-    }
-    match text.split_once(" (os error") {
-        // The connection had been made.
-        Some((text, _))
-            if matches!(kind, Some(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)) =>
-        {
-            format!("tcp {host}: {}", text.to_lowercase())
-        }
-        Some((text, _)) => format!("dial tcp {host}: connect: {}", text.to_lowercase()),
-        None => text,
-    }
-}
-
-/// Translates the TLS library's name for a certificate error to Go's message.
-fn certificate(text: &str) -> &str {
-    let reason = text.rsplit("invalid peer certificate: ").next().unwrap_or(text);
-    match reason {
-        "UnknownIssuer" => "certificate signed by unknown authority",
-        // A CA certificate used by the server itself, of a CA that is not trusted.
-        "Other(OtherError(CaUsedAsEndEntity))" => "certificate signed by unknown authority",
-        "Expired" => "certificate has expired or is not yet valid",
-        other => other,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[derive(Debug, thiserror::Error)]
-    #[error("{0}")]
-    struct Text(&'static str);
-
-    #[derive(Debug, thiserror::Error)]
-    #[error("error sending request")]
-    struct Outer(#[source] Box<dyn StdError + Send + Sync>);
-
-    #[test]
-    fn connection_errors_match_gos() {
-        let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
-        let unreachable = io::Error::from_raw_os_error(libc::ENETUNREACH);
-        let text = |text| Box::new(Text(text)) as Box<dyn StdError + Send + Sync>;
-        for (cause, expect) in [
-            (refused.into(), "dial tcp r.example:5000: connect: connection refused"),
-            (unreachable.into(), "dial tcp r.example:5000: connect: network is unreachable"),
-            (text("operation timed out"), "dial tcp r.example:5000: i/o timeout"),
-            (
-                text("failed to lookup address information: Name or service not known"),
-                "dial tcp: lookup r.example: no such host",
-            ),
-            (
-                text("received corrupt message of type InvalidContentType"),
-                "http: server gave HTTP response to HTTPS client",
-            ),
-            (
-                text("invalid peer certificate: UnknownIssuer"),
-                "tls: failed to verify certificate: x509: certificate signed by unknown authority",
-            ),
-        ] {
-            assert_eq!(transport(&Outer(cause), "r.example:5000"), expect);
-        }
-    }
 
     #[test]
     fn server_errors_are_temporary() {

@@ -11,10 +11,9 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
+use super::RegistryAuth;
 use super::login::domain;
-use super::{PullRequest, RegistryAuth, RegistryClient};
 use crate::error::{Error, Result, io};
-use crate::image::Progress;
 use crate::image::reference::DEFAULT_DOMAIN;
 
 /// Helpers ask a cloud's API, which answers in seconds.
@@ -29,7 +28,7 @@ const TOKEN_USER: &str = "<token>";
 /// The helper of one registry, parsed from `REGISTRY=NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CredentialHelper {
-    domain: String,
+    pub(super) domain: String,
     /// `docker-credential-NAME`, or an absolute path.
     program: String,
 }
@@ -57,42 +56,8 @@ impl FromStr for CredentialHelper {
     }
 }
 
-impl RegistryClient {
-    /// Pulls the image of a task. If the task has no credentials, or the pull fails with them, it uses those of the
-    /// registry's helper.
-    pub async fn pull_for_task(&self, request: PullRequest) -> Result<()> {
-        let pull = |auth| {
-            let request = PullRequest { auth, ..request.clone() };
-            async move { self.pull(request, &Progress::discard()).await.map(drop) }
-        };
-        let config = self.config();
-        let mut helpers = config.helpers.iter();
-        let Some(helper) = helpers.rfind(|helper| helper.domain == request.reference.domain())
-        else {
-            return pull(request.auth.clone()).await;
-        };
-        let mut own_failure = None;
-        if request.auth != RegistryAuth::Anonymous {
-            let Err(failure) = pull(request.auth.clone()).await else { return Ok(()) };
-            own_failure = Some(failure);
-        }
-        let helper_failure = match helper.credentials().await {
-            Ok(auth) => return pull(auth).await,
-            Err(failure) => failure,
-        };
-        tracing::warn!(registry = helper.domain, error = %helper_failure, "a credential helper failed");
-        // The image may be public.
-        let pulled = match own_failure {
-            None => pull(RegistryAuth::Anonymous).await,
-            Some(failure) => Err(failure),
-        };
-        pulled
-            .map_err(|failure| Error::new(failure.class(), format!("{failure}; {helper_failure}")))
-    }
-}
-
 impl CredentialHelper {
-    async fn credentials(&self) -> Result<RegistryAuth> {
+    pub(super) async fn credentials(&self) -> Result<RegistryAuth> {
         let failed =
             |why: &str| Error::system(format!("credential helper {}: {why}", self.program));
         let ran = tokio::time::timeout(TIMEOUT, self.run()).await;

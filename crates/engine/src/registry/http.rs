@@ -1,7 +1,7 @@
 //! HTTP for registries: the client, redirects, and responses in bounded time and memory.
 //!
-//! Redirects are followed here and not by the library, so that one rule holds for any chain of them: credentials never
-//! leave the origin (scheme, host and port) of the first request.
+//! Redirects are followed here and not by the library, so that one rule holds for any chain of them: a header with
+//! credentials goes only to the origins (scheme, host and port) that it is meant for.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,11 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::header::{AUTHORIZATION, LOCATION};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, NoProxy, Proxy, Request, Response, StatusCode, Url};
+use reqwest::{Client, Method, Proxy, Request, Response, StatusCode, Url};
 use serde::Deserialize;
 use tokio::time::timeout;
 
+use super::authorizations::Authorizations;
+use super::connection_error::Route;
 use super::endpoint::Endpoint;
+use super::proxy::Proxies;
 use super::trust;
 use crate::error::Error;
 
@@ -37,9 +40,9 @@ pub(super) type Answer<T> = Result<T, Problem>;
 /// Why a request got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
-    /// No response arrived, or it broke off.
+    /// No response arrived, or it broke off. The route is known if a request was being sent.
     #[error("the request failed")]
-    Transport(#[source] reqwest::Error),
+    Transport(#[source] reqwest::Error, Option<Route>),
     /// The response did not arrive or end in this time.
     #[error("the registry did not respond in {} seconds", .0.as_secs())]
     Stalled(Duration),
@@ -74,7 +77,7 @@ pub(super) enum Problem {
 /// URLs of uploads and of storage services carry signatures, which must not reach the log.
 impl From<reqwest::Error> for Problem {
     fn from(error: reqwest::Error) -> Self {
-        Self::Transport(error.without_url())
+        Self::Transport(error.without_url(), None)
     }
 }
 
@@ -95,7 +98,10 @@ pub(super) fn client(endpoint: &Endpoint, certificates: &Path) -> crate::Result<
     let failed = |error: reqwest::Error| {
         Error::system(format!("prepare for registry {}: {error}", endpoint.host)).with_source(error)
     };
+    let proxies = Proxies::current();
+    proxies.check().map_err(Error::system)?;
     let mut builder = Client::builder()
+        .proxy(Proxy::custom(|url| proxies.for_url(url)))
         .tls_backend_preconfigured(trust::config(endpoint, certificates)?)
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_user_timeout(SENDING_PATIENCE)
@@ -105,27 +111,38 @@ pub(super) fn client(endpoint: &Endpoint, certificates: &Path) -> crate::Result<
         let addresses: Vec<_> = endpoint.pinned.iter().map(|ip| (*ip, 0).into()).collect();
         builder = builder.resolve_to_addrs(endpoint.name(), &addresses);
     }
-    let exempt = || variable("no_proxy").and_then(|hosts| NoProxy::from_string(&hosts));
-    if let Some(proxy) = variable("https_proxy") {
-        builder = builder.proxy(Proxy::https(proxy).map_err(failed)?.no_proxy(exempt()));
-    }
-    if let Some(proxy) = variable("http_proxy") {
-        builder = builder.proxy(Proxy::http(proxy).map_err(failed)?.no_proxy(exempt()));
-    }
     builder.build().map_err(failed)
 }
 
 /// Sends a request and follows redirects. Waits at most `patience` for each response.
 pub(super) async fn send(
     client: &Client,
+    request: Request,
+    patience: Duration,
+) -> Answer<Response> {
+    send_with(client, request, &Authorizations::default(), patience).await
+}
+
+/// Like [`send`], and gives each server its header.
+pub(super) async fn send_with(
+    client: &Client,
     mut request: Request,
+    authorizations: &Authorizations,
     patience: Duration,
 ) -> Answer<Response> {
     for _ in 0..=REDIRECTS_MAX {
         let copy = request.try_clone();
-        let response = timeout(patience, client.execute(request)).await;
-        let response = response.map_err(|_| Problem::Stalled(patience))??;
-        match copy.and_then(|copy| redirected(copy, response.status(), location(&response)?)) {
+        if let Some(header) = authorizations.header_for(request.url()) {
+            request.headers_mut().insert(AUTHORIZATION, header);
+        }
+        let route = Route::of(request.url());
+        let response = match timeout(patience, client.execute(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(Problem::Transport(error.without_url(), Some(route))),
+            Err(_) => return Err(Problem::Stalled(patience)),
+        };
+        let (Some(copy), Some(target)) = (copy, location(&response)) else { return Ok(response) };
+        match redirected(copy, response.status(), target, authorizations) {
             Some(next) => request = next,
             None => return Ok(response),
         }
@@ -134,12 +151,18 @@ pub(super) async fn send(
 }
 
 /// The request that follows a response, if that is a redirect to follow.
-fn redirected(mut request: Request, status: StatusCode, target: Url) -> Option<Request> {
+fn redirected(
+    mut request: Request,
+    status: StatusCode,
+    target: Url,
+    authorizations: &Authorizations,
+) -> Option<Request> {
     let is_same_origin = target.origin() == request.url().origin();
+    let is_trusted = is_same_origin || authorizations.is_own(&target);
     let is_followed = match *request.method() {
         Method::GET | Method::HEAD => matches!(status.as_u16(), 301..=303 | 307 | 308),
         // The body may hold a token.
-        _ => is_same_origin && matches!(status.as_u16(), 307 | 308),
+        _ => is_trusted && matches!(status.as_u16(), 307 | 308),
     };
     if !is_same_origin {
         request.headers_mut().remove(AUTHORIZATION);
@@ -195,12 +218,6 @@ pub(super) async fn piece(response: &mut Response) -> Answer<Option<Bytes>> {
     Ok(timeout(PATIENCE, response.chunk()).await.map_err(|_| Problem::Stalled(PATIENCE))??)
 }
 
-/// A proxy variable in lower or upper case, as curl and Go read them.
-fn variable(name: &str) -> Option<String> {
-    let value = std::env::var(name).or_else(|_| std::env::var(name.to_uppercase()));
-    super::tuning::proxy(name).or(value.ok()).filter(|value| !value.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,7 +251,12 @@ mod tests {
             let mut request = Request::new(method, "https://r.example/a".parse().expect("a URL"));
             request.headers_mut().insert(AUTHORIZATION, "Basic x".parse().expect("a value"));
             let status = StatusCode::from_u16(status).expect("a status");
-            let next = redirected(request, status, target.parse().expect("a URL"));
+            let next = redirected(
+                request,
+                status,
+                target.parse().expect("a URL"),
+                &Authorizations::default(),
+            );
             let has_credentials = next.map(|next| next.headers().contains_key(AUTHORIZATION));
             assert_eq!(has_credentials, expect, "{status} {target}");
         }

@@ -2,8 +2,9 @@
 
 use bollard_stubs::models::{DistributionInspect, OciDescriptor, OciPlatform};
 
+use super::failure::Failure;
 use super::manifest::{Manifest, PlatformEntry};
-use super::session::open;
+use super::session::{Session, with_session};
 use super::{RegistryAuth, RegistryClient};
 use crate::error::Result;
 use crate::image::Reference;
@@ -17,34 +18,36 @@ impl RegistryClient {
         auth: &RegistryAuth,
     ) -> Result<DistributionInspect> {
         let reference = reference.clone().or_latest();
-        let (session, fetched) = open(&self.config(), &reference, auth).await?;
-        let platforms = match &fetched.manifest {
-            Manifest::Index(entries) => {
-                // An empty platform means any: the service's tasks may run on every node.
-                entries
-                    .iter()
-                    .map(|e| e.platform.as_ref().map(platform).unwrap_or_default())
-                    .collect()
-            }
-            Manifest::Image(manifest) => {
-                let image = Image::parse(&session.config(&manifest.config).await?)?;
-                let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-                vec![OciPlatform {
-                    architecture: text(&image.file.architecture),
-                    os: text(&image.file.os),
-                    variant: text(&image.file.variant),
-                    ..OciPlatform::default()
-                }]
-            }
-        };
-        let descriptor = OciDescriptor {
-            media_type: Some(fetched.media_type),
-            digest: Some(fetched.digest.to_string()),
-            size: Some(i64::try_from(fetched.size).unwrap_or(i64::MAX)),
-            ..OciDescriptor::default()
-        };
-        Ok(DistributionInspect { descriptor, platforms })
+        with_session(&self.config(), &reference, auth, describe).await
     }
+}
+
+async fn describe(session: Session) -> std::result::Result<DistributionInspect, Failure> {
+    let fetched = session.manifest(None).await?;
+    let platforms = match &fetched.manifest {
+        Manifest::Index(entries) => {
+            // An empty platform means any: the service's tasks may run on every node.
+            entries.iter().map(|e| e.platform.as_ref().map(platform).unwrap_or_default()).collect()
+        }
+        Manifest::Image(manifest) => {
+            let config = session.config(&manifest.config).await.map_err(Failure::answer)?;
+            let image = Image::parse(&config).map_err(Failure::answer)?;
+            let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+            vec![OciPlatform {
+                architecture: text(&image.file.architecture),
+                os: text(&image.file.os),
+                variant: text(&image.file.variant),
+                ..OciPlatform::default()
+            }]
+        }
+    };
+    let descriptor = OciDescriptor {
+        media_type: Some(fetched.media_type),
+        digest: Some(fetched.digest.to_string()),
+        size: Some(i64::try_from(fetched.size).unwrap_or(i64::MAX)),
+        ..OciDescriptor::default()
+    };
+    Ok(DistributionInspect { descriptor, platforms })
 }
 
 fn platform(entry: &PlatformEntry) -> OciPlatform {

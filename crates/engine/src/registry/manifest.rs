@@ -65,7 +65,7 @@ struct Wire {
 
 /// Parses a manifest; returns it with its media type.
 pub(super) fn parse(bytes: &[u8]) -> Result<(String, Manifest)> {
-    let wire: Wire = serde_json::from_slice(bytes)
+    let wire: Wire = swarm_http::json::from_bytes(bytes)
         .map_err(|e| Error::system(format!("invalid manifest: {e}")).with_source(e))?;
     if wire.schema_version != 2 {
         return Err(Error::invalid(
@@ -73,7 +73,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<(String, Manifest)> {
         ));
     }
     let default = if wire.manifests.is_some() { OCI_INDEX } else { OCI_MANIFEST };
-    let media_type = wire.media_type.unwrap_or_else(|| default.to_owned());
+    let media_type = wire.media_type.filter(|kind| !kind.is_empty());
+    let media_type = media_type.unwrap_or_else(|| default.to_owned());
     if !ACCEPTED.contains(&media_type.as_str()) {
         return Err(Error::invalid(format!("unsupported media type {media_type}")));
     }
@@ -99,7 +100,7 @@ pub(super) fn candidates(entries: Vec<Descriptor>, platform: &Platform) -> Vec<D
         None => Some(0),
     };
     let readable = |entry: &Descriptor| {
-        entry.media_type.as_deref().is_none_or(|kind| ACCEPTED.contains(&kind))
+        entry.media_type.as_deref().is_none_or(|kind| kind.is_empty() || ACCEPTED.contains(&kind))
     };
     let mut fitting: Vec<(u32, Descriptor)> = entries
         .into_iter()
@@ -180,6 +181,18 @@ mod tests {
             let found: Vec<Digest> = found.into_iter().map(|entry| entry.digest).collect();
             let expect: Vec<Digest> = expect.iter().map(|byte| Digest::of(&[*byte])).collect();
             assert_eq!(found, expect, "{platform}");
+        }
+    }
+
+    #[test]
+    fn manifests_are_read_as_go_reads_them() {
+        for good in [
+            r#"{"schemaVersion":2,"mediaType":"","config":{"digest":DIGEST,"size":null},"layers":null}"#,
+            r#"{"SchemaVersion":2,"Config":{"Digest":DIGEST}}"#,
+            r#"{"schemaVersion":2,"manifests":[{"digest":DIGEST,"platform":{"os":null}}]}"#,
+        ] {
+            let good = good.replace("DIGEST", &format!(r#""{}""#, Digest::of(b"")));
+            parse(good.as_bytes()).expect(&good);
         }
     }
 

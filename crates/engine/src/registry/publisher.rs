@@ -186,7 +186,7 @@ fn next(mode: Mode, problem: &Problem) -> Next {
         (Mode::Stream, _) if is_too_large => Next::AtOnce(Mode::Chunks),
         (Mode::Chunks, _) if is_too_large => Next::GiveUp,
         // A proxy may hang up on a request that is too long for it.
-        (Mode::Stream, Problem::Transport(_)) => Next::AfterPause(Mode::Chunks),
+        (Mode::Stream, Problem::Transport(..)) => Next::AfterPause(Mode::Chunks),
         _ if is_temporary(problem) => Next::AfterPause(mode),
         // The registry may not know chunks.
         (Mode::Chunks, _) => Next::AtOnce(Mode::Stream),
@@ -196,7 +196,7 @@ fn next(mode: Mode, problem: &Problem) -> Next {
 
 fn is_temporary(problem: &Problem) -> bool {
     match problem {
-        Problem::Transport(_) | Problem::Stalled(_) => true,
+        Problem::Transport(..) | Problem::Stalled(_) => true,
         Problem::Status(status) => status.is_server_error() || matches!(status.as_u16(), 408 | 429),
         // A registry that was restarted has forgotten the upload.
         Problem::Refused { code, .. } => {

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 
 use super::extraction::install_layers;
+use super::failure::Failure;
 use super::manifest::{Descriptor, ImageManifest, Manifest, candidates, no_match};
-use super::session::{Fetched, Session, open, open_with};
+use super::session::{Fetched, Session, open_with, with_session};
 use super::{RegistryAuth, RegistryClient};
 use crate::error::{Error, Result};
 use crate::image::config::Image;
+use crate::image::origin::Origin;
 use crate::image::{Digest, Message, Platform, Progress, Reference, check_runnable};
 use crate::transfer::blocking;
 
@@ -79,22 +81,59 @@ impl RegistryClient {
         if reference.familiar_name() == "scratch" {
             return Err(Error::invalid("'scratch' is a reserved name"));
         }
-        let (session, fetched) = open(&self.config(), reference, &request.auth).await?;
+        let pull = |session| self.pull_from(session, request, progress);
+        let (digest, image, is_new) =
+            with_session(&self.config(), reference, &request.auth, pull).await?;
+        progress.send(Message::status(format!("Digest: {digest}"))).await;
+        self.images.publish_as("pull", &reference.familiar(), &image, &reference.familiar_name());
+        Ok((image, is_new))
+    }
+
+    /// Pulls from one endpoint; returns the digest of the manifest, the image, and whether anything is new.
+    async fn pull_from(
+        &self,
+        session: Session,
+        request: &PullRequest,
+        progress: &Progress,
+    ) -> std::result::Result<(Digest, Arc<Image>, bool), Failure> {
+        let reference = &request.reference;
+        let platform = request.platform.clone().unwrap_or_else(Platform::host);
         let version =
             reference.digest().map_or(reference.tag().unwrap_or_default(), Digest::as_str);
-        progress.send(Message::of(version, format!("Pulling from {}", reference.path()))).await;
+        let opening = Message::of(version, format!("Pulling from {}", reference.path()));
+        if let Some(digest) = session.digest().await?
+            && let Some(image) = self.images.pulled_from(&digest, &platform)
+        {
+            progress.send(opening).await;
+            let named = self.images.name_all(&image, &names(reference, &digest));
+            return Ok((digest, image, named.map_err(Failure::answer)?));
+        }
+        let fetched = session.manifest(None).await?;
+        progress.send(opening).await;
         let digest = fetched.digest.clone();
-        let platform = request.platform.clone().unwrap_or_else(Platform::host);
-        let Selected { manifest, is_named } = select(&session, fetched, &platform).await?;
-        let by_digest = reference.with_digest(digest.clone());
-        let mut names = vec![by_digest];
-        names.extend(reference.digest().is_none().then(|| reference.clone()));
-        let (image, is_new) = self.install(&session, &manifest, &names, progress).await?;
+        let installed = self.install_selected(&session, fetched, platform, progress).await;
+        let (image, is_new) = installed.map_err(Failure::answer)?;
+        Ok((digest, image, is_new))
+    }
+
+    /// Adds the image that a manifest has for a platform, and records that choice.
+    async fn install_selected(
+        &self,
+        session: &Session,
+        fetched: Fetched,
+        platform: Platform,
+        progress: &Progress,
+    ) -> Result<(Arc<Image>, bool)> {
+        let digest = fetched.digest.clone();
+        let is_index = matches!(fetched.manifest, Manifest::Index(_));
+        let Selected { manifest, is_named } = select(session, fetched, &platform).await?;
+        let names = names(session.reference(), &digest);
+        let (image, is_new) = self.install(session, &manifest, &names, progress).await?;
         if is_named {
             self.images.note_platform(&image, &platform)?;
         }
-        progress.send(Message::status(format!("Digest: {digest}"))).await;
-        self.images.publish_as("pull", &reference.familiar(), &image, &reference.familiar_name());
+        let origin = Origin { manifest: digest, platform: is_index.then_some(platform) };
+        self.images.note_origin(&image, origin);
         Ok((image, is_new))
     }
 
@@ -132,6 +171,15 @@ impl RegistryClient {
         let added = blocking(move || images.add(&config, &names, &lease)).await?;
         Ok((added, true))
     }
+}
+
+/// The names that a pull gives its image.
+fn names(reference: &Reference, digest: &Digest) -> Vec<Reference> {
+    let mut names = vec![reference.with_digest(digest.clone())];
+    if reference.digest().is_none() {
+        names.push(reference.clone());
+    }
+    names
 }
 
 fn status_line(is_new: bool, reference: &Reference) -> Message {

@@ -1,17 +1,19 @@
 //! A registry's repository over HTTP: requests with the credentials that the registry asks for.
 //!
-//! Mirrors the OCI distribution specification. A registry may name other servers, for example for uploads. They get no
-//! credentials, and their challenges are ignored. Only the token service that the registry itself names gets them.
+//! Mirrors the OCI distribution specification. The credentials are for the registry and the token service that it
+//! names. As in Docker, a registry that redirects even `/v2/` has moved, and the new one takes its place. Other servers
+//! that it names, for example for uploads, get no credentials; another registry gets an anonymous token.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderValue};
+use reqwest::header::{ACCEPT, HeaderValue};
 use reqwest::{Client, Method, Request, RequestBuilder, Response, StatusCode, Url};
 
 use super::auth::RegistryAuth;
+use super::authorizations::Authorizations;
 use super::challenge::Challenge;
 use super::endpoint::Endpoint;
 use super::http::{self, Answer, PATIENCE, Problem};
@@ -48,9 +50,16 @@ pub(super) enum Login {
 #[derive(Default)]
 struct Access {
     login: Login,
-    /// The `Authorization` header of each request.
-    header: Option<HeaderValue>,
+    authorizations: Authorizations,
     identity_token: Option<String>,
+}
+
+impl Access {
+    /// The state before the first login at `base`.
+    fn at(base: &Url) -> Arc<Mutex<Self>> {
+        let authorizations = Authorizations { own: vec![base.clone()], ..Default::default() };
+        Arc::new(Mutex::new(Self { authorizations, ..Self::default() }))
+    }
 }
 
 impl Remote {
@@ -67,29 +76,34 @@ impl Remote {
         Ok(Self {
             client: http::client(endpoint, &certificates.join(&endpoint.host))?,
             endpoint: endpoint.clone(),
+            access: Access::at(&base),
             base,
             repository: repository.to_owned(),
             scopes: vec![format!("repository:{repository}:pull")],
             auth: auth.clone(),
-            access: Arc::default(),
         })
     }
 
     /// A client whose tokens allow other things. It has not logged in.
     pub(super) fn with_scopes(&self, scopes: Vec<String>) -> Self {
-        Self { scopes, access: Arc::default(), ..self.clone() }
+        Self { scopes, access: Access::at(&self.base), ..self.clone() }
     }
 
     /// Finds out how the registry authenticates clients, and gets a token if it uses tokens.
     pub(super) async fn log_in(&self) -> Answer<()> {
         let greeting = self.client.get(self.base.clone()).build()?;
         let greeting = http::send(&self.client, greeting, PATIENCE).await?;
-        self.answer(self.challenge(&greeting)).await
+        let has_moved = self.follow_move(greeting.url());
+        match self.answer(self.challenge(&greeting), &self.scopes).await {
+            // The repository may have another name at the new registry, which the next challenge will tell.
+            Err(Problem::Token(_)) if has_moved && !self.scopes.is_empty() => Ok(()),
+            answered => answered,
+        }
     }
 
     /// Sends a name and password with each request, whether or not the registry asks for them.
     pub(super) async fn use_password(&self) -> Answer<()> {
-        self.answer(Some(Challenge::Basic)).await
+        self.answer(Some(Challenge::Basic), &[]).await
     }
 
     pub(super) fn login(&self) -> Login {
@@ -124,35 +138,74 @@ impl Remote {
         patience: Duration,
     ) -> Answer<Response> {
         let request = request.build()?;
-        let (copy, login) = (request.try_clone(), self.login());
+        let copy = request.try_clone();
+        let asked = request.url().clone();
         let mut response = self.send_once(request, patience).await?;
-        let is_renewable = login != Login::Basic && !matches!(self.auth, RegistryAuth::Bearer(_));
         if response.status() == StatusCode::UNAUTHORIZED
-            && is_renewable
-            && self.is_own(response.url())
+            && self.renew(&asked, &response).await?
+            && let Some(copy) = copy
         {
-            match self.challenge(&response) {
-                None => self.log_in().await?,
-                challenge => self.answer(challenge).await?,
-            }
-            if let Some(copy) = copy.filter(|_| self.login() != Login::None) {
-                response = self.send_once(copy, patience).await?;
-            }
+            response = self.send_once(copy, patience).await?;
         }
         http::successful(response).await
     }
 
     /// Sends a request once, and returns the response whatever its status is.
-    pub(super) async fn send_once(
-        &self,
-        mut request: Request,
-        patience: Duration,
-    ) -> Answer<Response> {
-        let header = self.access().header.clone().filter(|_| self.is_own(request.url()));
-        if let Some(header) = header {
-            request.headers_mut().insert(AUTHORIZATION, header);
+    pub(super) async fn send_once(&self, request: Request, patience: Duration) -> Answer<Response> {
+        let authorizations = self.access().authorizations.clone();
+        http::send_with(&self.client, request, &authorizations, patience).await
+    }
+
+    /// Takes the server that has answered for `/v2/` as the registry's new place; returns whether it is a new one.
+    fn follow_move(&self, answered: &Url) -> bool {
+        let is_registry = answered.path().trim_end_matches('/').ends_with("/v2");
+        let loses_tls = self.is_secure() && answered.scheme() != "https";
+        let has_moved = answered.origin() != self.base.origin() && is_registry && !loses_tls;
+        if has_moved {
+            self.access().authorizations.own = vec![self.base.clone(), answered.clone()];
         }
-        http::send(&self.client, request, patience).await
+        has_moved
+    }
+
+    /// Answers the challenge in the refusal of a request for `asked`; returns whether another attempt may succeed.
+    async fn renew(&self, asked: &Url, refusal: &Response) -> Answer<bool> {
+        let challenge = Challenge::of(refusal.headers());
+        // A redirect may lead to a repository with another name.
+        let scopes = match &challenge {
+            Some(Challenge::Bearer { scope: Some(scope), .. }) if refusal.url() != asked => {
+                scope.split(' ').map(str::to_owned).collect()
+            }
+            _ => self.scopes.clone(),
+        };
+        if !self.is_own(refusal.url()) {
+            return self.visit(refusal.url(), challenge, &scopes).await;
+        }
+        if self.login() == Login::Basic || matches!(self.auth, RegistryAuth::Bearer(_)) {
+            return Ok(false);
+        }
+        match challenge {
+            None => self.log_in().await?,
+            challenge => self.answer(challenge, &scopes).await?,
+        }
+        Ok(self.login() != Login::None)
+    }
+
+    /// Gets an anonymous token if the server at `url` is another registry; returns whether it is one.
+    async fn visit(
+        &self,
+        url: &Url,
+        challenge: Option<Challenge>,
+        scopes: &[String],
+    ) -> Answer<bool> {
+        let challenge = challenge.filter(|_| url.path().starts_with("/v2/"));
+        let Some(Challenge::Bearer { realm, service, .. }) = challenge else { return Ok(false) };
+        let auth = &RegistryAuth::Anonymous;
+        let realm = self.realm(&realm, auth)?;
+        let request = TokenRequest { realm, service: service.as_deref(), scopes, auth };
+        let token = request.send(&self.client).await?.access;
+        let header = sensitive(&format!("Bearer {token}"));
+        self.access().authorizations.other = header.map(|header| (url.clone(), header));
+        Ok(true)
     }
 
     fn challenge(&self, response: &Response) -> Option<Challenge> {
@@ -160,12 +213,12 @@ impl Remote {
     }
 
     /// Prepares the credentials that a challenge asks for.
-    async fn answer(&self, challenge: Option<Challenge>) -> Answer<()> {
+    async fn answer(&self, challenge: Option<Challenge>, scopes: &[String]) -> Answer<()> {
         let (login, header, identity_token) = match (challenge, &self.auth) {
             (_, RegistryAuth::Bearer(token)) => (Login::Token, format!("Bearer {token}"), None),
-            (Some(Challenge::Bearer { realm, service }), auth) => {
-                let (realm, service) = (self.realm(&realm)?, service.as_deref());
-                let request = TokenRequest { realm, service, scopes: &self.scopes, auth };
+            (Some(Challenge::Bearer { realm, service, .. }), auth) => {
+                let realm = self.realm(&realm, auth)?;
+                let request = TokenRequest { realm, service: service.as_deref(), scopes, auth };
                 let tokens = request.send(&self.client).await?;
                 (Login::Token, format!("Bearer {}", tokens.access), tokens.identity)
             }
@@ -175,19 +228,17 @@ impl Remote {
             }
             _ => return Ok(()),
         };
-        let header = HeaderValue::from_str(&header).ok().map(|mut value| {
-            value.set_sensitive(true);
-            value
-        });
-        *self.access() = Access { login, header, identity_token };
+        let mut access = self.access();
+        access.login = login;
+        access.authorizations.header = sensitive(&header);
+        access.identity_token = identity_token;
         Ok(())
     }
 
     /// Parses the address of a token service. Credentials for a secure registry are never sent in plain text.
-    fn realm(&self, text: &str) -> Answer<Url> {
+    fn realm(&self, text: &str, auth: &RegistryAuth) -> Answer<Url> {
         let realm = Url::parse(text).map_err(|error| Problem::Token(format!("{text}: {error}")))?;
-        let is_secure = self.endpoint.tls && self.endpoint.verify;
-        if is_secure && realm.scheme() != "https" && self.auth != RegistryAuth::Anonymous {
+        if self.is_secure() && realm.scheme() != "https" && *auth != RegistryAuth::Anonymous {
             return Err(Problem::Invalid(format!(
                 "the token service {text} does not use TLS; credentials go there only for an insecure registry"
             )));
@@ -196,10 +247,21 @@ impl Remote {
     }
 
     fn is_own(&self, url: &Url) -> bool {
-        url.origin() == self.base.origin()
+        self.access().authorizations.is_own(url)
+    }
+
+    fn is_secure(&self) -> bool {
+        self.endpoint.tls && self.endpoint.verify
     }
 
     fn access(&self) -> MutexGuard<'_, Access> {
         self.access.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A header's value that is kept out of logs.
+fn sensitive(text: &str) -> Option<HeaderValue> {
+    let mut value = HeaderValue::from_str(text).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }

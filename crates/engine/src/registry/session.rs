@@ -3,16 +3,17 @@
 //! `remote` implements the protocol; this module checks that responses match the requested digests.
 
 use std::path::Path;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use reqwest::Response;
-use reqwest::header::LINK;
+use reqwest::header::{ACCEPT, ACCEPT_ENCODING, LINK, RANGE};
+use reqwest::{Method, Response};
 
 use super::auth::RegistryAuth;
 use super::endpoint::{Endpoint, RegistryConfig};
 use super::failure::Failure;
-use super::http::{Problem, read};
+use super::http::{PATIENCE, Problem, read};
 use super::manifest::{self, ACCEPTED, Descriptor, Manifest};
 use super::remote::Remote;
 use crate::error::{Error, Result};
@@ -26,6 +27,8 @@ const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Where Docker users store certificates for their registries.
 const CERTIFICATES: &str = "/etc/docker/certs.d";
 const ANYTHING: &str = "*/*";
+/// dockerd's pauses between the attempts to fetch a config, in milliseconds.
+const CONFIG_PAUSES_MS: [u64; 4] = [250, 500, 1000, 2000];
 
 /// A connection to one repository at one endpoint.
 #[derive(Clone)]
@@ -62,10 +65,25 @@ pub(super) async fn open_with<T>(
     auth: &RegistryAuth,
     ask: FirstRequest<T>,
 ) -> Result<(Session, T)> {
-    let (config, owned) = (config.clone(), reference.clone());
-    let endpoints = blocking(move || Ok(config.endpoints(&owned))).await?;
+    let endpoints = endpoints(config, reference).await?;
     let certificates = Path::new(CERTIFICATES);
     first_working(endpoints, |endpoint| attempt(endpoint, certificates, reference, auth, ask)).await
+}
+
+/// Does `work` with the endpoints in order, until it succeeds or the registry itself has answered. So whatever a mirror
+/// lacks comes from the next one, or from the registry.
+pub(super) async fn with_session<T, F: Future<Output = std::result::Result<T, Failure>>>(
+    config: &RegistryConfig,
+    reference: &Reference,
+    auth: &RegistryAuth,
+    work: impl Fn(Session) -> F,
+) -> Result<T> {
+    let endpoints = endpoints(config, reference).await?;
+    let work = &work;
+    first_working(endpoints, |endpoint| async move {
+        work(log_in(endpoint, Path::new(CERTIFICATES), reference, auth).await?).await
+    })
+    .await
 }
 
 /// A client for an endpoint, with the node's certificates for it.
@@ -92,7 +110,11 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
         match attempt(endpoint).await {
             Ok(opened) => return Ok(opened),
             Err(failure) => {
-                tracing::debug!(host, error = %failure.error, "registry endpoint failed");
+                if mirror {
+                    tracing::info!(host, error = %failure.error, "registry mirror failed");
+                } else {
+                    tracing::debug!(host, error = %failure.error, "registry endpoint failed");
+                }
                 if failure.timed_out || !failure.unreachable {
                     given_up = Some(host);
                 }
@@ -115,14 +137,30 @@ pub(super) async fn attempt<T>(
     auth: &RegistryAuth,
     ask: FirstRequest<T>,
 ) -> std::result::Result<(Session, T), Failure> {
+    let session = log_in(endpoint, certificates, reference, auth).await?;
+    let answer = ask(&session).await?;
+    Ok((session, answer))
+}
+
+async fn endpoints(config: &RegistryConfig, reference: &Reference) -> Result<Vec<Endpoint>> {
+    let config = config.clone();
+    let reference = reference.clone();
+    blocking(move || Ok(config.endpoints(&reference))).await
+}
+
+async fn log_in(
+    endpoint: Endpoint,
+    certificates: &Path,
+    reference: &Reference,
+    auth: &RegistryAuth,
+) -> std::result::Result<Session, Failure> {
     // The credentials are for the original registry; a mirror may belong to someone else.
     let auth = if endpoint.mirror { &RegistryAuth::Anonymous } else { auth };
     let remote =
         Remote::new(&endpoint, certificates, reference.path(), auth).map_err(Failure::answer)?;
     let session = Session { remote, reference: reference.clone() };
     session.remote.log_in().await.map_err(|problem| session.failure(problem))?;
-    let answer = ask(&session).await?;
-    Ok((session, answer))
+    Ok(session)
 }
 
 impl Session {
@@ -131,16 +169,29 @@ impl Session {
         &self.reference
     }
 
+    /// Asks for the digest of the reference's manifest with HEAD, which Docker Hub does not count against its limit.
+    /// Returns none if the registry does not tell. That includes refusals, whose reason only a GET can deliver.
+    pub(super) async fn digest(&self) -> std::result::Result<Option<Digest>, Failure> {
+        let request = self.remote.request(Method::HEAD, &self.manifest_path(None));
+        let request = request.header(ACCEPT, ACCEPTED.join(", "));
+        let response = match self.remote.send(request, PATIENCE).await {
+            Ok(response) => response,
+            Err(problem @ (Problem::Transport(..) | Problem::Stalled(_) | Problem::Token(_))) => {
+                return Err(self.failure(problem));
+            }
+            Err(_) => return Ok(None),
+        };
+        let told = response.headers().get("docker-content-digest");
+        let told = told.and_then(|value| Digest::parse(value.to_str().ok()?).ok());
+        Ok(told.filter(|told| self.reference.digest().is_none_or(|wanted| wanted == told)))
+    }
+
     /// Fetches the reference's manifest, or the one with the given digest.
     pub(super) async fn manifest(
         &self,
         digest: Option<&Digest>,
     ) -> std::result::Result<Fetched, Failure> {
-        let version = match (digest.or(self.reference.digest()), self.reference.tag()) {
-            (Some(digest), _) => digest.as_str(),
-            (None, tag) => tag.unwrap_or(DEFAULT_TAG),
-        };
-        let response = self.remote.get(&format!("manifests/{version}"), &ACCEPTED.join(", ")).await;
+        let response = self.remote.get(&self.manifest_path(digest), &ACCEPTED.join(", ")).await;
         let response = response.map_err(|problem| self.failure(problem))?;
         let bytes = read(response, MANIFEST_BYTES_MAX).await.map_err(|p| self.failure(p))?;
         let got = Digest::of(&bytes);
@@ -166,17 +217,36 @@ impl Session {
 
     /// Opens a blob. The caller must check its digest.
     pub(super) async fn blob(&self, digest: &Digest) -> std::result::Result<Response, Failure> {
-        let response = self.remote.get(&format!("blobs/{digest}"), ANYTHING).await;
-        response.map_err(|problem| self.failure(problem))
+        self.blob_from(digest, 0).await
+    }
+
+    /// Like [`blob`](Self::blob), and asks for the part from `offset` on. The response may have all of it anyway.
+    pub(super) async fn blob_from(
+        &self,
+        digest: &Digest,
+        offset: u64,
+    ) -> std::result::Result<Response, Failure> {
+        let request = self.remote.request(Method::GET, &format!("blobs/{digest}"));
+        let mut request = request.header(ACCEPT, ANYTHING).header(ACCEPT_ENCODING, "identity");
+        if offset > 0 {
+            request = request.header(RANGE, format!("bytes={offset}-"));
+        }
+        self.remote.send(request, PATIENCE).await.map_err(|problem| self.failure(problem))
     }
 
     /// Fetches an image's config.
     pub(super) async fn config(&self, descriptor: &Descriptor) -> Result<Vec<u8>> {
-        let response = self.blob(&descriptor.digest).await.map_err(|failure| failure.error)?;
-        let bytes = read(response, CONFIG_BYTES_MAX).await.map_err(|problem| {
-            let message = format!("read image config {}: {problem}", descriptor.digest);
-            Error::system(message).with_source(problem)
-        })?;
+        let mut pauses = CONFIG_PAUSES_MS.into_iter();
+        let bytes = loop {
+            let failure = match self.config_once(&descriptor.digest).await {
+                Ok(bytes) => break bytes,
+                Err(failure) => failure,
+            };
+            match pauses.next().filter(|_| failure.temporary && !failure.timed_out) {
+                Some(pause) => tokio::time::sleep(Duration::from_millis(pause)).await,
+                None => return Err(failure.error),
+            }
+        };
         match Digest::of(&bytes) == descriptor.digest {
             true => Ok(bytes),
             false => Err(Error::system(
@@ -184,6 +254,22 @@ impl Session {
                     + descriptor.digest.as_str(),
             )),
         }
+    }
+
+    async fn config_once(&self, digest: &Digest) -> std::result::Result<Vec<u8>, Failure> {
+        read(self.blob(digest).await?, CONFIG_BYTES_MAX).await.map_err(|problem| {
+            let temporary = matches!(problem, Problem::Transport(..));
+            let error = Error::system(format!("read image config {digest}: {problem}"));
+            Failure { temporary, ..Failure::answer(error.with_source(problem)) }
+        })
+    }
+
+    fn manifest_path(&self, digest: Option<&Digest>) -> String {
+        let version = match digest.or(self.reference.digest()) {
+            Some(digest) => digest.as_str(),
+            None => self.reference.tag().unwrap_or(DEFAULT_TAG),
+        };
+        format!("manifests/{version}")
     }
 
     fn failure(&self, problem: Problem) -> Failure {

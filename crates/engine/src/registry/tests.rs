@@ -2,6 +2,8 @@
 //!
 //! A registry on loopback needs no valid certificate, so these tests use the endpoint directly.
 
+mod openssl;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -121,7 +123,7 @@ async fn a_registry_may_use_the_certificate_listed_for_it() {
     let certificates = folder_for(&address);
     fs::write(certificates.path().join(&address).join("ca.crt"), elsewhere.0.pem()).expect("write");
     let message = refusal(ask(&address, certificates.path()).await);
-    assert!(message.contains("not valid for name"), "{message}");
+    assert!(message.ends_with("certificate is valid for else.test, not 127.0.0.1"), "{message}");
 }
 
 #[tokio::test]

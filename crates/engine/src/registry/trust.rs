@@ -1,7 +1,7 @@
 //! Which server certificates are trusted for a registry, and which client certificate it gets.
 //!
 //! Mirrors docs.docker.com, "Verify repository client with certificates": in addition to the system's CAs, those in
-//! `certs.d/HOST:PORT/*.crt` are trusted, and `*.cert` with its `*.key` is the client's certificate.
+//! `certs.d/HOST:PORT/*.crt` are trusted, and each `*.cert` with its `*.key` is a client certificate.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use swarm_ca::{AnyCertificate, Pinned};
+use swarm_ca::{AnyCertificate, ClientCertificates, Pinned};
 
 use super::endpoint::Endpoint;
 use crate::error::{Error, Result};
@@ -21,7 +21,7 @@ pub(super) fn config(endpoint: &Endpoint, folder: &Path) -> Result<ClientConfig>
     let failed = |error: &dyn Display| {
         Error::system(format!("prepare for registry {}: {error}", endpoint.host))
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = swarm_ca::provider();
     // A registry reached in plain text may redirect to TLS, which can't be trusted more than the registry itself.
     let verifier: Arc<dyn ServerCertVerifier> = if endpoint.tls && endpoint.verify {
         let listed = authorities(folder)?;
@@ -43,13 +43,9 @@ pub(super) fn config(endpoint: &Endpoint, folder: &Path) -> Result<ClientConfig>
         .map_err(|error| failed(&error))?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
-    let client = if endpoint.tls { client_certificate(folder)? } else { None };
-    let mut config = match client {
-        Some((chain, key)) => {
-            builder.with_client_auth_cert(chain, key).map_err(|error| failed(&error))?
-        }
-        None => builder.with_no_client_auth(),
-    };
+    let own =
+        if endpoint.tls { client_certificates(folder)? } else { ClientCertificates::default() };
+    let mut config = builder.with_client_cert_resolver(Arc::new(own));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }
@@ -62,28 +58,56 @@ fn authorities(folder: &Path) -> Result<Vec<CertificateDer<'static>>> {
     Ok(all)
 }
 
-/// The first client certificate with its key.
-fn client_certificate(
-    folder: &Path,
-) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>> {
-    let Some(file) = files(folder, "cert").into_iter().next() else { return Ok(None) };
-    let key = file.with_extension("key");
-    if !key.exists() {
-        return Err(Error::system(format!(
-            "missing key {} for client certificate {}. CA certificates must use the extension .crt",
-            key.display(),
-            file.display()
-        )));
+fn client_certificates(folder: &Path) -> Result<ClientCertificates> {
+    let mut all = ClientCertificates::default();
+    for file in files(folder, "cert") {
+        let key = file.with_extension("key");
+        if !key.exists() {
+            return Err(Error::system(format!(
+                "missing key {} for client certificate {}. CA certificates must use the extension .crt",
+                key.display(),
+                file.display()
+            )));
+        }
+        all.add(certificates(&file)?, private_key(&key)?).map_err(|error| {
+            let cause = match error {
+                rustls::Error::InconsistentKeys(_) => {
+                    "private key does not match public key".to_owned()
+                }
+                rustls::Error::General(text) => text,
+                other => other.to_string(),
+            };
+            Error::system(format!(
+                "could not use {} with {}: {cause}",
+                file.display(),
+                key.display()
+            ))
+        })?;
     }
-    let read = PrivateKeyDer::from_pem_slice(&text(&key)?);
-    let read = read.map_err(|error| unreadable(&key, &error))?;
-    Ok(Some((certificates(&file)?, read)))
+    Ok(all)
 }
 
+fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>> {
+    let text = text(file)?;
+    PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
+        if String::from_utf8_lossy(&text).contains("ENCRYPTED") {
+            return unreadable(file, &"it has a passphrase; remove that with `openssl pkey`");
+        }
+        unreadable(file, &error)
+    })
+}
+
+/// The certificates in a file. Like Go, this skips damaged blocks, and only the file of a client must have one.
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let read: std::result::Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(&text(file)?).collect();
-    read.map_err(|error| unreadable(file, &error))
+    let found: Vec<_> = CertificateDer::pem_slice_iter(&text(file)?).flatten().collect();
+    if found.is_empty() && file.extension().is_some_and(|extension| extension == "cert") {
+        return Err(unreadable(file, &"it has no certificate in PEM format"));
+    }
+    if found.is_empty() {
+        let file = file.display();
+        tracing::warn!(%file, "no certificate in PEM format; `openssl x509 -inform der` converts DER");
+    }
+    Ok(found)
 }
 
 fn text(file: &Path) -> Result<Vec<u8>> {

@@ -16,6 +16,7 @@ use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
 use super::endpoint::Endpoint;
+use super::failure::broken;
 use super::http::{self, PATIENCE};
 use crate::error::{Error, Result};
 
@@ -40,7 +41,7 @@ pub async fn get(url: &str) -> Result<Download> {
     let (host, is_plain) = (parsed.authority().to_owned(), parsed.scheme() == "http");
     let host = host.rsplit('@').next().unwrap_or_default().to_owned();
     // A redirect from HTTP to HTTPS is verified too, unless the machine trusts no authority at all.
-    let endpoint = Endpoint::secure(host);
+    let endpoint = Endpoint::secure(host.clone());
     let client = match http::client(&endpoint, Path::new("")) {
         Err(_) if is_plain => http::client(&Endpoint { tls: false, ..endpoint }, Path::new("")),
         client => client,
@@ -50,7 +51,10 @@ pub async fn get(url: &str) -> Result<Download> {
         .header(ACCEPT_ENCODING, "gzip")
         .build()
         .map_err(|error| failed(&error.without_url()))?;
-    let response = http::send(&client, request, PATIENCE).await.map_err(|error| failed(&error))?;
+    let response = http::send(&client, request, PATIENCE).await.map_err(|problem| {
+        let cause = broken(&problem, &host).unwrap_or_else(|| problem.to_string());
+        Error::system(format!("Get \"{shown}\": {cause}"))
+    })?;
     if !response.status().is_success() {
         let status = response.status().as_u16();
         return Err(Error::invalid(format!("Get \"{shown}\": invalid response status {status}")));

@@ -23,6 +23,7 @@ pub(crate) struct Reply {
     headers: String,
     body: Vec<u8>,
     is_endless: bool,
+    cut: Option<usize>,
 }
 
 /// See the module's description. The thread ends with the test process.
@@ -49,6 +50,11 @@ impl Reply {
 
     pub(crate) fn body(self, body: impl Into<Vec<u8>>) -> Self {
         Self { body: body.into(), ..self }
+    }
+
+    /// The connection ends after this many bytes of the body.
+    pub(crate) fn cut_after(self, bytes: usize) -> Self {
+        Self { cut: Some(bytes), ..self }
     }
 
     /// The body has no length, and goes on until the client hangs up.
@@ -128,13 +134,13 @@ fn line(reader: &mut impl BufRead) -> Option<String> {
 }
 
 fn send(mut stream: &TcpStream, reply: &Reply) -> std::io::Result<()> {
-    let Reply { status, headers, body, is_endless } = reply;
+    let Reply { status, headers, body, is_endless, cut } = reply;
     let length =
         if *is_endless { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
     stream.write_all(
         format!("HTTP/1.1 {status} X\r\nConnection: close\r\n{length}{headers}\r\n").as_bytes(),
     )?;
-    stream.write_all(body)?;
+    stream.write_all(&body[..cut.unwrap_or(body.len())])?;
     // A gigabyte is more than any limit.
     (0..if *is_endless { 1 << 14 } else { 0 }).try_for_each(|_| stream.write_all(&[b' '; 1 << 16]))
 }
