@@ -1,6 +1,6 @@
 //! The [`Builder`] itself: starts builds, and shows and prunes the cache.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use swarm_engine::build::blocking;
 use swarm_engine::registry::RegistryClient;
@@ -13,7 +13,8 @@ use tokio_util::task::TaskTracker;
 use crate::cache::Cache;
 use crate::job::Job;
 use crate::{
-    Built, Client, Context, Failure, Progress, Prune, Request, Settings, Upload, Usage, View,
+    Built, Client, Context, Failure, InlineCache, Progress, Prune, Request, Settings, Upload,
+    Usage, View,
 };
 
 /// The builder of one engine; clones share it. It reads nothing until it is used.
@@ -47,10 +48,14 @@ impl Builder {
     /// Builds a Dockerfile. Dropping the future ends the build.
     pub async fn build(
         &self,
-        request: Request,
+        mut request: Request,
         client: Arc<dyn Client>,
         progress: &Progress,
     ) -> std::result::Result<Arc<Built>, Failure> {
+        let inline = request.arguments.get("BUILDKIT_INLINE_CACHE");
+        if inline.and_then(|text| swarm_base::boolean(text)) == Some(true) {
+            request.cache.inline = InlineCache::Requested;
+        }
         let cancel = self.0.shutdown.child_token();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let job = self.job(request, client, progress, cancel).await?;
@@ -113,6 +118,7 @@ impl Builder {
             engine: self.0.engine.clone(),
             registry: self.0.registry.clone(),
             cache: self.cache().await?,
+            imports: OnceLock::new(),
             granted: self.0.settings.entitlements.clone(),
             progress: progress.until(cancel.clone()),
             started: swarm_engine::timestamp::now_nanos(),

@@ -1,11 +1,12 @@
 //! The build cache: the snapshots of steps, downloads, checkouts, copies of contexts and cache mounts.
 //!
 //! Each entry is a folder `builder/cache/ID` in the data root, with a `record` and its files in `diff`. `export` moves a
-//! snapshot's files to the image store. `folders` has the entries that change. `maintenance` saves records, flushes
-//! files and applies the rules of `prune`.
+//! snapshot's files to the image store, and `import` makes snapshots of its layers. `folders` has the entries that
+//! change. `maintenance` saves records, flushes files and applies the rules of `prune`.
 
 mod export;
 mod folders;
+mod import;
 mod load;
 mod maintenance;
 pub(crate) mod prune;
@@ -48,7 +49,7 @@ struct Inner {
     moving: RwLock<()>,
     /// Held by an export, since two must not move the same snapshot.
     exporting: Mutex<()>,
-    /// Held while records are saved or entries are removed.
+    /// Held while records are saved, entries are removed, or the layers of entries are pinned or unpinned.
     maintaining: Mutex<()>,
     is_maintenance_due: AtomicBool,
 }
@@ -120,19 +121,25 @@ impl Cache {
         let cache = self.clone();
         blocking(move || {
             let failed = |error| io_error("adding to the build cache")(error);
-            let id = hex::encode(rand::random::<[u8; 12]>());
             record.created = timestamp::now_nanos();
             record.size_bytes = load::prepare(&draft.files(), record.kind).map_err(failed)?;
             cache.flush_ahead(record.size_bytes);
             record.is_empty = fs::read_dir(draft.files()).map_err(failed)?.next().is_none();
             record.unflushed_in = record.kind.needs_flush().then(|| cache.0.boot.clone());
-            record.save(draft.0.path()).map_err(failed)?;
-            fs::rename(draft.0.path(), cache.0.folder.join(&id)).map_err(failed)?;
-            let mut state = cache.state();
-            state.add(id.clone(), record);
-            cache.hold(&mut state, &id).ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))
+            cache.publish(&draft, record)
         })
         .await
+    }
+
+    /// Turns a complete draft into an entry. This blocks.
+    fn publish(&self, draft: &Draft, record: Record) -> Result<Held> {
+        let failed = |error| io_error("adding to the build cache")(error);
+        let id = hex::encode(rand::random::<[u8; 12]>());
+        record.save(draft.0.path()).map_err(failed)?;
+        fs::rename(draft.0.path(), self.0.folder.join(&id)).map_err(failed)?;
+        let mut state = self.state();
+        state.add(id.clone(), record);
+        self.hold(&mut state, &id).ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))
     }
 
     fn hold(&self, state: &mut State, id: &str) -> Option<Held> {
@@ -195,6 +202,24 @@ impl Holding {
         entry.record.aliases.push(alias.clone());
         entry.is_unsaved = true;
         state.ids.insert(alias, self.id.clone());
+    }
+
+    /// See [`Record::content`].
+    pub(crate) fn content(&self) -> Option<Digest> {
+        self.with_entry(|entry| entry.record.content.clone()).flatten()
+    }
+
+    /// Completes a record that was written without its content.
+    pub(crate) fn set_content(&self, content: Digest) {
+        self.with_entry(|entry| {
+            entry.record.content = Some(content);
+            entry.is_unsaved = true;
+        });
+    }
+
+    /// The diff ID of a snapshot's layer, once it has become one.
+    pub(crate) fn diff_id(&self) -> Option<Digest> {
+        self.with_entry(|entry| entry.record.layer.clone()).flatten().map(|layer| layer.diff_id)
     }
 
     /// Where a snapshot's files are, and whether that is in the cache. The caller must keep it from moving.

@@ -89,6 +89,16 @@ impl Stack {
         self.snapshots.last()
     }
 
+    /// All snapshots, lowest first.
+    pub(crate) fn snapshots(&self) -> &[Held] {
+        &self.snapshots
+    }
+
+    /// The diff IDs of the base's layers, lowest first.
+    pub(crate) fn base_layers(&self) -> &[Digest] {
+        self.base.as_ref().map_or(&[], |base| &base.image().file.rootfs.diff_ids)
+    }
+
     /// The snapshots that become layers, lowest first.
     pub(crate) fn layers(&self) -> impl DoubleEndedIterator<Item = &Held> {
         self.snapshots.iter().filter(|snapshot| !snapshot.is_empty)
@@ -96,8 +106,7 @@ impl Stack {
 
     /// The number of layers, with those of the base.
     pub(crate) fn depth(&self) -> usize {
-        let of_base = self.base.as_ref().map_or(0, |base| base.image().file.rootfs.diff_ids.len());
-        of_base + self.layers().count()
+        self.base_layers().len() + self.layers().count()
     }
 
     /// Mounts the stack for writing, with the folder `lowest` below it. This blocks.

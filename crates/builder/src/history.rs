@@ -4,6 +4,8 @@ use serde_json::{Value, json};
 use swarm_dockerfile::ImageConfig;
 use swarm_engine::timestamp;
 
+use crate::portable::listing;
+
 /// What BuildKit writes; tools recognise its images by it.
 const COMMENT: &str = "buildkit.dockerfile.v0";
 
@@ -26,6 +28,8 @@ pub(crate) fn complete(
     epoch: Option<u64>,
 ) -> ImageConfig {
     config.retain(|name, _| !OF_COMMITS.contains(&name.as_str()));
+    // The base's list of steps describes another image.
+    config.remove(listing::FIELD);
     let mut history = match config.remove("history") {
         Some(Value::Array(entries)) => entries,
         _ => Vec::new(),

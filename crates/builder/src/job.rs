@@ -1,8 +1,9 @@
 //! One build, from its request to its result.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Network, Node, Operation};
 use swarm_engine::registry::RegistryClient;
 use swarm_engine::{Engine, Error, Result};
@@ -10,13 +11,21 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cache::Cache;
 use crate::failure::cancelled;
-use crate::{Built, Client, Entitlement, Event, Failure, Progress, Request, history, solver};
+use crate::files::{Files, Stack};
+use crate::portable::export::Lister;
+use crate::portable::import::Imports;
+use crate::solver::Solved;
+use crate::{
+    Built, Client, Entitlement, Event, Failure, InlineCache, Progress, Request, history, solver,
+};
 
 /// What the parts of a build share.
 pub(crate) struct Job {
     pub(crate) engine: Engine,
     pub(crate) registry: RegistryClient,
     pub(crate) cache: Cache,
+    /// The caches of `--cache-from`, if the build has any.
+    pub(crate) imports: OnceLock<Imports>,
     /// What the daemon allows.
     pub(crate) granted: BTreeSet<Entitlement>,
     pub(crate) request: Request,
@@ -38,20 +47,34 @@ impl Job {
         for node in &planned.plan.nodes {
             self.check_entitlements(node).map_err(|error| planned.script.at(&node.lines, error))?;
         }
+        let ignores_cache = self.request.no_cache.as_ref().is_some_and(Vec::is_empty);
+        if !self.request.cache.imports.is_empty() && !ignores_cache {
+            let imports = self.cancel.run_until_cancelled(Imports::read(&self)).await;
+            let _ = self.imports.set(imports.ok_or_else(cancelled)?);
+        }
         self.progress.send(Event::Planned(planned.plan.instructions.clone())).await;
         let planned = Arc::new(planned);
-        let (stack, results) = solver::solve(&self, &planned).await?;
+        let Solved { output: stack, results, recipes } = solver::solve(&self, &planned).await?;
 
         let plan = &planned.plan;
         let steps = plan.history.iter().map(|entry| history::Step {
             created_by: &entry.created_by,
-            snapshot: entry.node.and_then(|node| results[node.0].last_snapshot()),
+            snapshot: entry.node.and_then(|node| results[node.0].as_ref()?.last_snapshot()),
         });
         let epoch = self.request.arguments.get("SOURCE_DATE_EPOCH");
         let epoch = epoch.and_then(|seconds| seconds.parse().ok());
         let config = history::complete(plan.config.clone(), steps.collect(), stack.depth(), epoch);
-        let script = planned.script.clone();
-        Ok(Arc::new(Built { cache: self.cache.clone(), stack, config, script }))
+        let needs_stages = self.request.cache.needs_all_stages();
+        Ok(Arc::new(Built {
+            cache: self.cache.clone(),
+            registry: self.registry.clone(),
+            stack,
+            other_stages: if needs_stages { other_stages(plan, results) } else { Vec::new() },
+            config,
+            script: planned.script.clone(),
+            lister: Lister { recipes, epoch },
+            has_inline_cache: self.request.cache.inline != InlineCache::None,
+        }))
     }
 
     /// Waits for `work`, unless the build ends first. Dropping `work` must leave nothing behind.
@@ -92,4 +115,19 @@ impl Job {
             entitlement.name()
         )))
     }
+}
+
+/// The results of the steps that nothing builds on, except for the output.
+fn other_stages(plan: &Plan, mut results: Vec<Option<Files>>) -> Vec<Stack> {
+    results[plan.output.0] = None;
+    for (index, node) in plan.nodes.iter().enumerate() {
+        // A node without inputs is no step.
+        let covered = node.operation.inputs().first().map_or(index, |base| base.0);
+        results[covered] = None;
+    }
+    let stacks = results.into_iter().filter_map(|result| match result? {
+        Files::Stack(stack) => Some(stack),
+        Files::Folder(_) => None,
+    });
+    stacks.collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bollard_stubs::models::HostConfig;
 
-use crate::{Built, Upload};
+use crate::{Built, CacheOptions, Upload};
 
 /// A build of a Dockerfile.
 pub struct Request {
@@ -25,6 +25,8 @@ pub struct Request {
     pub labels: BTreeMap<String, String>,
     /// The stages that ignore the cache. An empty list means all of them.
     pub no_cache: Option<Vec<String>>,
+    /// The caches of other builds.
+    pub cache: CacheOptions,
     /// Whether base images are pulled even if the node has them.
     pub pull: bool,
     /// The platform to build for; this machine's by default.
@@ -78,6 +80,7 @@ impl Request {
             arguments: BTreeMap::new(),
             labels: BTreeMap::new(),
             no_cache: None,
+            cache: CacheOptions::default(),
             pull: false,
             platform: None,
             host: HostConfig::default(),

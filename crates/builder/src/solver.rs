@@ -1,146 +1,189 @@
 //! Runs the nodes of a plan, each as soon as its inputs are there. The first failure cancels the others.
+//!
+//! A stage is left out if an imported cache has all the steps that read it. It runs after all if such a step can't be
+//! imported.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+mod node;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Mount, NodeId, Operation};
 use swarm_engine::Error;
+use swarm_engine::image::Digest;
 
-use crate::failure::cancelled;
+use self::node::{report, start_task};
 use crate::files::{Files, Stack};
 use crate::frontend::Planned;
 use crate::job::Job;
-use crate::source::Origin;
-use crate::step::{self, Work};
-use crate::{Failure, Outcome, Reporter, run};
+use crate::portable::recipe::{self, Recipe};
+use crate::{Failure, Outcome, run, step};
 
 /// The result of a node; none if it or another one has failed.
 type Pending = Shared<BoxFuture<'static, Option<Files>>>;
 
-/// Returns the output, and the result of every node. No step runs when this returns.
-pub(crate) async fn solve(
-    job: &Arc<Job>,
-    planned: &Arc<Planned>,
-) -> Result<(Stack, Vec<Files>), Failure> {
-    forget_cache_mounts(job, &planned.plan);
-    let failure: Arc<Mutex<Option<Failure>>> = Arc::default();
-    let mut pending: Vec<Pending> = Vec::new();
-    for (index, node) in planned.plan.nodes.iter().enumerate() {
-        let inputs = node.operation.inputs().into_iter().map(|input| pending[input.0].clone());
-        let inputs: Vec<Pending> = inputs.collect();
-        let previous = pending.last().filter(|_| job.request.is_sequential).cloned();
-        let (job, planned, failure) = (job.clone(), planned.clone(), failure.clone());
-        let task = tokio::spawn(async move {
-            if let Some(previous) = previous {
-                previous.await?;
+/// The results of a plan.
+pub(crate) struct Solved {
+    pub(crate) output: Stack,
+    /// The result of each node, unless it was left out.
+    pub(crate) results: Vec<Option<Files>>,
+    /// The recipes of the steps that read other stages, by the IDs of their snapshots.
+    pub(crate) recipes: HashMap<String, Digest>,
+}
+
+struct Solver {
+    job: Arc<Job>,
+    planned: Arc<Planned>,
+    started: Vec<OnceLock<Pending>>,
+    /// Set before the first step starts, if the build reads or writes another cache.
+    recipes: OnceLock<Vec<Option<Recipe>>>,
+    failure: Mutex<Option<Failure>>,
+}
+
+/// No step runs when this returns.
+pub(crate) async fn solve(job: &Arc<Job>, planned: &Arc<Planned>) -> Result<Solved, Failure> {
+    let plan = &planned.plan;
+    forget_cache_mounts(job, plan);
+    let solver = Arc::new(Solver {
+        job: job.clone(),
+        planned: planned.clone(),
+        started: plan.nodes.iter().map(|_| OnceLock::new()).collect(),
+        recipes: OnceLock::new(),
+        failure: Mutex::default(),
+    });
+    // Recipes need all sources first, which would disturb the order of a sequential build.
+    if job.request.cache.is_requested() && !job.request.is_sequential {
+        let is_source: Vec<bool> =
+            plan.nodes.iter().map(|node| node.operation.inputs().is_empty()).collect();
+        let sources = solver.run_all(&is_source).await?;
+        let _ = solver.recipes.set(recipe::of_plan(job, plan, &sources).await);
+    }
+    let is_needed = solver.needed_nodes();
+    solver.report_left_out(&is_needed).await;
+    let results = solver.run_all(&is_needed).await?;
+
+    let mut recipes = HashMap::new();
+    for (index, result) in results.iter().enumerate() {
+        if let (Some(Files::Stack(stack)), Some(recipe)) = (result, solver.recipe(NodeId(index))) {
+            recipes.extend(stack.top().map(|top| (top.id.clone(), recipe.digest.clone())));
+        }
+    }
+    let output = results[plan.output.0].as_ref();
+    let output = output.ok_or_else(|| Error::system("the output was left out"))?;
+    Ok(Solved { output: step::as_stack(job, output).await?, results, recipes })
+}
+
+impl Solver {
+    /// Runs the chosen nodes, and returns their results at their indexes.
+    async fn run_all(self: &Arc<Self>, is_chosen: &[bool]) -> Result<Vec<Option<Files>>, Failure> {
+        let chosen: Vec<usize> = (0..is_chosen.len()).filter(|index| is_chosen[*index]).collect();
+        let mut pending = Vec::new();
+        for index in &chosen {
+            let node = self.start(NodeId(*index));
+            pending.push(node.clone());
+            if self.job.request.is_sequential && node.await.is_none() {
+                break;
             }
-            let inputs: Vec<Files> = join_all(inputs).await.into_iter().collect::<Option<_>>()?;
-            let result = report(&job, &planned, NodeId(index), inputs).await;
-            let keep = |error| {
-                let error = planned.script.at(&planned.plan.nodes[index].lines, error);
-                failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
-                job.cancel.cancel();
-            };
-            result.map_err(keep).ok()
+        }
+        let mut results = vec![None; is_chosen.len()];
+        for (index, result) in chosen.into_iter().zip(join_all(pending).await) {
+            if result.is_none() {
+                let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
+                return Err(
+                    failure.unwrap_or_else(|| Error::system("a step was interrupted").into())
+                );
+            }
+            results[index] = result;
+        }
+        Ok(results)
+    }
+
+    /// Starts a node, unless it has started.
+    fn start(self: &Arc<Self>, id: NodeId) -> Pending {
+        let pending = self.started[id.0].get_or_init(|| {
+            let task = tokio::spawn(self.clone().run(id));
+            task.map(|result| result.ok().flatten()).boxed().shared()
         });
-        pending.push(task.map(|result| result.ok().flatten()).boxed().shared());
+        pending.clone()
     }
-    let Some(results) = join_all(pending).await.into_iter().collect::<Option<Vec<_>>>() else {
-        let failure = failure.lock().unwrap_or_else(PoisonError::into_inner).take();
-        return Err(failure.unwrap_or_else(|| Error::system("a step was interrupted").into()));
-    };
-    Ok((step::as_stack(job, &results[planned.plan.output.0]).await?, results))
-}
 
-/// Carries out a node, and tells the client about it.
-async fn report(
-    job: &Arc<Job>,
-    planned: &Planned,
-    id: NodeId,
-    inputs: Vec<Files>,
-) -> Result<Files, Failure> {
-    if job.cancel.is_cancelled() {
-        return Err(cancelled().into());
-    }
-    let reporter = match &planned.plan.nodes[id.0].title {
-        Some(title) => job.progress.start(title, Some(id)).await,
-        None => Reporter::silent(),
-    };
-    let result = evaluate(job, planned, id, inputs, &reporter).await;
-    match &result {
-        Ok((_, outcome)) => reporter.end(outcome.clone()).await,
-        Err(_) if job.cancel.is_cancelled() => {}
-        Err(failure) => reporter.end(Outcome::Failed(failure.to_string())).await,
-    }
-    result.map(|(files, _)| files)
-}
-
-async fn evaluate(
-    job: &Arc<Job>,
-    planned: &Planned,
-    id: NodeId,
-    inputs: Vec<Files>,
-    reporter: &Reporter,
-) -> Result<(Files, Outcome), Failure> {
-    let node = &planned.plan.nodes[id.0];
-    let load = async |origin: &Origin, ignore| match origin {
-        Origin::Files(files) => Ok(files.clone()),
-        Origin::Client(name) => {
-            let paths = needed_paths(&planned.plan, id);
-            job.unless_cancelled(job.sync_context(name, paths, ignore)).await
-        }
-    };
-    let work = match &node.operation {
-        Operation::Run(_, run) => Work::Run(run.clone()),
-        Operation::Copy(_, copy) => Work::Copy(copy.clone()),
-        Operation::Folder(_, folder) => Work::Folder(folder.clone()),
-        source => {
-            let files = match source {
-                Operation::Context => load(&planned.context, planned.ignore.clone()).await?,
-                Operation::Base(base) => {
-                    let missing = || Error::system("the plan has a base that it did not ask for");
-                    load(planned.bases.get(base).ok_or_else(missing)?, None).await?
-                }
-                Operation::Download(file) => {
-                    job.unless_cancelled(job.download(file, reporter)).await?
-                }
-                Operation::Git(git) => job.unless_cancelled(job.check_out(git)).await?,
-                Operation::Files(files) => job.write_inline(files)?,
-                _ => Files::Stack(Stack::new(None)),
-            };
-            return Ok((files, Outcome::Done));
-        }
-    };
-    let (base, sources) =
-        inputs.split_first().ok_or_else(|| Error::system("a step lacks its base"))?;
-    let base = step::as_stack(job, base).await?;
-    let (stack, outcome) =
-        step::take(job, work, base, sources, node.ignores_cache, reporter).await?;
-    Ok((Files::Stack(stack), outcome))
-}
-
-/// The paths of a node that other nodes read; empty for all of them.
-fn needed_paths(plan: &Plan, id: NodeId) -> Vec<String> {
-    let mut paths = BTreeSet::new();
-    for operation in plan.nodes.iter().map(|node| &node.operation) {
-        if let Operation::Run(base, _) | Operation::Copy(base, _) | Operation::Folder(base, _) =
-            operation
-            && *base == id
+    async fn run(self: Arc<Self>, id: NodeId) -> Option<Files> {
+        let node = &self.planned.plan.nodes[id.0];
+        let inputs = node.operation.inputs();
+        if let Some(recipe) = self.imported_recipe(id)
+            && let Files::Stack(base) = self.start(inputs[0]).await?
+            && let Some(stack) = self.import(id, base, recipe).await
         {
-            return Vec::new();
+            return Some(Files::Stack(stack));
         }
-        for source in operation.sources().into_iter().filter(|source| source.node == id) {
-            let parts = source.path.split('/').filter(|part| !["", "."].contains(part));
-            // Clients match one component at a time.
-            paths.insert(
-                parts.take_while(|part| !part.contains("**")).collect::<Vec<_>>().join("/"),
-            );
+        let inputs: Vec<Pending> = inputs.into_iter().map(|input| self.start(input)).collect();
+        let inputs: Vec<Files> = join_all(inputs).await.into_iter().collect::<Option<_>>()?;
+        match report(&self.job, &self.planned, id, inputs).await {
+            Ok(files) => Some(files),
+            Err(error) => {
+                let error = self.planned.script.at(&node.lines, error);
+                self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                self.job.cancel.cancel();
+                None
+            }
         }
     }
-    if paths.contains("") || plan.output == id { Vec::new() } else { paths.into_iter().collect() }
+
+    /// Takes a step from an imported cache, without the stages that it reads.
+    async fn import(&self, id: NodeId, base: Stack, recipe: &Digest) -> Option<Stack> {
+        let job = &self.job;
+        let found = job.imports.get()?.find(&base, recipe)?;
+        let key = step::key(&("imported", &base.key, found.step)).ok()?;
+        let _turn = job.cancel.run_until_cancelled(job.cache.turn(&key)).await?;
+        let reporter = start_task(job, &self.planned, id).await;
+        let snapshot = job.import(found, &base, key, &reporter).await;
+        reporter.end(if snapshot.is_some() { Outcome::Cached } else { Outcome::Done }).await;
+        Some(base.with(snapshot?))
+    }
+
+    /// The recipe of a step that reads other stages.
+    fn recipe(&self, id: NodeId) -> Option<&Recipe> {
+        self.recipes.get()?[id.0].as_ref().filter(|recipe| recipe.reads_stage)
+    }
+
+    /// The same, if an imported cache has it and may be used.
+    fn imported_recipe(&self, id: NodeId) -> Option<&Digest> {
+        let recipe = self.recipe(id).filter(|recipe| !recipe.ignores_cache)?;
+        self.job.imports.get()?.has_recipe(&recipe.digest).then_some(&recipe.digest)
+    }
+
+    /// Which nodes the output needs if the imported caches have what they list.
+    fn needed_nodes(&self) -> Vec<bool> {
+        let plan = &self.planned.plan;
+        let mut is_needed = vec![self.job.request.cache.needs_all_stages(); plan.nodes.len()];
+        is_needed[plan.output.0] = true;
+        for (index, node) in plan.nodes.iter().enumerate().rev() {
+            if !is_needed[index] {
+                continue;
+            }
+            let mut inputs = node.operation.inputs();
+            if self.imported_recipe(NodeId(index)).is_some() {
+                inputs.truncate(1);
+            }
+            for input in inputs {
+                is_needed[input.0] = true;
+            }
+        }
+        is_needed
+    }
+
+    /// Shows the steps that are left out as cached, as BuildKit does.
+    async fn report_left_out(&self, is_needed: &[bool]) {
+        for (index, is_needed) in is_needed.iter().enumerate() {
+            if !is_needed && self.started[index].get().is_none() {
+                let reporter = start_task(&self.job, &self.planned, NodeId(index)).await;
+                reporter.end(Outcome::Cached).await;
+            }
+        }
+    }
 }
 
 /// As in BuildKit, a step that ignores the cache also starts with empty cache mounts.

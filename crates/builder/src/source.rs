@@ -6,7 +6,7 @@ mod context;
 mod download;
 mod git;
 pub(crate) mod ignored;
-mod image;
+pub(crate) mod image;
 pub(crate) mod upload;
 
 use std::fs::{self, Permissions};

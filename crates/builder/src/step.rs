@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use swarm_dockerfile::graph::{self, Copy, CopySource, NodeId, Run, Source};
+use swarm_dockerfile::graph::{self, Copy, CopySource, NodeId, Operation, Run, Source};
 use swarm_engine::build::blocking;
 use swarm_engine::image::Digest;
 use swarm_engine::{Error, Result, timestamp};
@@ -32,8 +32,18 @@ pub(crate) enum Work {
 }
 
 impl Work {
+    /// What a node does, unless it is a source of files.
+    pub(crate) fn of(operation: &Operation) -> Option<Self> {
+        match operation {
+            Operation::Run(_, run) => Some(Self::Run(run.clone())),
+            Operation::Copy(_, copy) => Some(Self::Copy(copy.clone())),
+            Operation::Folder(_, folder) => Some(Self::Folder(folder.clone())),
+            _ => None,
+        }
+    }
+
     /// The cache key of this work on top of `below`. `kind` says what the `inputs` are digests of.
-    fn key(
+    pub(crate) fn key(
         &self,
         job: &Job,
         kind: &str,
@@ -72,24 +82,36 @@ pub(crate) async fn take(
     let keys: Option<Vec<Digest>> = sources.iter().map(|files| files.key().cloned()).collect();
     let alias =
         keys.filter(|keys| !keys.is_empty()).map(|keys| key_of("alias", &keys)).transpose()?;
-    if let Some(snapshot) = alias.as_ref().and_then(find) {
+    // Other caches know a step by its content, so the alias is no shortcut if that is needed.
+    let imports = job.imports.get().filter(|_| !ignores_cache);
+    let lists_steps = job.request.cache.is_requested();
+    if imports.is_none()
+        && let Some(snapshot) = alias.as_ref().and_then(find)
+        && (!lists_steps || snapshot.content().is_some())
+    {
         return Ok((base.with(snapshot), Outcome::Cached));
     }
     let (views, digests) = read_sources(job, &work, sources).await?;
     let key = key_of("content", &digests)?;
+    let content = work.key(job, "portable", None, &digests)?;
     // A build that needs the same step at the same time waits, and then finds it.
     let _turn = job.unless_cancelled(async { Ok(job.cache.turn(&key).await) }).await?;
+    // An imported layer comes before this node's own, since the later layers of its cache fit only onto it.
+    if let Some(found) = imports.and_then(|imports| imports.find(&base, &content))
+        && let Some(snapshot) = job.import(found, &base, key.clone(), reporter).await
+    {
+        return Ok((base.with(snapshot), Outcome::Cached));
+    }
     if let Some(snapshot) = find(&key) {
         snapshot.add_alias(alias);
+        if lists_steps {
+            snapshot.set_content(content);
+        }
         return Ok((base.with(snapshot), Outcome::Cached));
     }
 
-    let description = reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest);
-    let record = Record {
-        parent: base.top().map(|parent| parent.id.clone()),
-        aliases: alias.into_iter().collect(),
-        ..Record::new(Kind::Snapshot, key, description)
-    };
+    let aliases = alias.into_iter().collect();
+    let record = Record { aliases, ..record(key, content, &base, reporter) };
     let draft = job.cache.draft()?;
     let (own, stack, folder) = (job.clone(), base.clone(), draft.files());
     match work {
@@ -112,6 +134,16 @@ pub(crate) async fn take(
         }
     }
     Ok((base.with(job.cache.insert(draft, record).await?), Outcome::Done))
+}
+
+/// The record of a step's snapshot on top of `base`.
+pub(crate) fn record(key: Digest, content: Digest, base: &Stack, reporter: &Reporter) -> Record {
+    let description = reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest);
+    Record {
+        parent: base.top().map(|parent| parent.id.clone()),
+        content: Some(content),
+        ..Record::new(Kind::Snapshot, key, description)
+    }
 }
 
 /// Files to build on. A plain folder is copied into a snapshot first.
@@ -138,7 +170,7 @@ pub(crate) fn key(parts: &impl Serialize) -> Result<Digest> {
 }
 
 /// Mounts the sources, and computes the digests of the parts that the work reads.
-async fn read_sources(
+pub(crate) async fn read_sources(
     job: &Arc<Job>,
     work: &Work,
     sources: &[Files],
@@ -161,15 +193,7 @@ async fn read_sources(
             Work::Run(run) => {
                 let mounts = run.mounts.iter().filter_map(graph::Mount::source);
                 let digests = mounts.zip(&sources).zip(&views).map(|((source, files), view)| {
-                    match files {
-                        // Reading a whole image takes longer than most commands.
-                        Files::Stack(stack) if source.path == "/" => Ok(stack.key.clone()),
-                        _ => copy::digest(
-                            &everything(&source.path),
-                            std::slice::from_ref(view),
-                            &job.cancel,
-                        ),
-                    }
+                    digest_of_path(&job, files, &source.path, || Ok(view.clone()))
                 });
                 digests.collect::<Result<_>>()?
             }
@@ -178,4 +202,25 @@ async fn read_sources(
         Ok((views, digests))
     };
     blocking(read).await.map_err(prefixed("failed to compute cache key"))
+}
+
+/// The digest of all that is at a path.
+pub(crate) async fn read_path(job: &Arc<Job>, files: &Files, path: &str) -> Result<Digest> {
+    let job = job.clone();
+    let files = files.clone();
+    let path = path.to_owned();
+    blocking(move || digest_of_path(&job, &files, &path, || files.view(&job.cache))).await
+}
+
+fn digest_of_path(
+    job: &Job,
+    files: &Files,
+    path: &str,
+    view: impl FnOnce() -> Result<View>,
+) -> Result<Digest> {
+    match files {
+        // Reading a whole image takes longer than most commands.
+        Files::Stack(stack) if path == "/" => Ok(stack.key.clone()),
+        _ => copy::digest(&everything(path), &[view()?], &job.cancel),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use swarm_builder::{Built, Client as _, Progress, Reporter};
+use swarm_builder::{Built, CacheExport, Client as _, Progress, Reporter};
 use swarm_engine::image::{self, Digest, Reference};
 use swarm_engine::registry::PushRequest;
 use swarm_engine::{Error, Result};
@@ -137,6 +137,28 @@ pub(crate) async fn run(
         response.extend(progress.task(export.title(), work).await?);
     }
     Ok(response)
+}
+
+/// Writes the caches of `--cache-to` to their registries.
+pub(crate) async fn push_caches(
+    exports: &[CacheExport],
+    built: &Built,
+    caller: &Caller,
+    progress: &Progress,
+) -> Result<()> {
+    for export in exports {
+        let push = |reporter: Reporter| async move {
+            let auth = caller.credentials(export.name.domain()).await?;
+            built.push_cache(export, &auth, &reporter).await
+        };
+        if let Err(error) = progress.task("exporting cache to registry", push).await
+            && !export.ignores_errors
+        {
+            let message = format!("failed to export the cache to {}: {error}", export.name);
+            return Err(Error::new(error.class(), message));
+        }
+    }
+    Ok(())
 }
 
 fn describe(id: &Digest, names: &[Reference]) -> Response {

@@ -4,12 +4,15 @@
 //! Dockerfile and returns the result, which `Control.Solve` exports.
 
 mod bridge;
+mod caches;
+mod content;
 mod definition;
 mod error;
 mod fetched;
 mod history;
 mod job;
 pub(crate) mod options;
+mod trace;
 mod worker;
 
 use std::convert::Infallible;
@@ -87,6 +90,12 @@ async fn route(shared: &Arc<Shared>, request: Request) -> Response {
         }
         "Control/UpdateBuildHistory" => {
             unary(request, |it| async { shared.history.update(it) }).await
+        }
+        "/containerd.services.content.v1.Content/Info" => {
+            unary(request, |it| async { content::info(&shared.history, it) }).await
+        }
+        "/containerd.services.content.v1.Content/Read" => {
+            streamed(request, |it| async { content::read(&shared.history, it) }).await
         }
         "frontend.LLBBridge/Ping" => unary(request, |()| bridge::ping(shared, job)).await,
         "frontend.LLBBridge/Solve" => unary(request, |it| bridge::solve(shared, job, it)).await,

@@ -7,7 +7,7 @@ use bollard_buildkit_proto::google::protobuf::Timestamp;
 pub(crate) use bollard_buildkit_proto::moby::buildkit::v1::StatusResponse;
 use bollard_buildkit_proto::moby::buildkit::v1::{Vertex, VertexLog, VertexStatus, VertexWarning};
 use futures::{Stream, stream};
-use swarm_builder::{Event, Outcome, Progress, Task, TaskId, Transfer};
+use swarm_builder::{Event, Outcome, Task, TaskId, Transfer};
 use swarm_syntax::digest::Digest;
 use tokio::sync::mpsc;
 
@@ -21,7 +21,7 @@ struct Translator {
     transfers: HashMap<(TaskId, String), Timestamp>,
 }
 
-/// The messages for a build's events. They end when the build has dropped its [`Progress`].
+/// The messages for a build's events. They end when the build has dropped its `Progress`.
 pub(crate) fn messages(events: mpsc::Receiver<Event>) -> impl Stream<Item = StatusResponse> {
     let translator =
         Translator { salt: rand::random(), running: BTreeMap::new(), transfers: HashMap::new() };
@@ -42,14 +42,6 @@ pub(crate) fn messages(events: mpsc::Receiver<Event>) -> impl Stream<Item = Stat
         Some((message, (events, translator)))
     })
 }
-
-/// Tells the user that the build does without a cache in a registry. That only makes it slower.
-pub(crate) async fn warn_of_ignored_cache(progress: &Progress) {
-    progress.start(IGNORED_CACHE, None).await.end(Outcome::Done).await;
-}
-
-pub(crate) const IGNORED_CACHE: &str =
-    "WARNING: cache-from and inline caches are ignored: this daemon uses only its own cache";
 
 pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -121,6 +113,7 @@ impl Translator {
 #[cfg(test)]
 mod tests {
     use futures::StreamExt as _;
+    use swarm_builder::Progress;
 
     use super::*;
 

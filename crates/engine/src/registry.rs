@@ -8,6 +8,7 @@
 
 mod auth;
 mod authorizations;
+mod build_cache;
 mod challenge;
 mod connection_error;
 mod download;
@@ -39,6 +40,7 @@ mod upload;
 pub mod web;
 
 pub use auth::{AuthConfig, RegistryAuth, parse_auth, parse_registry_config};
+pub use build_cache::RemoteCache;
 pub use endpoint::RegistryConfig;
 pub use helper::CredentialHelper;
 pub use proxy::Proxies;

@@ -42,6 +42,21 @@ fn the_buildx_plugin_builds() {
 }
 
 #[test]
+fn an_image_serves_as_a_cache() {
+    let Some((_lab, daemon)) = daemon() else { return };
+    run(&daemon, "inline_cache.sh");
+}
+
+#[test]
+#[ignore = "long: inline caches cover most of it"]
+fn the_buildx_plugin_keeps_a_cache_in_a_registry() {
+    let Some(buildx) = cli_plugins::buildx() else { return };
+    let Some((_lab, daemon)) = daemon() else { return };
+    install(&daemon, "registry_cache.sh", "docker-buildx", &buildx);
+    run(&daemon, "registry_cache.sh");
+}
+
+#[test]
 #[ignore = "long: docker-compose 1.29 covers Compose"]
 fn compose_v2_builds() {
     let Some(compose) = cli_plugins::compose() else { return };

@@ -1,8 +1,9 @@
 //! The builder's cache over restarts and within its limit, and builds whose client, daemon or disk fails.
 
 use std::fs;
-use std::io::{ErrorKind, Read as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpListener;
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -177,6 +178,30 @@ fn the_cache_outlives_daemons_and_images() {
 }
 
 #[test]
+fn entries_that_share_an_imported_layer_outlive_each_other() {
+    let Some(mut daemon) = start("", "{}") else { return };
+    let dockerfile = "FROM BASE\nRUN cat /proc/sys/kernel/random/uuid > /id";
+    // The inline cache gives the step another time, so the import makes a second entry for its layer.
+    let flags = "--tag app --build-arg BUILDKIT_INLINE_CACHE=1 --build-arg SOURCE_DATE_EPOCH=1";
+    build(&daemon, flags, dockerfile).ok();
+    let id = docker(&daemon, "run --rm app cat /id");
+    build(&daemon, &format!("{flags} --cache-from app"), dockerfile).ok();
+    docker(&daemon, "rmi app");
+    daemon.stop();
+    daemon.restart();
+    assert_eq!(cache(&daemon).0, 2);
+
+    let (_, usage) = request(&daemon, "GET", "/v1.41/system/df", b"");
+    let entries = usage["BuildCache"].as_array().expect("a list");
+    let imported = entries.iter().min_by_key(|entry| entry["CreatedAt"].as_str());
+    let imported = imported.and_then(|entry| entry["ID"].as_str()).expect("an ID");
+    docker(&daemon, &format!("builder prune --all --force --filter id={imported}"));
+    assert_eq!(cache(&daemon).0, 1);
+    build(&daemon, "--tag app", dockerfile).ok();
+    assert_eq!(docker(&daemon, "run --rm app cat /id"), id);
+}
+
+#[test]
 fn the_cache_keeps_its_limit_and_a_full_disk_fails_one_step() {
     let config = r#"{"builder": {"gc": {"enabled": true, "defaultKeepStorage": "5MB"}}}"#;
     let Some(daemon) = start("mkdir data; mount -t tmpfs -o size=40m,mode=710 tmpfs data", config)
@@ -311,4 +336,57 @@ fn no_image_differs_from_what_it_was_built_of() {
     connection.set_read_timeout(Some(PATIENCE)).expect("set a time limit");
     let end = connection.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
     assert_ne!(end, Err(ErrorKind::WouldBlock), "the connection stays open");
+}
+
+#[test]
+fn a_job_with_a_definition_is_answered() {
+    let Some(daemon) = start("", "{}") else { return };
+    // The field 1 of a `SolveRequest` is its ID, and the field 2 its definition.
+    assert!(solves(&daemon, b"\x0a\x01a\x12\x00"), "an empty definition has nothing to build");
+    assert!(!solves(&daemon, b"\x0a\x01b\x12\x02\x0a\x00"), "any other is refused");
+}
+
+/// Calls `Control.Solve` in plain HTTP/2 frames. Returns whether the call ends with a message.
+fn solves(daemon: &Daemon, message: &[u8]) -> bool {
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const END_STREAM: u8 = 1;
+    const END_HEADERS: u8 = 4;
+    let mut socket = UnixStream::connect(daemon.socket()).expect("connect");
+    socket.set_read_timeout(Some(PATIENCE)).expect("set a time limit");
+    let upgrade = "POST /grpc HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n";
+    socket.write_all(upgrade.as_bytes()).expect("send the request");
+    let mut answer = Vec::new();
+    while !answer.ends_with(b"\r\n\r\n") {
+        let mut byte = [0];
+        socket.read_exact(&mut byte).expect("read the answer");
+        answer.extend(byte);
+    }
+
+    // POST and http from HPACK's static table, and a literal path.
+    let path = b"/moby.buildkit.v1.Control/Solve";
+    let headers = [&[0x83, 0x86, 0x04, path.len() as u8][..], path].concat();
+    let body = [&[0, 0, 0, 0, message.len() as u8][..], message].concat();
+    let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    for (kind, flags, stream, payload) in [
+        (SETTINGS, 0, 0, Vec::new()),
+        (HEADERS, END_HEADERS, 1, headers),
+        (DATA, END_STREAM, 1, body),
+    ] {
+        frames.extend([0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream]);
+        frames.extend(payload);
+    }
+    socket.write_all(&frames).expect("send the call");
+    loop {
+        let mut head = [0; 9];
+        socket.read_exact(&mut head).expect("the call is answered");
+        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        socket.read_exact(&mut payload).expect("read a frame");
+        match head[3] {
+            DATA => return true,
+            HEADERS if head[4] & END_STREAM != 0 => return false,
+            _ => {}
+        }
+    }
 }

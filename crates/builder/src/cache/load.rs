@@ -29,7 +29,9 @@ impl Cache {
         let folder = engine.builder_folder().join("cache");
         DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(failed)?;
-        let (boot, mut pinned) = (boot.trim().to_owned(), engine.images().pinned_layers());
+        let boot = boot.trim().to_owned();
+        let pinned = engine.images().pinned_layers();
+        let mut unneeded = pinned.clone();
         let (mut records, mut has_newer) = (Vec::new(), false);
         for entry in fs::read_dir(&folder).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
@@ -39,15 +41,20 @@ impl Cache {
                 has_newer = true;
                 continue;
             }
-            let record = serde_json::from_slice(&text).ok();
-            let record = record.filter(|record| is_complete(record, &path, &boot, &mut pinned));
+            let record = serde_json::from_slice::<Record>(&text).ok();
+            let record = record.filter(|record| is_complete(record, &path, &boot, &pinned));
+            if let Some(layer) = record.as_ref().and_then(|record| record.layer.as_ref())
+                && !path.join(FILES).is_dir()
+            {
+                unneeded.remove(&layer.chain);
+            }
             match (record, path.file_name().and_then(|name| name.to_str())) {
                 (Some(record), Some(id)) => records.push((id.to_owned(), record)),
                 _ => drop(remove_tree(&path)),
             }
         }
-        if !has_newer && !pinned.is_empty() {
-            engine.images().unpin(&Vec::from_iter(pinned));
+        if !has_newer && !unneeded.is_empty() {
+            engine.images().unpin(&Vec::from_iter(unneeded));
         }
         let mut state = State::default();
         records.sort_by_key(|(_, record): &(_, Record)| record.created);
@@ -69,13 +76,13 @@ impl Cache {
     }
 }
 
-/// Whether an entry has all its files. Takes its layer out of `pinned`.
-fn is_complete(record: &Record, folder: &Path, boot: &str, pinned: &mut BTreeSet<Digest>) -> bool {
+/// Whether an entry has all its files.
+fn is_complete(record: &Record, folder: &Path, boot: &str, pinned: &BTreeSet<Digest>) -> bool {
     if folder.join(FILES).is_dir() {
         return !record.is_retired
             && record.unflushed_in.as_ref().is_none_or(|written| written == boot);
     }
-    record.layer.as_ref().is_some_and(|layer| pinned.remove(&layer.chain))
+    record.layer.as_ref().is_some_and(|layer| pinned.contains(&layer.chain))
 }
 
 /// Returns the size of a new entry's files. Removes the sockets of a snapshot, which a layer can't have.
@@ -118,11 +125,14 @@ mod tests {
         let unflushed = Record { unflushed_in: Some("first".to_owned()), ..flushed.clone() };
         let layer = Some(Layer { diff_id: chain.clone(), chain: chain.clone() });
         let moved = Record { layer, ..unflushed.clone() };
-        let mut pinned = BTreeSet::from([chain]);
-        let mut check = |record, boot| is_complete(record, folder.path(), boot, &mut pinned);
+        let pinned = BTreeSet::from([chain]);
+        let check = |record, boot| is_complete(record, folder.path(), boot, &pinned);
         assert!(!check(&flushed, "first"), "it has no files");
         assert!(check(&moved, "second"), "the store has flushed them");
-        assert!(!check(&moved, "second"), "the layer is gone");
+        assert!(
+            !is_complete(&moved, folder.path(), "second", &BTreeSet::new()),
+            "the layer is gone"
+        );
         fs::create_dir(folder.path().join(FILES)).expect("created");
         assert!(check(&flushed, "second") && check(&unflushed, "first"));
         assert!(!check(&unflushed, "second"));

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_engine::Result;
 use swarm_engine::build::remove_tree;
+use swarm_engine::image::Digest;
 
 use super::prune::{Prune, choose};
 use super::record::{FILE, Kind};
@@ -143,10 +144,24 @@ impl Cache {
             true
         });
         if !layers.is_empty() {
-            self.engine().images().unpin(&layers);
+            self.unpin(layers);
         }
         ids.sort();
         ids
+    }
+
+    /// Unpins those of the layers that have the files of no other entry. Imported entries may share a layer.
+    fn unpin(&self, mut chains: Vec<Digest>) {
+        let _maintaining = self.maintaining();
+        for (id, entry) in &self.state().entries {
+            if let Some(layer) = &entry.record.layer
+                && chains.contains(&layer.chain)
+                && !self.0.folder.join(id).join(FILES).exists()
+            {
+                chains.retain(|chain| *chain != layer.chain);
+            }
+        }
+        self.engine().images().unpin(&chains);
     }
 
     fn ids(&self, wanted: impl Fn(&Entry) -> bool) -> Vec<String> {
@@ -161,7 +176,7 @@ impl Cache {
         }
     }
 
-    fn maintaining(&self) -> MutexGuard<'_, ()> {
+    pub(super) fn maintaining(&self) -> MutexGuard<'_, ()> {
         self.0.maintaining.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -33,6 +33,9 @@ pub(crate) struct Record {
     pub(crate) kind: Kind,
     pub(crate) key: Digest,
     pub(crate) aliases: Vec<Digest>,
+    /// The digest of a snapshot's step and of the files that it has read. Unlike the key, it is the same on every node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) content: Option<Digest>,
     pub(crate) description: String,
     /// The ID of the snapshot below. Without it, this one is never found again.
     pub(crate) parent: Option<String>,
@@ -87,6 +90,7 @@ impl Record {
             kind,
             key,
             aliases: Vec::new(),
+            content: None,
             description: description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect(),
             parent: None,
             size_bytes: 0,

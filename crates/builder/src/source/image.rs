@@ -6,6 +6,7 @@ use swarm_engine::Result;
 use swarm_engine::build::BaseImage;
 use swarm_engine::image::{Image, Message, Platform, Progress, Reference};
 use swarm_engine::registry::PullRequest;
+use tokio::sync::mpsc;
 
 use crate::Reporter;
 use crate::failure::prefixed;
@@ -40,15 +41,24 @@ impl Job {
         reporter: &Reporter,
     ) -> Result<Arc<Image>> {
         let auth = self.client.credentials(reference.domain()).await?;
-        let (progress, mut messages) = Progress::channel();
+        let (progress, messages) = Progress::channel();
         let request = PullRequest { reference, platform, auth };
-        let mut pull = std::pin::pin!(self.registry.pull(request, &progress));
-        loop {
-            tokio::select! {
-                biased;
-                Some(message) = messages.recv() => report(message, reporter).await,
-                image = &mut pull => return image,
-            }
+        with_downloads(self.registry.pull(request, &progress), messages, reporter).await
+    }
+}
+
+/// Waits for a pull, and reports its messages meanwhile.
+pub(crate) async fn with_downloads<T>(
+    pull: impl Future<Output = T>,
+    mut messages: mpsc::Receiver<Message>,
+    reporter: &Reporter,
+) -> T {
+    let mut pull = std::pin::pin!(pull);
+    loop {
+        tokio::select! {
+            biased;
+            Some(message) = messages.recv() => report(message, reporter).await,
+            pulled = &mut pull => return pulled,
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The latest builds, for `docker buildx history ls`. They are kept in memory, without their logs and arguments.
+//! The latest builds, for `docker buildx history ls`. They are kept in memory with their traces, but without their
+//! logs and arguments.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -6,14 +7,17 @@ use std::time::SystemTime;
 
 use bollard_buildkit_proto::google::rpc;
 use bollard_buildkit_proto::moby::buildkit::v1::{
-    BuildHistoryEvent, BuildHistoryEventType, BuildHistoryRecord, BuildHistoryRequest,
+    BuildHistoryEvent, BuildHistoryEventType, BuildHistoryRecord, BuildHistoryRequest, Descriptor,
     SolveRequest, StatusResponse, UpdateBuildHistoryRequest,
 };
+use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use swarm_syntax::digest::Digest;
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::{Code, Status};
 
+use super::trace::{self, Trace};
 use super::{Answers, listed};
 use crate::export::Response;
 use crate::lock;
@@ -25,10 +29,13 @@ const RECORDS_MAX: usize = 50;
 const NAMING: [&str; 4] = ["context", "filename", "target", "vcs:"];
 
 type Record = Arc<Mutex<BuildHistoryRecord>>;
+/// The traces of the latest builds by their digests, latest first.
+type Traces = Arc<Mutex<VecDeque<(Digest, Bytes)>>>;
 
 #[derive(Default)]
 pub(crate) struct History {
     records: Mutex<VecDeque<Record>>,
+    traces: Traces,
     /// Made for the first client that follows the history.
     followers: std::sync::OnceLock<broadcast::Sender<BuildHistoryEvent>>,
 }
@@ -38,6 +45,14 @@ pub(super) struct Running<'a> {
     /// `None` for the client's internal jobs.
     history: Option<&'a History>,
     record: Record,
+    tracer: Option<Arc<Tracer>>,
+}
+
+/// Adds the trace to a record when it is dropped, which is after both the job and its progress have ended.
+struct Tracer {
+    trace: Mutex<Trace>,
+    record: Record,
+    traces: Traces,
 }
 
 impl History {
@@ -59,7 +74,16 @@ impl History {
             records.push_front(record.clone());
             self.publish(&lock(&record));
         }
-        Running { history: (!request.internal).then_some(self), record }
+        let tracer = (!request.internal).then(|| {
+            let traces = self.traces.clone();
+            Arc::new(Tracer { trace: Mutex::default(), record: record.clone(), traces })
+        });
+        Running { history: (!request.internal).then_some(self), record, tracer }
+    }
+
+    pub(super) fn trace(&self, digest: &str) -> Option<Bytes> {
+        let traces = lock(&self.traces);
+        traces.iter().find(|(own, _)| own.as_str() == digest).map(|(_, trace)| trace.clone())
     }
 
     /// The plugin applies its filters itself as well.
@@ -101,9 +125,10 @@ impl History {
 }
 
 impl Running<'_> {
-    /// Counts the steps in the job's progress.
+    /// Counts and traces the steps in the job's progress.
     pub(super) fn counter(&self) -> impl FnMut(&StatusResponse) + use<> {
         let record = self.record.clone();
+        let tracer = self.tracer.clone();
         move |message| {
             let mut record = lock(&record);
             record.num_warnings += message.warnings.len() as i32;
@@ -112,6 +137,9 @@ impl Running<'_> {
                 record.num_total_steps += i32::from(!has_ended);
                 record.num_completed_steps += i32::from(has_ended && vertex.error.is_empty());
                 record.num_cached_steps += i32::from(vertex.cached);
+                if let Some(tracer) = &tracer {
+                    lock(&tracer.trace).add(vertex);
+                }
             }
         }
     }
@@ -136,6 +164,24 @@ impl Drop for Running<'_> {
         if let Some(history) = self.history {
             history.publish(&record);
         }
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        let mut record = lock(&self.record);
+        let (Some(started), Some(ended)) = (record.created_at, record.completed_at) else { return };
+        let blob = lock(&self.trace).encode(started, ended, record.error.is_some());
+        let digest = Digest::of(&blob);
+        record.trace = Some(Descriptor {
+            media_type: trace::MEDIA_TYPE.to_owned(),
+            digest: digest.to_string(),
+            size: blob.len() as i64,
+            ..Descriptor::default()
+        });
+        let mut traces = lock(&self.traces);
+        traces.truncate(RECORDS_MAX - 1);
+        traces.push_front((digest, blob));
     }
 }
 
@@ -170,5 +216,9 @@ mod tests {
         assert_eq!((records.len(), &records[0].r#ref), (RECORDS_MAX, &RECORDS_MAX.to_string()));
         assert_eq!(records[0].frontend_attrs.keys().collect::<Vec<_>>(), ["target"]);
         assert_eq!(records[0].error.as_ref().unwrap().code, Code::Cancelled as i32);
+        for record in records {
+            let trace = record.trace.unwrap();
+            assert_eq!(history.trace(&trace.digest).unwrap().len() as i64, trace.size);
+        }
     }
 }

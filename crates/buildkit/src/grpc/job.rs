@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use bollard_buildkit_proto::moby::buildkit::v1::{SolveRequest, SolveResponse};
 use bollard_buildkit_proto::pb::Definition;
 use futures::StreamExt as _;
-use swarm_builder::{Built, Context, Entitlement, Progress};
+use swarm_builder::{Built, CacheOptions, Context, Entitlement, Outcome, Progress};
 use swarm_engine::{Error, Result};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::caches::{self, Caches};
 use super::definition::{LLB, Source};
 use super::error::{failure, refusal};
 use super::fetched::Fetched;
@@ -34,6 +35,7 @@ pub(crate) struct Job {
     session: String,
     /// Or why the job is refused. If the job ended at once, the client's `Ping` would wait for it in vain.
     entitlements: std::result::Result<BTreeSet<Entitlement>, Status>,
+    caches: CacheOptions,
     pub(super) progress: Progress,
     /// Takes the client's `Return`.
     pub(super) returned: mpsc::Sender<Returned>,
@@ -48,7 +50,7 @@ pub(crate) struct Job {
 struct Checked {
     exports: Vec<Export>,
     entitlements: BTreeSet<Entitlement>,
-    ignores_cache: bool,
+    caches: Caches,
 }
 
 pub(super) async fn solve(
@@ -72,12 +74,14 @@ async fn run(
     progress: Progress,
 ) -> std::result::Result<export::Response, Status> {
     let checked = check(&request).map_err(refusal);
-    if checked.as_ref().is_ok_and(|checked| checked.ignores_cache) {
-        status::warn_of_ignored_cache(&progress).await;
+    let caches = checked.as_ref().map(|checked| checked.caches.clone()).unwrap_or_default();
+    for warning in caches.warnings {
+        progress.start(warning, None).await.end(Outcome::Done).await;
     }
     let (returned, mut result) = mpsc::channel(1);
     let job = Arc::new(Job {
         entitlements: checked.as_ref().map(|it| it.entitlements.clone()).map_err(Status::clone),
+        caches: caches.options,
         session: request.session,
         progress,
         returned,
@@ -100,7 +104,10 @@ async fn run(
     let exports = checked?.exports;
     let Some(built) = built else { return Ok(export::Response::new()) };
     let caller = job.caller(shared).await.map_err(refusal)?;
-    export::run(shared, &exports, &built, &caller, &job.progress).await.map_err(refusal)
+    let response = export::run(shared, &exports, &built, &caller, &job.progress).await;
+    let response = response.map_err(refusal)?;
+    let pushed = export::push_caches(&job.caches.exports, &built, &caller, &job.progress).await;
+    pushed.map(|()| response).map_err(refusal)
 }
 
 impl Job {
@@ -117,6 +124,11 @@ impl Job {
             let input = |name: &str| inputs.get(name).map(|it| context(shared, it));
             let mut request = options::request(frontend, attributes, input)?;
             request.entitlements = entitlements;
+            let named = std::mem::replace(&mut request.cache, self.caches.clone()).imports;
+            request
+                .cache
+                .imports
+                .extend(named.into_iter().filter(|name| !self.caches.imports.contains(name)));
             let mut caller = self.caller(shared).await?;
             for (key, value) in attributes {
                 if let Some(name) = key.strip_prefix(options::FOLDER_SESSION) {
@@ -162,7 +174,7 @@ fn check(request: &SolveRequest) -> Result<Checked> {
     Ok(Checked {
         exports: exports(request)?,
         entitlements: entitlements(&request.entitlements)?,
-        ignores_cache: ignores_cache(request)?,
+        caches: caches::parse(request)?,
     })
 }
 
@@ -193,15 +205,6 @@ fn exports(request: &SolveRequest) -> Result<Vec<Export>> {
         .iter()
         .map(|exporter| Export::parse(&exporter.r#type, &exporter.attrs))
         .collect()
-}
-
-/// A cache that is not written would be missed by whoever expects the files, so only the inline kind is ignored.
-fn ignores_cache(request: &SolveRequest) -> Result<bool> {
-    let Some(cache) = &request.cache else { return Ok(false) };
-    match cache.exports.iter().find(|export| export.r#type != "inline") {
-        Some(export) => Err(unsupported(format_args!("--cache-to type={}", export.r#type))),
-        None => Ok(!cache.exports.is_empty() || !cache.imports.is_empty()),
-    }
 }
 
 fn entitlements(names: &[String]) -> Result<BTreeSet<Entitlement>> {

@@ -14,8 +14,8 @@ pub(super) const FOLDER_SESSION: &str = "local-sessionid:";
 pub(super) const FOLDER_KEY: &str = "sharedkey:localdir:";
 
 /// Options that are read elsewhere, or only describe the build.
-const PASSED: [&str; 7] =
-    ["context", "contextkey", "source", "cmdline", "frontend.caps", "cache-from", "cache-imports"];
+const PASSED: [&str; 6] =
+    ["context", "contextkey", "source", "cmdline", "frontend.caps", "cache-imports"];
 const PASSED_PREFIXES: [&str; 5] =
     [FOLDER_SESSION, FOLDER_KEY, "vcs:", "input-metadata:", "input:"];
 /// The build arguments with which `swarm manage` chooses an engine. It can't see those of the plugin.
@@ -100,6 +100,7 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<()> {
     match (key, value) {
         ("filename", _) => request.dockerfile = text.filter(|name| name != "Dockerfile"),
         ("dockerfilekey", _) => request.dockerfile_context = text.map(Context::Folder),
+        ("cache-from", _) => request.cache.imports = list(value).map(str::to_owned).collect(),
         ("target", _) => request.target = text,
         ("hostname", _) => request.hostname = text,
         ("no-cache", _) => request.no_cache = Some(list(value).map(str::to_owned).collect()),

@@ -10,7 +10,7 @@ use prost::Message as _;
 use serde_json::{Value, json};
 use swarm_api::BuildOptions;
 use swarm_api::engine_backend::{BodyReader, ProgressStream};
-use swarm_builder::{Context, Entitlement, Failure, Progress, Request};
+use swarm_builder::{CacheOptions, Context, Entitlement, Failure, InlineCache, Progress, Request};
 use swarm_engine::image::Reference;
 use swarm_engine::registry::{RegistryAuth, parse_registry_config};
 use swarm_engine::{Error, Result};
@@ -47,13 +47,9 @@ pub(super) async fn start(
     let entry = entry.transpose()?;
     let (progress, events) = Progress::channel();
     let BuildOptions { is_buildkit, is_quiet, .. } = options;
-    let ignores_cache = !options.cache_from.is_empty();
     let work = AbortOnDropHandle::new(tokio::spawn(async move {
         let _entry = entry;
         let run = async {
-            if ignores_cache && is_buildkit {
-                status::warn_of_ignored_cache(&progress).await;
-            }
             let built = shared.builder.build(request, caller.clone(), &progress).await?;
             let response = export::run(&shared, &exports, &built, &caller, &progress).await;
             Ok(response?.remove(export::DIGEST))
@@ -70,7 +66,7 @@ pub(super) async fn start(
         true => status::messages(events)
             .map(|it| json!({ "id": "moby.buildkit.trace", "aux": STANDARD.encode(it.encode_to_vec()) }))
             .boxed(),
-        false => classic::lines(events, ignores_cache).boxed(),
+        false => classic::lines(events).boxed(),
     };
     // A build that fails before its first line gets an error status.
     let Some(first) = lines.next().await else {
@@ -142,6 +138,11 @@ fn request(context: Context, options: &BuildOptions) -> Request {
         arguments: options.arguments.clone(),
         labels: options.labels.clone(),
         no_cache: options.no_cache.then(Vec::new),
+        cache: CacheOptions {
+            imports: options.cache_from.iter().filter(|name| !name.is_empty()).cloned().collect(),
+            inline: if options.is_buildkit { InlineCache::None } else { InlineCache::Implied },
+            exports: Vec::new(),
+        },
         pull: options.pull,
         platform: options.platform.clone(),
         host,

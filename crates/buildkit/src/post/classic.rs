@@ -2,13 +2,12 @@
 
 use futures::{Stream, StreamExt as _, stream};
 use serde_json::{Value, json};
-use swarm_builder::{Event, Instruction, Outcome, Task};
+use swarm_builder::{Event, IMPORTING, Instruction, Outcome, Task};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::output::text;
 use crate::export::TO_IMAGE;
-use crate::status::IGNORED_CACHE;
 
 #[derive(Default)]
 struct Printer {
@@ -21,12 +20,8 @@ struct Printer {
     warnings: Vec<String>,
 }
 
-pub(super) fn lines(
-    events: mpsc::Receiver<Event>,
-    ignores_cache: bool,
-) -> impl Stream<Item = Value> {
-    let warnings = ignores_cache.then(|| IGNORED_CACHE.to_owned()).into_iter().collect();
-    let mut printer = Printer { warnings, ..Printer::default() };
+pub(super) fn lines(events: mpsc::Receiver<Event>) -> impl Stream<Item = Value> {
+    let mut printer = Printer::default();
     ReceiverStream::new(events).flat_map(move |event| stream::iter(printer.print(event)))
 }
 
@@ -48,6 +43,9 @@ impl Printer {
                 if self.index(&task).is_some_and(|index| !self.is_base(index)) {
                     lines.push(text(" ---> Using cache\n"));
                 }
+            }
+            Event::Ended(task, Outcome::Failed(error)) if task.title.starts_with(IMPORTING) => {
+                self.warnings.push(format!("[Warning] {}: {error}", task.title));
             }
             Event::Ended(..) => {}
             Event::Output { is_stderr, data, .. } => {

@@ -16,7 +16,7 @@ use crate::error::{Error, Result, io as io_error};
 use crate::image::config::{CONFIG_BYTES_MAX, chain_ids};
 use crate::image::layers::StagedLayer;
 use crate::image::lease::Lease;
-use crate::image::outgoing::HeldImage;
+use crate::image::outgoing::{HeldImage, OutgoingLayer};
 use crate::image::pack::{Source, pack_folder};
 use crate::image::tarball::COPY_BYTES;
 use crate::image::{Digest, Image, ImageStore, Reference, check_runnable, durable};
@@ -33,6 +33,8 @@ pub struct Assembly {
     store: ImageStore,
     lease: Lease,
     diff_ids: Vec<Digest>,
+    /// How many of the layers are those of the base.
+    base_layers: usize,
     /// The chain ID of the top layer.
     top: Option<Digest>,
     /// The layers that the store lacks, each with the folder to move into it.
@@ -67,7 +69,35 @@ impl Assembly {
         let diff_ids = base.map_or_else(Vec::new, |it| it.image().file.rootfs.diff_ids.clone());
         let (top, mut lease) = (chain_ids(&diff_ids).pop(), Lease::new(store));
         top.iter().for_each(|chain| lease.hold(chain));
-        Self { store: store.clone(), lease, diff_ids, top, staged: Vec::new() }
+        let base_layers = diff_ids.len();
+        Self { store: store.clone(), lease, diff_ids, base_layers, top, staged: Vec::new() }
+    }
+
+    /// Holds these layers, lowest first, if the store has them all.
+    pub fn of_stored(store: &ImageStore, diff_ids: &[Digest]) -> Option<Self> {
+        let mut assembly = Self::new(store, None);
+        diff_ids.iter().all(|diff_id| assembly.push_stored(diff_id)).then_some(assembly)
+    }
+
+    /// The layers on top of the base, lowest first.
+    pub fn added_layers(&self) -> &[Digest] {
+        &self.diff_ids[self.base_layers..]
+    }
+
+    /// Pins the top layer, which must be stored. Returns its chain ID and its size.
+    pub fn pin_top(&self) -> Result<(Digest, u64)> {
+        let chain = self.top.clone().ok_or_else(|| Error::system("there is no layer to pin"))?;
+        let size_bytes = self.store.pin(&chain)?;
+        Ok((chain, size_bytes))
+    }
+
+    /// The [added layers](Self::added_layers) as a registry gets them. They must be stored.
+    pub(crate) fn outgoing_layers(&self) -> Result<Vec<OutgoingLayer>> {
+        let layers = chain_ids(&self.diff_ids).into_iter().zip(&self.diff_ids);
+        layers
+            .skip(self.base_layers)
+            .map(|(chain, diff_id)| OutgoingLayer::of(self.store.layer_folder(&chain), diff_id))
+            .collect()
     }
 
     /// Adds a layer if the store has it on top of the present ones; returns whether it has.

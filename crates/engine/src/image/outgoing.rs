@@ -116,7 +116,7 @@ fn includes(whole: &serde_json::Value, part: &serde_json::Value) -> bool {
 }
 
 impl OutgoingLayer {
-    fn of(folder: PathBuf, diff_id: &Digest) -> Result<Self> {
+    pub(crate) fn of(folder: PathBuf, diff_id: &Digest) -> Result<Self> {
         if folder.join(split::FILE).try_exists().map_err(unreadable(diff_id))? {
             return Ok(Self { diff_id: diff_id.clone(), folder, repacked_bytes: None });
         }

@@ -31,6 +31,14 @@ impl ImageStore {
         self.state().images.values().flat_map(|image| image.chain_ids()).collect()
     }
 
+    /// Pins a layer that the caller's lease holds; returns its size.
+    pub(crate) fn pin(&self, chain: &Digest) -> Result<u64> {
+        let mut state = self.state();
+        File::create(self.layer_folder(chain).join(PIN)).map_err(io_error("pin layer"))?;
+        state.pinned.insert(chain.clone());
+        Ok(state.layers.get(chain).map_or(0, |layer| layer.size_bytes))
+    }
+
     /// Releases layers. Those that no image has are removed.
     pub fn unpin(&self, chains: &[Digest]) {
         let mut state = self.state();

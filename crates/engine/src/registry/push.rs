@@ -21,7 +21,7 @@ use crate::image::outgoing::OutgoingLayer;
 use crate::image::{Digest, Image, Message, Platform, Progress, Reference};
 use crate::transfer::blocking;
 
-const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+pub(super) const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 
 /// What to push.

@@ -59,6 +59,8 @@ says running linux/
 if docker buildx --help | grep -q history; then
   passes docker buildx history ls
   says Completed Error
+  passes docker buildx history trace
+  says Control/Solve 'load build definition'
   fails docker buildx history logs
   says 'is not supported'
 fi

@@ -50,7 +50,7 @@ check_options() {
   passes build --no-cache --network host - <Dockerfile
   says swarm0
   passes build --cache-from alpine .
-  says 'cache-from and inline caches are ignored'
+  says 'importing cache manifest from alpine' 'it has no cache'
 
   context 'FROM alpine' 'NOPE a'
   fails build .
@@ -121,3 +121,22 @@ check_session() {
   fails build --output type=image,compression=zstd .
   says 'compression=zstd is not supported'
 }
+
+# Leaves the daemon with the base image only, like a new machine of a CI pipeline.
+forget_builds() {
+  docker images --quiet --no-trunc | sort -u | sed "/$(id_of alpine)/d" | xargs -r docker rmi --force >/dev/null
+  await is_cache_pruned
+}
+is_cache_pruned() { docker builder prune --all --force; docker system df --format '{{.Type}} {{.TotalCount}}' | grep -x 'Build Cache 0'; }
+
+# Two stages. Each command writes a random word into a file of the result.
+staged_context() {
+  local random='cat /proc/sys/kernel/random/uuid'
+  context 'FROM alpine AS make' "RUN $random >/tools" 'COPY source /' "RUN $random >/made" \
+    'FROM alpine' 'WORKDIR /tmp' "RUN rm /bin/vi; $random >/first" 'COPY --from=make /tools /made /' 'COPY page /' "RUN $random >/last"
+  echo 1 >source
+  echo 1 >page
+}
+words() { inside "$1" sh -c 'test ! -e /bin/vi && grep "" /tools /made /first /last'; }
+# reran FILES IMAGE: the image has other words than $before in exactly these files.
+reran() { passes words "$2"; prints "$1" sh -c 'echo "$1" | grep -vxF "$2" | cut -d: -f1 | xargs' - "$said" "$before"; }
