@@ -1,9 +1,10 @@
-//! Chooses the address of a container on the bridge. No side effects: a set of addresses and a cursor.
+//! Chooses the address of a container on the bridge. No side effects: only a set of addresses.
 //!
-//! By default, addresses are assigned in turn. So a new container does not get one for which others may still have a
-//! cached lookup or a connection.
+//! As in Docker, a container gets the lowest free address. So one that restarts usually has its old address again, and
+//! users can give high addresses to containers of their choice.
 
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
@@ -36,7 +37,7 @@ pub struct Ipam<A = Ipv4Addr> {
     /// The addresses for containers that do not ask for a specific one.
     dynamic: RangeInclusive<u128>,
     used: BTreeSet<u128>,
-    cursor: A,
+    family: PhantomData<A>,
 }
 
 impl<A: Address> Ipam<A> {
@@ -47,7 +48,7 @@ impl<A: Address> Ipam<A> {
             subnet,
             dynamic: hosts(subnet),
             used: BTreeSet::from([number(gateway)]),
-            cursor: A::from_number(number(subnet.network())),
+            family: PhantomData,
         }
     }
 
@@ -63,26 +64,12 @@ impl<A: Address> Ipam<A> {
         self
     }
 
-    /// The last address that was assigned in turn, from which to continue after a restart.
-    pub fn cursor(&self) -> A {
-        self.cursor
-    }
-
-    /// Continues after this address; ignored if it is outside this subnet.
-    pub fn set_cursor(&mut self, cursor: A) {
-        if self.subnet.contains(&cursor.into()) {
-            self.cursor = cursor;
-        }
-    }
-
-    /// Assigns the next free address.
-    pub fn allocate(&mut self) -> Result<A> {
-        self.allocate_after(number(self.cursor))
-    }
-
     /// Assigns the lowest free address.
     pub fn allocate_lowest(&mut self) -> Result<A> {
-        self.allocate_after(0)
+        let lowest = self.dynamic.clone().find(|address| !self.used.contains(address));
+        let lowest = lowest.ok_or(Error::AddressesExhausted(self.subnet))?;
+        self.used.insert(lowest);
+        Ok(A::from_number(lowest))
     }
 
     /// Takes a specific address.
@@ -99,17 +86,6 @@ impl<A: Address> Ipam<A> {
     /// Releases an address.
     pub fn release(&mut self, address: A) {
         self.used.remove(&number(address));
-    }
-
-    fn allocate_after(&mut self, cursor: u128) -> Result<A> {
-        let (first, last) = self.dynamic.clone().into_inner();
-        let next = (cursor.saturating_add(1).max(first)..=last)
-            .chain(first..=cursor.min(last))
-            .find(|address| !self.used.contains(address))
-            .ok_or(Error::AddressesExhausted(self.subnet))?;
-        self.used.insert(next);
-        self.cursor = A::from_number(next);
-        Ok(self.cursor)
     }
 }
 
@@ -153,18 +129,16 @@ mod tests {
 
     fn take(ipam: &mut Ipam, count: usize) -> Vec<String> {
         (0..count)
-            .map(|_| ipam.allocate().map_or_else(|e| e.to_string(), |a| a.to_string()))
+            .map(|_| ipam.allocate_lowest().map_or_else(|e| e.to_string(), |a| a.to_string()))
             .collect()
     }
 
     #[test]
-    fn addresses_are_assigned_in_turn() {
+    fn the_lowest_free_address_is_assigned() {
         let mut ipam = ipam("10.0.0.0/29");
         assert_eq!(take(&mut ipam, 3), ["10.0.0.2", "10.0.0.3", "10.0.0.4"]);
         ipam.release(Ipv4Addr::new(10, 0, 0, 3));
-        // A released address is reused only after all others have been assigned.
-        assert_eq!(take(&mut ipam, 2), ["10.0.0.5", "10.0.0.6"]);
-        assert_eq!(take(&mut ipam, 1), ["10.0.0.3"]);
+        assert_eq!(take(&mut ipam, 3), ["10.0.0.3", "10.0.0.5", "10.0.0.6"]);
         assert_eq!(
             take(&mut ipam, 1),
             ["no available IPv4 addresses on this network's address pools: 10.0.0.0/29"]
@@ -203,15 +177,5 @@ mod tests {
         assert_eq!(take(&mut ipam, 2), ["10.0.0.252", "10.0.0.254"]);
         ipam.allocate_lowest().expect_err("the range is full");
         ipam.reserve(Ipv4Addr::new(10, 0, 0, 9)).expect("outside the range");
-    }
-
-    #[test]
-    fn cursor_survives_a_restart() {
-        let mut before = ipam("10.0.0.0/29");
-        take(&mut before, 2);
-        let mut after = ipam("10.0.0.0/29");
-        after.set_cursor(before.cursor());
-        after.set_cursor(Ipv4Addr::new(192, 168, 0, 1));
-        assert_eq!(take(&mut after, 1), ["10.0.0.4"]);
     }
 }

@@ -207,7 +207,7 @@ impl Lan {
 
     /// If this fails, the next change tries again, and the containers' records still have their endpoints.
     fn save(&self) {
-        let record = || Record::new(Ipv4Net::default(), Ipv4Addr::UNSPECIFIED, self.attachments());
+        let record = || Record::new(Ipv4Net::default(), self.attachments());
         if let Err(error) = self.0.state.save(record) {
             tracing::warn!(network.id = self.config().id, %error, "can't save the network's state");
         }

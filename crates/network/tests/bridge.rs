@@ -231,7 +231,11 @@ async fn containers_communicate() {
     bridge.detach("c1").await.expect("detach");
     bridge.detach("c1").await.expect("detach twice");
     assert!(one.fetch(to_second).is_err(), "detached");
-    assert_eq!(attach(&bridge, &one, "c3", vec![]).await.ipv4, Ipv4Addr::new(172, 17, 0, 4));
+    assert_eq!(
+        attach(&bridge, &one, "c3", vec![]).await.ipv4,
+        first.ipv4,
+        "the lowest free address"
+    );
     bridge.destroy().await.expect("destroy");
     drop(client);
     Netlink::open().expect("netlink").delete_link("outside0").expect("delete");
@@ -297,7 +301,7 @@ async fn endpoints_survive_a_restart() {
     assert_eq!(veths.collect::<Vec<_>>(), [&attachment.host_interface]);
     let fresh = Namespace::new(folder.path(), "fresh");
     let next = attach(&bridge, &fresh, "fresh", publish(HostPort::Fixed(8081))).await;
-    assert_eq!(next.ipv4, Ipv4Addr::new(172, 17, 0, 4), "addresses go on in turn");
+    assert_eq!(next.ipv4, Ipv4Addr::new(172, 17, 0, 3), "the lowest free address");
     bridge.destroy().await.expect("destroy");
     drop(client);
     Netlink::open().expect("netlink").delete_link("outside0").expect("delete");

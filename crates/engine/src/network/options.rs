@@ -55,7 +55,6 @@ impl Definition {
             icc: self.flag(ICC)?.unwrap_or(true),
             ip_masq: self.flag(MASQUERADE)?.unwrap_or(true),
             internal: self.internal,
-            lowest_first: true,
             has_ipv4: !self.disable_ipv4,
             mode_v4: self.gateway_mode(MODE_V4)?,
             mode_v6: self.gateway_mode(MODE_V6)?,

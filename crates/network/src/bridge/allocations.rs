@@ -30,7 +30,6 @@ pub(super) struct Allocations {
     gateway: Ipv4Addr,
     gateway_v6: Ipv6Addr,
     publication: Publication,
-    lowest_first: bool,
     /// The bridge's own IPv6 address, and the pool of its subnet.
     ipv6: Option<(Ipv6Net, Ipam<Ipv6Addr>)>,
     ports: Arc<Mutex<PortTable>>,
@@ -88,7 +87,6 @@ impl Allocations {
             publication: Publication::of(config),
             addresses: Ipam::new(subnet, subnet.addr())
                 .restricted(&config.ranges, &config.reserved),
-            lowest_first: config.lowest_first,
             ipv6: config.ipv6.map(|own| {
                 (own, Ipam::new(own, own.addr()).restricted(&config.ranges, &config.reserved))
             }),
@@ -106,7 +104,6 @@ impl Allocations {
             allocations.gateway_v6 = Ipv6Addr::UNSPECIFIED;
         }
         if let Some(record) = recorded {
-            allocations.addresses.set_cursor(record.cursor);
             for (container_id, attachment) in record.endpoints {
                 allocations.adopt(&container_id, attachment);
             }
@@ -261,15 +258,14 @@ impl Allocations {
     }
 
     pub(super) fn record(&self, subnet: Ipv4Net) -> Record {
-        Record::new(subnet, self.addresses.cursor(), self.attachments())
+        Record::new(subnet, self.attachments())
     }
 
     fn plan_address(&mut self, requested: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
         match requested {
             _ if self.subnet.is_none() => Ok(Ipv4Addr::UNSPECIFIED),
             Some(address) => self.addresses.reserve(address).map(|()| address),
-            None if self.lowest_first => self.addresses.allocate_lowest(),
-            None => self.addresses.allocate(),
+            None => self.addresses.allocate_lowest(),
         }
     }
 

@@ -39,9 +39,6 @@ pub struct BridgeConfig {
     pub ranges: Vec<IpNet>,
     /// Addresses that no container gets.
     pub reserved: Vec<IpAddr>,
-    /// Whether a container gets the lowest free IPv4 address instead of the next one. Users who give some containers
-    /// high, fixed addresses rely on this.
-    pub lowest_first: bool,
     /// Whether all traffic between the bridge and other networks is dropped.
     pub internal: bool,
     /// The host's published ports. All bridges of a daemon share them.
@@ -104,7 +101,6 @@ impl BridgeConfig {
             has_rules: true,
             ranges: Vec::new(),
             reserved: Vec::new(),
-            lowest_first: false,
             internal: false,
             ports: Arc::default(),
             mtu: 1500,

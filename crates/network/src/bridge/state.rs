@@ -25,16 +25,14 @@ const VERSION: u32 = 1;
 pub(crate) struct Record {
     version: u32,
     pub(crate) subnet: Ipv4Net,
-    pub(crate) cursor: Ipv4Addr,
+    /// Unused, but version 1 of the format requires it.
+    cursor: Ipv4Addr,
     pub(crate) endpoints: BTreeMap<String, Attachment>,
 }
 
 impl Record {
-    pub(crate) fn new(
-        subnet: Ipv4Net,
-        cursor: Ipv4Addr,
-        endpoints: Vec<(String, Attachment)>,
-    ) -> Self {
+    pub(crate) fn new(subnet: Ipv4Net, endpoints: Vec<(String, Attachment)>) -> Self {
+        let cursor = subnet.addr();
         Self { version: VERSION, subnet, cursor, endpoints: endpoints.into_iter().collect() }
     }
 }
@@ -108,11 +106,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = StateFile::new(folder.path(), "swarm0");
         assert_eq!(file.load().expect("readable"), None);
-        let record = Record::new(
-            "172.17.0.1/16".parse().expect("a subnet"),
-            Ipv4Addr::new(172, 17, 0, 5),
-            Vec::new(),
-        );
+        let record = Record::new("172.17.0.1/16".parse().expect("a subnet"), Vec::new());
         file.save(|| record.clone()).expect("writable");
         assert_eq!(file.load().expect("readable"), Some(record.clone()));
         for (version, text) in [(2, None), (1, Some("{\"version\":1,"))] {
