@@ -1,19 +1,9 @@
 //! Container names: checks them, and generates one if the user gives none.
 
-use crate::error::{Error, Result};
+mod words;
 
-const ADJECTIVES: [&str; 32] = [
-    "able", "brave", "bright", "calm", "clever", "cosy", "eager", "early", "fair", "gentle",
-    "glad", "happy", "honest", "jolly", "keen", "kind", "light", "lively", "loyal", "lucky",
-    "merry", "modest", "neat", "nimble", "patient", "proud", "quick", "quiet", "steady", "sunny",
-    "warm", "wise",
-];
-const NOUNS: [&str; 32] = [
-    "anchor", "apple", "badger", "beacon", "birch", "bridge", "canyon", "cedar", "comet", "crane",
-    "delta", "ember", "falcon", "fjord", "garden", "harbor", "heron", "island", "lantern", "maple",
-    "meadow", "otter", "pebble", "planet", "raven", "river", "robin", "summit", "thistle", "tulip",
-    "valley", "willow",
-];
+use crate::error::{Error, Result};
+use words::{ADJECTIVES, NOUNS};
 
 /// Checks a name that the user chose.
 pub(crate) fn validate(name: &str) -> Result<&str> {
@@ -33,13 +23,22 @@ pub(crate) fn validate(name: &str) -> Result<&str> {
 /// Generates a name. From the second attempt on, it ends in a digit.
 pub(crate) fn generate(attempt: u32) -> String {
     let pick = |words: &[&'static str]| words[rand::random_range(0..words.len())];
-    let name = format!("{}_{}", pick(&ADJECTIVES), pick(&NOUNS));
+    let name = format!("{}_{}", pick(ADJECTIVES), pick(NOUNS));
     if attempt == 0 { name } else { format!("{name}{}", rand::random_range(0..10_u32)) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn there_are_many_different_names() {
+        for words in [ADJECTIVES, NOUNS] {
+            assert!(words.is_sorted_by(|one, next| one < next), "sorted, and none twice");
+            assert!(words.concat().bytes().all(|byte| byte.is_ascii_lowercase()));
+        }
+        assert!(ADJECTIVES.len() * NOUNS.len() > 75_000);
+    }
 
     #[test]
     fn checks_names() {
