@@ -34,7 +34,7 @@ pub use registry::start_registry;
 pub use skip::{optional, require, require_command, require_hosts, require_root};
 pub use software::Software;
 pub use stock::StockEngine;
-pub use stores::{Consul, Etcd, KeyStore, ZooKeeper};
+pub use stores::{Consul, Etcd, KeyStore, RealConsul, ZooKeeper};
 pub use swarm::{Daemon, swarm_binary};
 pub use wait::{wait_closely, wait_until};
 

@@ -1,7 +1,9 @@
-//! Key-value stores for standalone Swarm: real ones from Debian's packages, and a stand-in for Consul.
+//! Key-value stores for standalone Swarm: real ones from Debian's packages, a stand-in for Consul, and Consul itself
+//! where it is installed.
 
 mod consul;
 mod etcd;
+mod real_consul;
 mod zookeeper;
 
 use std::fmt;
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 pub use consul::Consul;
 pub use etcd::Etcd;
+pub use real_consul::RealConsul;
 pub use zookeeper::ZooKeeper;
 
 /// The maximum time until a store answers after its start; one that runs on Java takes seconds.

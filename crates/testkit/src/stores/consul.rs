@@ -5,8 +5,11 @@
 //!
 //! As in Consul, a session lives for twice its TTL after its last renewal, TTLs below `session_ttl_min` are refused, a
 //! key that is locked by another session is not acquired (`false`), `LockIndex` counts acquisitions, and each write
-//! increases the index. Data centres, ACLs, health checks and transactions are missing. The data survives
-//! [`Consul::kill`], like a Consul's data directory.
+//! that changes something increases the index. A session also ends when it is destroyed or its node is
+//! [deregistered](Consul::deregister_node). However it ends, nobody can acquire its keys during its `LockDelay`.
+//!
+//! ACLs are [one token](Consul::require_token) that may do everything. Data centres, health checks and transactions are
+//! missing. The data survives [`Consul::kill`], like a Consul's data directory.
 
 mod server;
 mod state;
@@ -47,6 +50,17 @@ impl Consul {
         let mut consul = Self { host, shared: Arc::new(shared), is_over: Arc::default() };
         consul.restart();
         consul
+    }
+
+    /// Ends all sessions at once, as Consul does when it removes their node, such as a dead server, from its catalog.
+    pub fn deregister_node(&self) {
+        self.shared.state.lock().expect("the state").destroy_all();
+        self.shared.changed.notify_all();
+    }
+
+    /// From now on denies everything to requests without this token.
+    pub fn require_token(&self, token: &str) {
+        self.shared.state.lock().expect("the state").token = Some(token.to_owned());
     }
 
     fn address(&self) -> (std::net::Ipv4Addr, u16) {

@@ -15,11 +15,14 @@ use super::state::{Pair, State};
 const TICK: Duration = Duration::from_millis(50);
 /// The duration of a blocking query without a `wait`.
 const WAIT: Duration = Duration::from_secs(300);
+/// The `LockDelay` of a session that asks for none.
+const LOCK_DELAY: Duration = Duration::from_secs(15);
 
 struct Request {
     method: String,
     path: String,
     query: Vec<(String, String)>,
+    token: Option<String>,
     body: Vec<u8>,
 }
 
@@ -31,12 +34,15 @@ impl Request {
         let mut words = line.split_whitespace();
         let (method, target) = (words.next()?.to_owned(), words.next()?.to_owned());
         let mut length = 0;
+        let mut token = None;
         loop {
             let mut line = String::new();
             reader.read_line(&mut line).ok()?;
             let Some((name, value)) = line.trim().split_once(':') else { break };
             if name.eq_ignore_ascii_case("content-length") {
                 length = value.trim().parse().ok()?;
+            } else if name.eq_ignore_ascii_case("x-consul-token") {
+                token = Some(value.trim().to_owned());
             }
         }
         let mut body = vec![0; length];
@@ -47,7 +53,7 @@ impl Request {
             (key.to_owned(), decode(value))
         };
         let query = query.split('&').filter(|text| !text.is_empty()).map(pair).collect();
-        Some(Self { method, path: decode(path), query, body })
+        Some(Self { method, path: decode(path), query, token, body })
     }
 
     fn query(&self, name: &str) -> Option<&str> {
@@ -105,6 +111,13 @@ fn handle(mut stream: &TcpStream, shared: &Shared, is_over: &AtomicBool) {
 
 fn answer(request: &Request, shared: &Shared, is_over: &AtomicBool) -> (u16, u64, String) {
     let mut state = shared.state.lock().expect("the state");
+    if state.token.is_some() && request.token != state.token {
+        // A list is not refused. It only lacks the keys that may not be read.
+        if request.query("recurse").is_some() {
+            return (404, state.index, String::new());
+        }
+        return (403, 0, "Permission denied".to_owned());
+    }
     if request.method == "GET" {
         let after: u64 = request.query("index").and_then(|index| index.parse().ok()).unwrap_or(0);
         let wait = request.query("wait").and_then(|wait| wait.strip_suffix('s')?.parse().ok());
@@ -180,7 +193,8 @@ fn change(state: &mut State, request: &Request) -> (u16, String) {
         ("create", _) => {
             let wanted: Value = serde_json::from_slice(&request.body).unwrap_or_default();
             let ttl = wanted["TTL"].as_str().and_then(duration).unwrap_or_default();
-            match state.create(ttl, wanted["Behavior"] == "delete") {
+            let lock_delay = wanted["LockDelay"].as_str().and_then(duration).unwrap_or(LOCK_DELAY);
+            match state.create(ttl, wanted["Behavior"] == "delete", lock_delay) {
                 Ok(id) => (200, json!({ "ID": id }).to_string()),
                 Err(problem) => (500, problem),
             }

@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 /// A session expires after this many TTLs without a renewal, as in Consul.
 const TTL_MULTIPLIER: u32 = 2;
+/// Consul shortens a longer `LockDelay` to this.
+const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// The value and lock of a key.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Pair {
     pub(super) value: Vec<u8>,
     pub(super) flags: u64,
@@ -22,6 +24,7 @@ struct Session {
     ttl: Duration,
     ends_at: Instant,
     deletes: bool,
+    lock_delay: Duration,
 }
 
 /// The whole state.
@@ -30,6 +33,10 @@ pub(super) struct State {
     session_ttl_min: Duration,
     pub(super) pairs: BTreeMap<String, Pair>,
     sessions: BTreeMap<String, Session>,
+    /// Until when each key can't be acquired, because the session that held it has ended.
+    lock_delays: BTreeMap<String, Instant>,
+    /// The token that requests need, if any.
+    pub(super) token: Option<String>,
     pub(super) index: u64,
     created: u64,
 }
@@ -41,6 +48,8 @@ impl State {
             session_ttl_min,
             pairs: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            lock_delays: BTreeMap::new(),
+            token: None,
             index: 1,
             created: 0,
         }
@@ -67,7 +76,12 @@ impl State {
         }
     }
 
-    pub(super) fn create(&mut self, ttl: Duration, deletes: bool) -> Result<String, String> {
+    pub(super) fn create(
+        &mut self,
+        ttl: Duration,
+        deletes: bool,
+        lock_delay: Duration,
+    ) -> Result<String, String> {
         let shortest = self.session_ttl_min;
         if ttl < shortest || ttl > Duration::from_secs(86_400) {
             return Err(format!(
@@ -78,7 +92,7 @@ impl State {
         self.created += 1;
         let id = format!("{:08x}-0000-4000-8000-{:012x}", self.created, self.created);
         let ends_at = Instant::now() + ttl * TTL_MULTIPLIER;
-        self.sessions.insert(id.clone(), Session { ttl, ends_at, deletes });
+        self.sessions.insert(id.clone(), Session { ttl, ends_at, deletes, lock_delay });
         Ok(id)
     }
 
@@ -90,11 +104,21 @@ impl State {
         })
     }
 
+    pub(super) fn destroy_all(&mut self) {
+        while let Some(id) = self.sessions.keys().next().cloned() {
+            self.destroy(&id);
+        }
+    }
+
     pub(super) fn destroy(&mut self, id: &str) {
         let Some(session) = self.sessions.remove(id) else { return };
         let is_held = |pair: &Pair| pair.session.as_deref() == Some(id);
         if self.pairs.values().any(is_held) {
             self.index += 1;
+        }
+        let free_at = Instant::now() + session.lock_delay.min(LOCK_DELAY_MAX);
+        for (key, _) in self.pairs.iter().filter(|(_, pair)| is_held(pair)) {
+            self.lock_delays.insert(key.clone(), free_at);
         }
         if session.deletes {
             self.pairs.retain(|_, pair| !is_held(pair));
@@ -114,6 +138,9 @@ impl State {
         acquire: Option<&str>,
         release: Option<&str>,
     ) -> Result<bool, String> {
+        if acquire.is_some() && self.lock_delays.get(key).is_some_and(|end| Instant::now() < *end) {
+            return Ok(false);
+        }
         if let Some(id) = acquire.filter(|id| !self.sessions.contains_key(*id)) {
             return Err(format!("invalid session {id:?}"));
         }
@@ -133,11 +160,16 @@ impl State {
             },
             (None, None) => {}
         }
+        pair.value = value;
+        pair.flags = flags;
+        if self.pairs.get(key) == Some(&pair) {
+            return Ok(true);
+        }
         self.index += 1;
         if pair.create_index == 0 {
             pair.create_index = self.index;
         }
-        (pair.value, pair.flags, pair.modify_index) = (value, flags, self.index);
+        pair.modify_index = self.index;
         self.pairs.insert(key.to_owned(), pair);
         Ok(true)
     }
