@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use swarm_testkit::{
-    Consul, Engine as _, Etcd, KeyStore, Lab, Output, StockEngine, ZooKeeper, require_command,
-    swarm_binary, wait_until,
+    Consul, Daemon, Engine as _, Etcd, KeyStore, Lab, Output, StockEngine, ZooKeeper,
+    require_command, swarm_binary, wait_until,
 };
 
 use crate::standalone::{Manager, engines, pool};
 use crate::standalone_ha::{Process, require_zookeeper};
-use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
 
 pub(crate) const MOVES: [&str; 2] = ["--env", "reschedule:on-node-failure"];
 /// Requests for an engine that is known to be lost must fail within this time.
@@ -192,6 +192,40 @@ fn an_empty_zookeeper_moves_nothing() {
     let lab = Lab::new();
     let mut store = ZooKeeper::start(lab.host("store"));
     nothing_moves_for_the_managers_trouble(&lab, &mut store);
+}
+
+/// The manager reaches no other machine's engine and has no store, but it need not suspect its own link.
+#[test]
+fn containers_of_a_stopped_engine_move_at_once_in_a_pool_of_two() {
+    if !can_run() {
+        return;
+    }
+    let lab = Lab::new();
+    let [beside, mut remote] = ["node1", "node2"].map(|name| {
+        let daemon = Daemon::start(lab.host(name), &["--host=tcp://0.0.0.0:2375"]);
+        load_image(&daemon);
+        daemon
+    });
+    let list = format!("{}:2375,{}:2375", beside.host().address(), remote.host().address());
+    let socket = format!("unix://{}", lab.folder().join("manager.sock").display());
+    let mut manage = beside.host().command(swarm_binary());
+    let manage = manage.args(["manage", "-H", &socket, &list]).stdout(Stdio::null());
+    let mut manager = manage.spawn().expect("start the manager");
+    let docker = |words: &[&str]| beside.docker(&[&["-H", &socket], words].concat());
+    wait_until(PATIENCE, "two engines", || {
+        (docker(&["info"]).stdout.matches("Status: Healthy").count() == 2).then_some(())
+    });
+    let run = ["run", "--detach", "--name", "moves", "--env", "constraint:node==~node2"];
+    docker(&[&run[..], &MOVES, &[IMAGE, "sleep", "1000"]].concat()).ok();
+    assert_eq!(docker(&["ps", "--format", "{{.Names}}"]).ok(), "node2/moves");
+
+    remote.kill_machine();
+    // A manager that suspects its link waits for a whole minute.
+    wait_until(Duration::from_secs(50), "the container to move", || {
+        (beside.docker(&["ps", "--format", "{{.Names}}"]).ok() == "moves").then_some(())
+    });
+    manager.kill().expect("kill the manager");
+    manager.wait().expect("wait for the manager");
 }
 
 #[test]

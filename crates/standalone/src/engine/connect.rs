@@ -3,9 +3,10 @@
 //! Changes are sent on new connections only: if connecting fails, it is certain that nothing was changed.
 
 use std::io;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use http::{HeaderMap, Method, header};
@@ -32,6 +33,8 @@ const UNTAKEN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Seconds of silence before the first keepalive probe, and between probes.
 const KEEPALIVE_IDLE_S: u32 = 10;
 const KEEPALIVE_INTERVAL_S: u32 = 5;
+/// A refused connection shows for this long that the path to the peer works: longer than the pause between two attempts.
+const REFUSAL_TIME: Duration = Duration::from_secs(3);
 
 /// Sends requests on one connection.
 pub(super) type Sender = SendRequest<Body>;
@@ -61,13 +64,21 @@ pub(super) struct Connections {
     addr: String,
     tls: Option<Arc<ClientConfig>>,
     idle: Mutex<Vec<Sender>>,
-    /// Whether the last connection stayed on this machine.
+    /// Whether the last connection stayed on this machine, or was refused by it.
     is_beside: AtomicBool,
+    /// When the last attempt to connect was refused, if it was.
+    refused_at: Mutex<Option<Instant>>,
 }
 
 impl Connections {
     pub(super) fn new(addr: String, tls: Option<Arc<ClientConfig>>) -> Self {
-        Self { addr, tls, idle: Mutex::default(), is_beside: AtomicBool::new(false) }
+        Self {
+            addr,
+            tls,
+            idle: Mutex::default(),
+            is_beside: AtomicBool::new(false),
+            refused_at: Mutex::default(),
+        }
     }
 
     /// `host:port`
@@ -78,6 +89,12 @@ impl Connections {
     /// Whether the connections stay on this machine.
     pub(super) fn is_beside(&self) -> bool {
         self.is_beside.load(Ordering::Relaxed)
+    }
+
+    /// Whether the peer's machine answers, but nothing listens on the port.
+    pub(super) fn refuses(&self) -> bool {
+        let refused_at = *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner);
+        refused_at.is_some_and(|at| at.elapsed() < REFUSAL_TIME)
     }
 
     /// An idle connection that still works, as far as is known.
@@ -107,7 +124,9 @@ impl Connections {
     pub(super) async fn make(&self, unsent: Unsent) -> Result<Sender, EngineError> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.addr)).await;
-        let stream = stream.map_err(late).flatten().map_err(|error| self.not_connected(&error))?;
+        let stream = stream.map_err(late).flatten();
+        self.note_refusal(stream.as_ref().err()).await;
+        let stream = stream.map_err(|error| self.not_connected(&error))?;
         prepare(&stream, unsent).map_err(|error| self.unreachable(&error))?;
         self.is_beside.store(is_to_itself(&stream), Ordering::Relaxed);
         let Some(tls) = &self.tls else { return self.handshake(stream).await };
@@ -117,6 +136,18 @@ impl Connections {
         let secured = tokio::time::timeout(TLS_TIMEOUT, secured).await;
         let secured = secured.map_err(late).flatten();
         self.handshake(secured.map_err(|error| self.unreachable(&error))?).await
+    }
+
+    async fn note_refusal(&self, error: Option<&io::Error>) {
+        let is_refused =
+            error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+        if is_refused {
+            // A refusal by this machine says nothing about the network.
+            let Ok(mut peers) = tokio::net::lookup_host(&self.addr).await else { return };
+            self.is_beside.store(peers.any(is_own), Ordering::Relaxed);
+        }
+        *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner) =
+            is_refused.then(Instant::now);
     }
 
     async fn handshake(
@@ -158,7 +189,17 @@ impl Connections {
 /// Whether a connection stays on this machine, and so says nothing about the network.
 pub(crate) fn is_to_itself(stream: &TcpStream) -> bool {
     let ends = (stream.local_addr(), stream.peer_addr());
-    matches!(ends, (Ok(own), Ok(peer)) if own.ip() == peer.ip())
+    matches!(ends, (Ok(own), Ok(peer)) if own.ip() == peer.ip() || peer.ip().is_loopback())
+}
+
+/// Whether an address belongs to this machine. Connecting a UDP socket only chooses a route, and sends nothing.
+fn is_own(peer: SocketAddr) -> bool {
+    let any = if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let source = UdpSocket::bind(any).and_then(|socket| {
+        socket.connect(peer)?;
+        socket.local_addr()
+    });
+    peer.ip().is_loopback() || source.is_ok_and(|source| source.ip() == peer.ip())
 }
 
 /// Sets the socket options, most of which let the kernel detect a dead peer.

@@ -80,6 +80,11 @@ impl Target {
         self.connections.is_beside()
     }
 
+    /// Whether the target's machine answers, but refuses connections.
+    pub(crate) fn refuses(&self) -> bool {
+        self.connections.refuses()
+    }
+
     /// Marks the engine as lost: pending and new requests fail until it [is back](Self::is_back).
     pub(crate) fn give_up(&self) {
         self.connections.clear();

@@ -2,6 +2,9 @@
 //!
 //! A manager that loses most of its engines at once, or all engines on other machines, must suspect its own link first.
 //! A peer on another machine, its store or a replica, can clear it of suspicion. Otherwise the manager waits.
+//!
+//! The link can't explain the loss of an engine on the manager's own machine, or of one whose machine refuses the
+//! connection. Such an engine says as much about the link as if it answered.
 
 use std::time::{Duration, Instant};
 
@@ -21,9 +24,10 @@ pub(super) enum Sight {
     },
     /// The engine failed to answer, and may be lost soon.
     Misses,
-    Lost {
-        since: Instant,
-    },
+    /// The engine is lost, but its machine can be reached.
+    Down { since: Instant, is_beside: bool },
+    /// The engine is lost, or the path to it.
+    Lost { since: Instant },
 }
 
 /// The state of the manager's link.
@@ -33,6 +37,8 @@ pub(super) struct Link {
     calm_until: Option<Instant>,
     /// Since when a peer has answered every check while the link is in doubt.
     peer_since: Option<Instant>,
+    /// No engine answers, so containers have nowhere to go.
+    is_alone: bool,
 }
 
 /// Whether a failure of the manager's link may explain the state of the engines.
@@ -40,7 +46,10 @@ pub(super) fn is_doubtful(now: Instant, sights: &[Sight]) -> bool {
     let count = |is_such: fn(&Sight) -> bool| sights.iter().filter(|sight| is_such(sight)).count();
     let answers = count(|sight| matches!(sight, Sight::Answers { .. }));
     let misses = count(|sight| matches!(sight, Sight::Misses));
-    let elsewhere = count(|sight| matches!(sight, Sight::Answers { is_beside: false }));
+    let down = count(|sight| matches!(sight, Sight::Down { .. }));
+    let elsewhere = count(|sight| {
+        matches!(sight, Sight::Answers { is_beside: false } | Sight::Down { is_beside: false, .. })
+    });
     if answers + misses == 0 {
         return true;
     }
@@ -49,19 +58,20 @@ pub(super) fn is_doubtful(now: Instant, sights: &[Sight]) -> bool {
         _ => false,
     };
     let lost = sights.iter().filter(is_recent).count();
-    lost > 0 && (lost + misses > answers || elsewhere == 0)
+    lost > 0 && (lost + misses > answers + down || elsewhere == 0)
 }
 
 impl Link {
     /// Takes in the state of the engines, and whether a peer answers from another machine.
     pub(super) fn look(&mut self, now: Instant, sights: &[Sight], peer_answers: bool) {
+        self.is_alone =
+            sights.iter().all(|sight| matches!(sight, Sight::Lost { .. } | Sight::Down { .. }));
         if !is_doubtful(now, sights) {
             self.peer_since = None;
             return;
         }
         // If no engine answers at all, the path to the engines is down, whatever a peer says.
-        let is_alone = sights.iter().all(|sight| matches!(sight, Sight::Lost { .. }));
-        let is_cleared = peer_answers && !is_alone;
+        let is_cleared = peer_answers && !self.is_alone;
         self.peer_since = self.peer_since.filter(|_| is_cleared);
         let since = match is_cleared {
             // The peer may have come back before the engines.
@@ -71,10 +81,16 @@ impl Link {
         self.calm_until = self.calm_until.max(Some(since + RETURN_TIME));
     }
 
-    /// Whether the containers of an engine that was lost at `lost_since` may be rescheduled.
-    pub(super) fn allows(&self, now: Instant, lost_since: Instant) -> bool {
-        self.calm_until.is_none_or(|until| until <= now)
-            && now.saturating_duration_since(lost_since) >= TOGETHER
+    /// Whether the containers of an engine may be rescheduled.
+    pub(super) fn allows(&self, now: Instant, sight: Sight) -> bool {
+        let has_lasted = |since| now.saturating_duration_since(since) >= TOGETHER;
+        match sight {
+            Sight::Answers { .. } | Sight::Misses => false,
+            Sight::Down { since, .. } => has_lasted(since) && !self.is_alone,
+            Sight::Lost { since } => {
+                has_lasted(since) && self.calm_until.is_none_or(|until| until <= now)
+            }
+        }
     }
 }
 
@@ -83,7 +99,8 @@ mod tests {
     use super::*;
 
     /// Simulates the script second by second. Each word is an engine: `a` answers, `b` answers from the manager's
-    /// machine, `m` failed to answer, and a number means lost since that second. Returns the seconds at which
+    /// machine, `m` failed to answer, and a number means lost since that second; after `r` it refuses connections,
+    /// and after `b` it is on the manager's machine. Returns the seconds at which
     /// permission to reschedule the last engine's containers changes.
     fn allowed(script: &[(u64, &str, bool)], end: u64) -> Vec<u64> {
         let (begin, mut link, mut changes) = (Instant::now(), Link::default(), Vec::new());
@@ -92,18 +109,18 @@ mod tests {
         for second in 0..end {
             let (_, engines, store) =
                 script.iter().rfind(|(from, ..)| *from <= second).expect("a state");
-            let sight = |word: &str| match word {
-                "a" => Sight::Answers { is_beside: false },
-                "b" => Sight::Answers { is_beside: true },
-                "m" => Sight::Misses,
-                since => Sight::Lost { since: at(since.parse().expect("a time")) },
+            let time = |text: &str| at(text.parse().expect("a time"));
+            let sight = |word: &str| match word.split_at(1) {
+                ("a", "") => Sight::Answers { is_beside: false },
+                ("b", "") => Sight::Answers { is_beside: true },
+                ("m", "") => Sight::Misses,
+                ("r", since) => Sight::Down { since: time(since), is_beside: false },
+                ("b", since) => Sight::Down { since: time(since), is_beside: true },
+                _ => Sight::Lost { since: time(word) },
             };
             let sights: Vec<Sight> = engines.split(' ').map(sight).collect();
             link.look(at(second), &sights, *store);
-            let is_allowed = match sights.last() {
-                Some(Sight::Lost { since }) => link.allows(at(second), *since),
-                _ => false,
-            };
+            let is_allowed = link.allows(at(second), *sights.last().expect("an engine"));
             if is_allowed != was_allowed {
                 changes.push(second);
             }
@@ -128,6 +145,16 @@ mod tests {
             (&[(0, "10 10", true), (40, "a 10", true)], &[44]),
             // Only the engine on the manager's machine answers.
             (&[(0, "b a", false), (10, "b 10", false)], &[74]),
+            // The link does not explain an engine that refuses, or one on the manager's machine.
+            (&[(0, "b b", false), (10, "b b10", false)], &[12]),
+            (&[(0, "b a", false), (10, "b r10", false)], &[12]),
+            (&[(0, "a a a", false), (10, "a r10 r10", false)], &[12]),
+            (&[(0, "b a b", false), (10, "b 10 b10", false)], &[12]),
+            // Only a refusal from another machine speaks for the path to the others.
+            (&[(0, "b a a", false), (10, "b r10 10", false)], &[12]),
+            (&[(0, "b b a", false), (10, "b b10 10", false)], &[74]),
+            // No engine is left to take the containers.
+            (&[(0, "a a", false), (10, "r10 r10", false), (30, "a r10", false)], &[30]),
             // The store answers, so the engines are lost; or it came back before they did.
             (&[(0, "a a a", false), (10, "a 10 10", true)], &[15]),
             (&[(0, "a a a", false), (10, "a 10 10", false), (30, "a 10 10", true)], &[35]),

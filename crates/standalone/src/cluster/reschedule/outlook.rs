@@ -52,9 +52,9 @@ impl Outlook {
 
     /// Whether the engine answers, or its containers count as lost.
     pub(super) fn reach(&self, engine: &Engine) -> Reach {
-        match engine.picture().lost_since {
-            Some(since) if self.link.allows(Instant::now(), since) => Reach::Lost,
-            None if engine.is_healthy() => Reach::Answers,
+        match sight(engine) {
+            Some(Sight::Answers { .. } | Sight::Misses) => Reach::Answers,
+            Some(sight) if self.link.allows(Instant::now(), sight) => Reach::Lost,
             _ => Reach::Doubtful,
         }
     }
@@ -63,11 +63,15 @@ impl Outlook {
 /// The state of an engine; none if it was never reached.
 fn sight(engine: &Engine) -> Option<Sight> {
     let picture = engine.picture();
+    let is_beside = engine.target().is_beside();
     match picture.lost_since {
+        Some(since) if is_beside || engine.target().refuses() => {
+            Some(Sight::Down { since, is_beside })
+        }
         Some(since) => Some(Sight::Lost { since }),
         None if !engine.is_healthy() => None,
         None if picture.failures > 0 => Some(Sight::Misses),
-        None => Some(Sight::Answers { is_beside: engine.target().is_beside() }),
+        None => Some(Sight::Answers { is_beside }),
     }
 }
 

@@ -301,7 +301,11 @@ impl World {
         for (engine, picture) in manager.pictures.iter().enumerate() {
             let reach = match picture.lost_since {
                 None => Reach::Answers,
-                Some(since) if manager.link.allows(self.at(self.now), self.at(since)) => {
+                Some(since)
+                    if manager
+                        .link
+                        .allows(self.at(self.now), Sight::Lost { since: self.at(since) }) =>
+                {
                     Reach::Lost
                 }
                 Some(_) => Reach::Doubtful,
