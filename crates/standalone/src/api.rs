@@ -215,7 +215,7 @@ impl Manager {
             Route::ImagePass { name, verb } => {
                 images::pass(self, name, verb, &query, request).await
             }
-            Route::NetworkList => networks::list(self, &query),
+            Route::NetworkList => networks::list(self, &query).await,
             Route::NetworkCreate => networks::create(self, request).await,
             Route::NetworkInspect(name) => networks::inspect(self, name, request).await,
             Route::NetworkRemove(name) => networks::remove(self, name).await,

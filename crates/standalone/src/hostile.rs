@@ -134,11 +134,16 @@ async fn talk(
 
 /// A manager that has not discovered any engines yet.
 pub(crate) fn new_manager() -> Manager {
+    manager_refreshing(Duration::from_millis(200))
+}
+
+/// Like [`new_manager`], with this shortest time between two refreshes of an engine.
+pub(crate) fn manager_refreshing(interval: Duration) -> Manager {
     let scheduler = Scheduler { strategy: Strategy::Spread, filters: Filter::ALL.to_vec() };
     let options = EngineOptions {
         failure_retry: 3,
         overcommit: 5,
-        refresh: (Duration::from_millis(200), Duration::from_millis(300)),
+        refresh: (interval, interval * 3 / 2),
         tls: None,
         leadership: crate::leadership::Leadership::default(),
     };

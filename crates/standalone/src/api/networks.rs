@@ -24,7 +24,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const BUILT_IN: [&str; 3] = ["none", "host", "bridge"];
 
 /// Finds the network with this name or identifier.
-fn lookup(manager: &Manager, wanted: &str, missing: String) -> Result<Network, Failure> {
+async fn lookup(manager: &Manager, wanted: &str, missing: String) -> Result<Network, Failure> {
+    manager.cluster.catch_up_on_networks().await;
     let mut meant = manager.cluster.networks_called(wanted);
     let why = match meant.len() {
         1 => return Ok(meant.remove(0)),
@@ -42,7 +43,7 @@ fn sure_name(found: &Network) -> String {
     }
 }
 
-pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
+pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
     let filters = query.filters(accepted::NETWORKS)?;
     for kind in filters.get("type").into_iter().flatten() {
         if kind != "custom" && kind != "builtin" {
@@ -50,6 +51,7 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
         }
     }
     let dangling = filters.flag("dangling")?;
+    manager.cluster.catch_up_on_networks().await;
     let used = if dangling.is_some() { used(manager) } else { BTreeSet::new() };
     let is_shown = |found: &Network| {
         let name = found.text("Name");
@@ -98,7 +100,7 @@ fn shown_name(found: &Network) -> String {
 }
 
 pub(super) async fn inspect(manager: &Manager, name: &str, request: Request<Body>) -> Reply {
-    let found = lookup(manager, name, format!("No such network: {name}"))?;
+    let found = lookup(manager, name, format!("No such network: {name}")).await?;
     let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
     let path = versioned(&request, &format!("/networks/{}{query}", found.text("Id")));
     for engine in found.engines.iter().filter(|engine| engine.is_healthy()) {
@@ -172,7 +174,7 @@ async fn refresh(manager: &Manager) {
 }
 
 pub(super) async fn remove(manager: &Manager, name: &str) -> Reply {
-    let found = lookup(manager, name, format!("No such network {name}"))?;
+    let found = lookup(manager, name, format!("No such network {name}")).await?;
     remove_from_any(&found).await?;
     for engine in &found.engines {
         // An engine that is lost can't be asked whether it still has the network.
@@ -211,7 +213,7 @@ pub(super) async fn pass(
     verb: &str,
     request: Request<Body>,
 ) -> Reply {
-    let network = lookup(manager, name, format!("No such network: {name}"))?;
+    let network = lookup(manager, name, format!("No such network: {name}")).await?;
     let mut body = body_object(request).await?;
     let Some(wanted) = body.get::<String>("Container")? else {
         return Err(Failure::not_found("Container is not specified"));

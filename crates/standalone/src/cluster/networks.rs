@@ -4,11 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join_all;
 use serde_json::Value;
 
 use super::Cluster;
-use crate::engine::{Engine, Verbatim};
+use crate::engine::{Engine, Verbatim, read_networks};
+
+/// How long a command waits for engines to list their networks, before it goes on with what the manager knows. Our
+/// engines wait a second for their store.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 /// A network, and the engines that have it.
 #[derive(Debug, Clone)]
@@ -68,6 +74,19 @@ impl Cluster {
         Vec::new()
     }
 
+    /// Learns of networks that span engines and were created or removed without the manager. Only the engine that got
+    /// such a request sends an event, and it need not be in the pool.
+    pub(crate) async fn catch_up_on_networks(&self) {
+        // Engines with a common store list the same networks, so one of them can speak for the others.
+        let mut groups: BTreeMap<_, Vec<Arc<Engine>>> = BTreeMap::new();
+        for engine in self.engines().into_iter().filter(|engine| engine.is_healthy()) {
+            let store = engine.picture().specs.cluster_store.clone();
+            groups.entry((store, global_ids(&engine))).or_default().push(engine);
+        }
+        let reads = groups.iter().map(|((_, known), engines)| catch_up(known, engines));
+        let _ = tokio::time::timeout(CATCH_UP_MAX, join_all(reads)).await;
+    }
+
     fn listed(&self) -> Vec<Listed> {
         let mut engines = self.engines();
         engines.sort_by_key(|engine| !engine.is_healthy());
@@ -79,6 +98,28 @@ impl Cluster {
         };
         engines.into_iter().map(list).collect()
     }
+}
+
+/// Reads the networks of the first engine that answers, and those of the others if they are not the `known` ones.
+async fn catch_up(known: &BTreeSet<String>, engines: &[Arc<Engine>]) {
+    let mut rest = engines.iter();
+    for engine in rest.by_ref() {
+        if read_networks(engine).await.is_err() {
+            continue;
+        }
+        if global_ids(engine) == *known {
+            return;
+        }
+        break;
+    }
+    join_all(rest.map(|engine| read_networks(engine))).await;
+}
+
+/// The IDs of an engine's networks that are in a cluster store.
+fn global_ids(engine: &Engine) -> BTreeSet<String> {
+    let networks = engine.picture().networks;
+    let global = networks.iter().filter(|network| network["Scope"] == "global");
+    global.map(|network| id_of(network).to_owned()).collect()
 }
 
 fn merged(listed: &[Listed], is_wanted: impl Fn(&str) -> bool) -> Vec<Network> {

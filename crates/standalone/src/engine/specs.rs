@@ -20,6 +20,9 @@ pub(crate) struct Specs {
     /// In bytes.
     pub(crate) memory: i64,
     pub(crate) version: String,
+    /// The URL of the store where the engine keeps networks that span engines; empty if it has none.
+    #[serde(skip)]
+    pub(crate) cluster_store: String,
     /// The engine's clock when it was asked.
     pub(crate) system_time: Option<SystemTime>,
     /// The manager's clock at the same moment.
@@ -108,6 +111,7 @@ impl Specs {
         }
         let name = shown(text("Name"), NAME_CHARS_MAX);
         let version = shown(text("ServerVersion"), NAME_CHARS_MAX);
+        let cluster_store = shown(text("ClusterStore"), LABEL_CHARS_MAX);
         let system_time = parse_rfc3339(text("SystemTime"));
         if system_time.is_some_and(|time| distance(time, SystemTime::now()) >= CLOCKS_APART) {
             tracing::warn!(
@@ -115,7 +119,7 @@ impl Specs {
             );
         }
         let asked_at = Some(SystemTime::now());
-        Ok(Self { id, name, labels, cpus, memory, version, system_time, asked_at })
+        Ok(Self { id, name, labels, cpus, memory, version, cluster_store, system_time, asked_at })
     }
 }
 

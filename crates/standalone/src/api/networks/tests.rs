@@ -7,7 +7,10 @@ use axum::response::Response;
 use http_body_util::BodyExt as _;
 
 use super::*;
-use crate::hostile::{Answer, engine, honest, manager, wait_for_rows};
+use crate::discovery::Entry;
+use crate::hostile::{
+    Answer, engine, honest, manager, manager_refreshing, wait_for, wait_for_rows,
+};
 
 async fn ask(manager: &Manager, method: Method, path: &str) -> (StatusCode, Value) {
     let request = Request::builder().method(method).uri(path).body(Body::empty());
@@ -32,6 +35,11 @@ async fn a_lost_engine_keeps_nobody_from_its_networks() {
                 _ if name != "three" && is_lost.load(Ordering::Relaxed) => Answer::Hang,
                 "/networks" if is_removed.load(Ordering::Relaxed) => Answer::Json(json!([own])),
                 "/networks" => Answer::Json(json!([wide, own])),
+                // Only the removal comes without a version.
+                path if path.starts_with("/networks/aa") => {
+                    is_removed.store(true, Ordering::Relaxed);
+                    Answer::Json(Value::Null)
+                }
                 path if path.contains("/networks/aa") => Answer::Json(wide),
                 path => honest(name, path),
             }
@@ -54,7 +62,6 @@ async fn a_lost_engine_keeps_nobody_from_its_networks() {
     let (status, told) = ask(&manager, Method::GET, "/networks/one/own").await;
     assert_eq!((status, &told["From"]), (StatusCode::OK, &json!("one")), "what is known of it");
 
-    is_removed.store(true, Ordering::Relaxed);
     let (status, _) = ask(&manager, Method::DELETE, "/networks/wide").await;
     assert_eq!(status, StatusCode::NO_CONTENT);
     let (_, left) = ask(&manager, Method::GET, "/networks").await;
@@ -63,4 +70,42 @@ async fn a_lost_engine_keeps_nobody_from_its_networks() {
     // A network that exists only on the lost engine can't be removed.
     let (status, _) = ask(&manager, Method::DELETE, "/networks/one/own").await;
     assert_eq!(status, StatusCode::INTERNAL_SERVER_ERROR);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_that_changes_without_an_event_is_known_at_once() {
+    let exists = Arc::new(AtomicBool::new(false));
+    let mut entries = Vec::new();
+    for name in ["one", "two", "three"] {
+        let exists = exists.clone();
+        let answer = move |path: &str| {
+            let wide = json!({"Id": format!("{:0<64}", "aa"), "Name": "wide", "Scope": "global"});
+            match path {
+                "/networks" if exists.load(Ordering::Relaxed) => Answer::Json(json!([wide])),
+                path => honest(name, path),
+            }
+        };
+        entries.push(Entry::parse(&engine(answer).await.0).expect("an address"));
+    }
+    // No periodic refresh makes up for the event.
+    let manager = manager_refreshing(Duration::from_secs(3600));
+    manager.cluster.set_engines(&entries);
+    wait_for_rows(&manager, "Status", |rows| rows == ["Healthy"; 3]).await;
+    for (path, should_exist) in [
+        ("/networks", true),
+        ("/networks", false),
+        ("/networks/wide", true),
+        ("/networks/wide", false),
+    ] {
+        exists.store(should_exist, Ordering::Relaxed);
+        let expect: &[usize] = if should_exist { &[3] } else { &[] };
+        // On a busy machine, a request may give up on the engines.
+        wait_for(path, async || {
+            ask(&manager, Method::GET, path).await;
+            let networks = manager.cluster.networks();
+            let engines: Vec<usize> = networks.iter().map(|one| one.engines.len()).collect();
+            (engines == expect).then_some(())
+        })
+        .await;
+    }
 }
