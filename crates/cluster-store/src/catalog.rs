@@ -2,18 +2,28 @@
 //!
 //! Every change can be repeated, since a writer does not always learn whether its write happened.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use swarm_allocator::network::allocate;
+use swarm_proto::network::VNI_OPTION;
 use swarm_proto::v1::{Network, Node, NodeStatus};
 use swarm_store::{Object as _, Tables};
 
+use crate::format::is_network_id;
 use crate::{Error, Result};
 
 /// The highest number that the data path has for a node.
 const NUMBER_MAX: u16 = 65_534;
+
+/// The VXLAN IDs to choose from. The field has 24 bits, and Docker leaves the lower IDs to VLANs.
+const VNIS: RangeInclusive<u32> = 4096..=(1 << 24) - 1;
+
+/// How many removals are remembered. An engine that is away for more of them, with a container on a network that was
+/// removed by force, brings that network back.
+const REMOVALS_MAX: usize = 128;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
@@ -23,6 +33,12 @@ pub(crate) struct Catalog {
     pub(crate) engines: BTreeMap<String, Registration>,
     /// Numbers are given in turn, so that one returns only after all the others.
     last_number: u16,
+    /// Random, and set when a daemon begins a catalog from nothing. If it changes, the store has lost its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<u32>,
+    /// The IDs of the networks that were removed last, oldest first. No engine writes them back.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    removed: VecDeque<String>,
 }
 
 /// An engine, as the end of tunnels.
@@ -37,6 +53,11 @@ pub(crate) struct Registration {
 }
 
 impl Catalog {
+    /// An empty catalog for a store that has none.
+    pub(crate) fn with_origin(origin: u32) -> Self {
+        Self { origin: Some(origin), ..Self::default() }
+    }
+
     pub(crate) fn network(&self, id: &str) -> Option<&Network> {
         self.networks.iter().find(|network| network.id == id)
     }
@@ -67,9 +88,61 @@ impl Catalog {
             let status = NodeStatus { addr: engine.address.to_string(), ..NodeStatus::default() };
             let _ = tables.create(Node { id: id.clone(), status: Some(status), ..Node::default() });
         }
-        let network = allocate(&tables, requested)?;
+        let mut network = allocate(&tables, requested)?;
+        let driver = requested.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
+        if driver.is_none_or(|driver| !driver.options.contains_key(VNI_OPTION)) {
+            self.scatter_vnis(&mut network);
+        }
         self.networks.push(network.clone());
         Ok(network)
+    }
+
+    /// Replaces the lowest free VXLAN IDs by ones that follow from the network's random ID. A store that has lost its
+    /// data does not know which IDs the engines still use, and would give out the same ones again.
+    fn scatter_vnis(&self, network: &mut Network) {
+        let taken: BTreeSet<u32> = self.networks.iter().flat_map(vnis).collect();
+        let first = network.id.get(..6).and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        let first = first.unwrap_or_default().max(*VNIS.start());
+        let free = (first..=*VNIS.end()).chain(VNIS).filter(|vni| !taken.contains(vni));
+        let chosen: Vec<String> =
+            free.take(vnis(network).count()).map(|vni| vni.to_string()).collect();
+        let options = &mut network.driver_state.get_or_insert_default().options;
+        options.insert(VNI_OPTION.to_owned(), chosen.join(","));
+    }
+
+    pub(crate) fn remove_network(&mut self, id: &str) {
+        if self.network(id).is_none() {
+            return;
+        }
+        self.networks.retain(|network| network.id != id);
+        self.removed.push_back(id.to_owned());
+        if self.removed.len() > REMOVALS_MAX {
+            self.removed.pop_front();
+        }
+    }
+
+    pub(crate) fn was_removed(&self, id: &str) -> bool {
+        self.removed.iter().any(|removed| removed == id)
+    }
+
+    /// Whether the store has lost a network, and no other one has taken its name or its VXLAN ID since. Another one
+    /// may have its subnet: the VXLAN IDs keep the two apart.
+    pub(crate) fn can_restore(&self, lost: &Network) -> bool {
+        let is_in_the_way = |other: &Network| {
+            other.id == lost.id
+                || other.name() == lost.name()
+                || vnis(other).any(|taken| vnis(lost).any(|vni| vni == taken))
+        };
+        is_network_id(&lost.id)
+            && !self.was_removed(&lost.id)
+            && !self.networks.iter().any(is_in_the_way)
+    }
+
+    /// Puts back a network that the store has lost, if that is possible.
+    pub(crate) fn restore(&mut self, lost: &Network) {
+        if self.can_restore(lost) {
+            self.networks.push(lost.clone());
+        }
     }
 
     /// Adds or updates an engine, and returns its number. A new entry gets the number in `wanted` if that is free, so
@@ -102,4 +175,9 @@ impl Catalog {
     pub(crate) fn is_lost(&self, id: &str) -> bool {
         self.engines.get(id).is_some_and(|engine| engine.is_lost)
     }
+}
+
+fn vnis(network: &Network) -> impl Iterator<Item = u32> {
+    let list = network.option(VNI_OPTION).unwrap_or_default();
+    list.split(',').filter_map(|vni| vni.parse().ok())
 }

@@ -5,14 +5,13 @@ mod heartbeat;
 mod lease;
 mod networks;
 mod repair;
+mod write_back;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use swarm_engine::Engine;
 use swarm_kv::{DocumentStore, StoreError};
 use tokio::sync::{Mutex, Notify, watch};
@@ -22,6 +21,7 @@ use crate::format::{Keys, decode, encode};
 use crate::world::World;
 use crate::{Error, Result};
 pub use networks::Member;
+use write_back::Document;
 
 /// How long a user's request takes at most. It is long enough for a store to elect a leader.
 const REQUEST_MAX: Duration = Duration::from_secs(8);
@@ -95,12 +95,12 @@ impl ClusterStore {
         tokio::join!(self.follow(), self.apply(), self.repair(), self.heartbeat(), self.observe());
     }
 
-    /// A document with its version. One that does not exist is empty.
-    async fn read<T: Default + DeserializeOwned>(&self, name: &str) -> Result<(T, Option<u64>)> {
+    /// A document with its version. One that does not exist is as this daemon last saw it, or else empty.
+    async fn read<T: Document>(&self, name: &str) -> Result<(T, Option<u64>)> {
         let key = self.keys.document(name);
         match self.config.store.document(&key).await? {
             Some(document) => Ok((decode(&key, &document.text)?, Some(document.version))),
-            None => Ok((T::default(), None)),
+            None => Ok((T::remembered(&self.world.borrow(), name), None)),
         }
     }
 
@@ -111,7 +111,7 @@ impl ClusterStore {
         mut change: impl FnMut(&mut T) -> Result<R>,
     ) -> Result<R>
     where
-        T: Clone + Default + PartialEq + Serialize + DeserializeOwned,
+        T: Document,
     {
         let (key, _writing) = (self.keys.document(name), self.writing.lock().await);
         loop {

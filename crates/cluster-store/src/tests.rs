@@ -96,13 +96,84 @@ fn networks_share_no_name_subnet_or_vni() {
     let two = catalog.add_network(&request('2', "two", "")).expect("a network");
     // The engines' own addresses are in 10.0.0.0/24.
     assert_eq!(two.ipam.as_ref().expect("subnets").configs[0].subnet, "10.0.1.0/24");
-    assert_eq!(two.option(VNI_OPTION), Some("4097"));
+    assert_eq!(two.option(VNI_OPTION), Some(&*0x22_2222.to_string()));
     assert_eq!(catalog.add_network(&request('2', "two", "")).expect("a repeat"), two);
     assert_eq!(catalog.networks.len(), 2);
     for reference in ["two", "22", &two.id] {
         assert_eq!(catalog.find(reference).expect(reference), &two);
     }
     refused(catalog.find("3"), "network 3 not found");
+}
+
+#[test]
+fn a_vni_follows_from_the_id_unless_it_is_taken_or_requested() {
+    let mut catalog = Catalog::default();
+    for (name, id, requested, expect) in [
+        ("a", "ffffff", None, "16777215"),
+        ("b", "ffffff1", None, "4096"),
+        ("c", "000001", None, "4097"),
+        ("d", "ffffff2", Some("300"), "300"),
+    ] {
+        let mut network = Network { id: format!("{id:0<64}"), ..request('0', name, "") };
+        let driver = network.spec.get_or_insert_default().driver_config.get_or_insert_default();
+        driver.name = "overlay".to_owned();
+        driver.options.extend(requested.map(|vni: &str| (VNI_OPTION.to_owned(), vni.to_owned())));
+        assert_eq!(catalog.add_network(&network).expect(name).option(VNI_OPTION), Some(expect));
+    }
+}
+
+#[test]
+fn a_lost_network_returns_unless_it_was_removed_or_replaced() {
+    let Cluster { mut catalog, network, .. } = Cluster::new();
+    assert!(!catalog.can_restore(&network), "it is there");
+    catalog.remove_network(&network.id);
+    assert!(!catalog.can_restore(&network), "it was removed");
+    assert!(!catalog.can_restore(&Network { id: "of-a-swarm".into(), ..network.clone() }));
+    let same_vni = Network { id: format!("{:0<64}", "111111"), ..request('0', "other", "") };
+    for (other, expect) in [
+        (request('2', "other", "10.5.0.0/29"), true),
+        (request('2', "net", ""), false),
+        (same_vni, false),
+    ] {
+        let mut fresh = Catalog::with_origin(1);
+        fresh.add_network(&other).expect("a network");
+        fresh.restore(&network);
+        assert_eq!(fresh.network(&network.id).is_some(), expect, "{other:?}");
+    }
+}
+
+#[test]
+fn what_the_store_loses_is_remembered_until_it_is_back() {
+    let mut cluster = Cluster::new();
+    cluster.add("a", "one", None).expect("an address");
+    let mut world = World::default();
+    let mut frames = Frames::default();
+    let lost = |world: &World| {
+        (world.is_catalog_lost(), world.lost_networks.len(), world.lost_rosters().count())
+    };
+    let only = |catalog: &Catalog| {
+        BTreeMap::from([(CATALOG.to_owned(), encode("", catalog).expect("small"))])
+    };
+    world.update(&BTreeMap::new());
+    assert_eq!(lost(&world), (false, 0, 0), "a new store");
+    world.update(&cluster.documents());
+    frames.next(&world, "a").expect("a snapshot");
+
+    world.update(&BTreeMap::new());
+    assert_eq!(lost(&world), (true, 0, 1), "an empty store");
+    world.update(&only(&cluster.catalog));
+    assert_eq!(lost(&world), (false, 0, 1), "the catalog is back");
+    assert_eq!(frames.next(&world, "a"), None, "containers notice nothing");
+
+    let mut fresh = Catalog::with_origin(1);
+    world.update(&only(&fresh));
+    assert_eq!(lost(&world), (false, 1, 1), "a new daemon has begun another catalog");
+    fresh.restore(&cluster.network);
+    world.update(&only(&fresh));
+    assert_eq!(lost(&world), (false, 0, 1), "the network is back");
+    fresh.remove_network(&cluster.network.id);
+    world.update(&only(&fresh));
+    assert_eq!(lost(&world), (false, 0, 0), "a removal is no loss");
 }
 
 #[test]

@@ -1,7 +1,12 @@
 //! The documents as a daemon last saw them. Pure.
+//!
+//! A document that the store has lost stays here, so that running containers keep their networks, and so that the
+//! daemon can write it back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use swarm_proto::v1::Network;
 
 use crate::Error;
 use crate::catalog::Catalog;
@@ -16,6 +21,9 @@ pub(crate) struct World {
     pub(crate) catalog: Arc<Catalog>,
     /// By the IDs of their networks.
     pub(crate) rosters: BTreeMap<String, Arc<Roster>>,
+    /// The networks of an earlier catalog, which a daemon that did not know them has replaced after a loss of data.
+    pub(crate) lost_networks: Vec<Network>,
+    /// The documents that are in the store.
     texts: BTreeMap<String, Arc<str>>,
 }
 
@@ -23,11 +31,8 @@ impl World {
     /// Reads the documents that have changed. One that can't be read keeps its earlier content, and is reported once.
     pub(crate) fn update(&mut self, documents: &BTreeMap<String, String>) -> Vec<Error> {
         self.is_known = true;
-        if !documents.contains_key(CATALOG) {
-            self.catalog = Arc::default();
-        }
+        let earlier = self.catalog.clone();
         self.texts.retain(|name, _| documents.contains_key(name));
-        self.rosters.retain(|name, _| documents.contains_key(name));
         let mut errors = Vec::new();
         for (name, text) in documents {
             if self.texts.get(name).is_some_and(|known| **known == **text) {
@@ -45,7 +50,26 @@ impl World {
             };
             errors.extend(read.err());
         }
+        if self.catalog.origin.is_some() && self.catalog.origin != earlier.origin {
+            self.lost_networks.extend(earlier.networks.iter().cloned());
+        }
+        self.lost_networks.retain(|network| self.catalog.can_restore(network));
+        self.rosters.retain(|id, roster| {
+            let exists = self.catalog.network(id).is_some()
+                || self.lost_networks.iter().any(|network| network.id == *id);
+            documents.contains_key(id) || (exists && !roster.is_closed)
+        });
         errors
+    }
+
+    /// Whether the daemon knows a catalog that is no longer in the store.
+    pub(crate) fn is_catalog_lost(&self) -> bool {
+        !self.texts.contains_key(CATALOG) && *self.catalog != Catalog::default()
+    }
+
+    /// The rosters that are no longer in the store, by the IDs of their networks.
+    pub(crate) fn lost_rosters(&self) -> impl Iterator<Item = (&String, &Arc<Roster>)> {
+        self.rosters.iter().filter(|(id, _)| !self.texts.contains_key(*id))
     }
 
     pub(crate) fn has_endpoints_of(&self, engine: &str) -> bool {
@@ -54,6 +78,9 @@ impl World {
 
     /// The networks whose removal has begun and is not complete.
     pub(crate) fn half_removed(&self) -> impl Iterator<Item = &String> {
-        self.rosters.iter().filter(|(_, roster)| roster.is_closed).map(|(id, _)| id)
+        let rosters = self.rosters.iter();
+        rosters
+            .filter(|(id, roster)| roster.is_closed || self.catalog.was_removed(id))
+            .map(|(id, _)| id)
     }
 }

@@ -144,6 +144,13 @@ impl Overlays {
         followed.filter_map(|entry| entry.definition.clone()).collect()
     }
 
+    /// The networks that containers on this node are connected to, whether or not the node still follows them.
+    pub fn used_networks(&self) -> Vec<Arc<Network>> {
+        let entries = self.inner.shared.lock();
+        let used = entries.values().filter(|entry| !entry.locals.is_empty());
+        used.filter_map(|entry| entry.definition.clone()).collect()
+    }
+
     /// A network that the node follows, or that a container still uses.
     pub fn network(&self, id: &str) -> Option<Arc<Network>> {
         self.inner.shared.lock().get(id)?.definition.clone()

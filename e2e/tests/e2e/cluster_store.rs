@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use swarm_e2e::{PATIENCE, await_output, can_run, load_image};
 use swarm_testkit::{
-    Consul, Daemon, Engine, Etcd, KeyStore, Lab, Output, ZooKeeper, require, require_command,
-    wait_until,
+    Consul, Daemon, Engine, Etcd, KeyStore, Lab, Output, RealConsul, ZooKeeper, require,
+    require_command, wait_until,
 };
 
 use crate::standalone::Manager;
@@ -225,6 +226,105 @@ fn an_outage_of_the_store_drops_no_name_and_leaks_no_address() {
     store.restart();
     await_members(&one, &["ann", "bob"]);
     await_reach(&one, "ann", "bob");
+}
+
+/// Replaces the store by an empty one while daemons are running, down, and restarting.
+fn engines_fill_an_empty_store(lab: &Lab, store: &mut dyn KeyStore) {
+    let [mut one, mut two] = daemons(lab, store, 20);
+    for words in ["--subnet 10.9.0.0/24 net", "unused", "removed"] {
+        docker(&one, &format!("network create -d overlay {words}")).ok();
+    }
+    docker(&two, "network rm removed").ok();
+    run(&two, "--name bob --net net").ok();
+    run(&one, "--name ann --net net").ok();
+    await_reach(&one, "ann", "bob");
+    let list = "network ls --no-trunc -f driver=overlay --format {{.Name}},{{.ID}}";
+    let networks = docker(&one, list).ok();
+    let mut replace_store = || {
+        store.kill();
+        store.wipe();
+        store.restart();
+    };
+
+    // One daemon remembers everything, including the address of a container whose own daemon is down.
+    two.kill();
+    replace_store();
+    docker(&one, "create --name cid --net net alpine sleep 999").ok();
+    // ZooKeeper's client first waits for its old session to end.
+    wait_until(PATIENCE, "a start", || docker(&one, "start cid").success().then_some(()));
+    await_members(&one, &["ann", "bob", "cid"]);
+    await_reach(&one, "ann", "10.9.0.2");
+    two.restart();
+    await_output(&two, &list.split(' ').collect::<Vec<_>>(), |listed| listed == networks);
+    await_reach(&two, "bob", "cid");
+
+    // No daemon remembers anything but the networks of its containers.
+    one.kill();
+    two.kill();
+    replace_store();
+    one.restart();
+    two.restart();
+    await_members(&one, &["ann", "bob", "cid"]);
+    let used = networks.lines().find(|line| line.starts_with("net,")).expect("the network");
+    assert_eq!(docker(&two, list).ok(), used);
+    docker(&two, "restart --time 0 bob").ok();
+    await_reach(&two, "bob", "ann");
+
+    // A network that is removed while an engine is away stays removed, although that engine's container uses it.
+    two.kill();
+    docker(&one, "rm --force ann cid").ok();
+    docker(&one, "network disconnect --force net bob").ok();
+    docker(&one, "network rm net").ok();
+    two.restart();
+    docker(&two, "network create -d overlay new").ok();
+    run(&two, "--name dan --net new").ok();
+    assert_eq!(docker(&one, "network ls -f driver=overlay --format {{.Name}}").ok(), "new");
+}
+
+#[test]
+fn engines_fill_an_empty_consul() {
+    if can_run() {
+        let lab = Lab::new();
+        let mut store = Consul::start(lab.host("store"), Duration::from_secs(10));
+        engines_fill_an_empty_store(&lab, &mut store);
+    }
+}
+
+#[test]
+#[ignore = "long: a variant of the test for Consul"]
+fn engines_fill_an_empty_etcd() {
+    if can_run() && require_command("etcd") {
+        let lab = Lab::new();
+        engines_fill_an_empty_store(&lab, &mut Etcd::start(vec![lab.host("store")]));
+    }
+}
+
+#[test]
+#[ignore = "long: a variant of the test for Consul"]
+fn engines_fill_an_empty_zookeeper() {
+    if can_run() && require_command("java") && require_zookeeper() {
+        let lab = Lab::new();
+        engines_fill_an_empty_store(&lab, &mut ZooKeeper::start(lab.host("store")));
+    }
+}
+
+#[test]
+#[ignore = "long: a variant of the test for the stand-in"]
+fn engines_fill_an_empty_real_consul() {
+    if can_run() && RealConsul::is_available() {
+        let lab = Lab::new();
+        let mut store = RealConsul::start(vec![lab.host("store")], &json!({}));
+        engines_fill_an_empty_store(&lab, &mut store);
+    }
+}
+
+#[test]
+#[ignore = "long: a variant of the test for the stand-in"]
+fn networks_work_with_a_real_consul() {
+    if can_run() && RealConsul::is_available() {
+        let lab = Lab::new();
+        main_scenario(&lab, &RealConsul::start(vec![lab.host("store")], &json!({})));
+    }
 }
 
 #[test]

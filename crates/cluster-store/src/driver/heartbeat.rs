@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use swarm_kv::{Claim, StoreError};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 
 use super::{ClusterStore, Failures, RETRY_DELAY};
 use crate::catalog::Catalog;
@@ -28,7 +28,13 @@ impl ClusterStore {
             let renewed: Result<_, StoreError> =
                 tokio::try_join!(store.register(&alive), store.register(&node));
             failures.note("registering in the cluster store", &renewed);
-            sleep(if renewed.is_ok() { interval } else { RETRY_DELAY }).await;
+            let next = Instant::now() + interval;
+            sleep(RETRY_DELAY.min(interval)).await;
+            if renewed.is_ok() {
+                // A store can lose a claim before its TTL is over. Managers would drop the engine from their pool
+                // before the next heartbeat.
+                let _ = timeout_at(next.into(), store.until_gone(&node)).await;
+            }
         }
     }
 

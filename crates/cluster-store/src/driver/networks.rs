@@ -105,7 +105,7 @@ impl ClusterStore {
     /// Deletes a network whose roster is closed. Any daemon may do this, and more than once.
     pub(super) async fn finish_removal(&self, id: &str) -> Result<()> {
         let forget = |catalog: &mut Catalog| {
-            catalog.networks.retain(|network| network.id != id);
+            catalog.remove_network(id);
             Ok(())
         };
         self.change(CATALOG, forget).await?;

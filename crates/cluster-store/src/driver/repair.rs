@@ -52,6 +52,7 @@ impl ClusterStore {
 
     /// Returns false if it had to leave out a busy container. One document that fails does not hold up the others.
     async fn pass(&self, world: &World) -> Result<bool> {
+        let written_back = self.write_back(world).await;
         let registered = self.repair_registration(world).await;
         let removals = world.half_removed().map(|id| self.finish_removal(id));
         let removed: Result<()> = join_all(removals).await.into_iter().collect();
@@ -62,7 +63,8 @@ impl ClusterStore {
             .into_iter()
             .map(|id| self.repair_roster(id, world.rosters.get(id).map_or(&empty, |own| own)));
         let complete: Result<Vec<bool>> = join_all(rosters).await.into_iter().collect();
-        Ok(registered.and(removed).and(complete)?.into_iter().all(|is_complete| is_complete))
+        let complete = written_back.and(registered).and(removed).and(complete)?;
+        Ok(complete.into_iter().all(|is_complete| is_complete))
     }
 
     async fn repair_registration(&self, world: &World) -> Result<()> {
