@@ -3,11 +3,16 @@
 //! A claim is a key acquired by a session of its own, and is deleted with that session. A lock is a key that stays,
 //! without a session, when it is released. Mirrors docker/libkv's `store/consul`. Consul may keep a session for up to
 //! twice its TTL, so sessions are created with half the requested TTL. They are not tied to the agent's health checks,
-//! because a failing check would take the lock from a holder that still relies on it.
+//! because a failing check would end them needlessly. Consul can still end them early, which [`lease`] allows for.
 
 mod client;
 mod documents;
+mod environment;
+mod lease;
+mod lock;
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,15 +21,18 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_http::percent::encoded;
+use tokio::sync::Notify;
 
-use super::StoreAddress;
 use super::documents::name_below;
 use super::hosts::Hosts;
-use super::tls::Tls;
 use super::{
-    Claim, Continuity, Holding, REQUEST_TIMEOUT, Session, Store, StoreError, TellHolder, TellValues,
+    Claim, Continuity, Holding, OpenError, REQUEST_TIMEOUT, Session, Store, StoreAddress,
+    StoreError, TellHolder, TellValues, TlsFiles,
 };
 use client::{Answer, Client};
+pub(super) use environment::is_tls_requested;
+use environment::own_variable;
+use lease::Observer;
 
 /// The flags that docker/swarm sets on its keys.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -37,6 +45,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(super) struct Consul {
     hosts: Hosts<Client>,
+    /// What this client has seen of the leases of locks, by their keys.
+    observers: Mutex<BTreeMap<String, Observer>>,
 }
 
 /// A key as returned by Consul.
@@ -64,9 +74,12 @@ impl Pair {
 }
 
 impl Consul {
-    pub(super) fn new(url: &StoreAddress, tls: Option<Tls>) -> Self {
-        let clients = url.hosts.iter().map(|addr| Client::new(addr, tls.clone()));
-        Self { hosts: Hosts::new(clients.collect()) }
+    pub(super) fn new(url: &StoreAddress) -> Result<Self, OpenError> {
+        let files = environment::tls_files(url.tls.as_ref(), &own_variable)?;
+        let tls = files.as_ref().map(TlsFiles::load).transpose()?;
+        let credentials = environment::credentials(&own_variable)?;
+        let clients = url.hosts.iter().map(|addr| Client::new(addr, tls.clone(), &credentials));
+        Ok(Self { hosts: Hosts::new(clients.collect()), observers: Mutex::default() })
     }
 
     /// Tries the hosts one after the other until one responds.
@@ -103,6 +116,7 @@ impl Consul {
             "Name": "swarm",
             "TTL": format!("{}ms", (ttl / 2).as_millis()),
             "Behavior": behavior,
+            // The default is 15 seconds. A claim must be able to return at once, and a lock has its lease.
             "LockDelay": "1ms",
             "Checks": [],
         });
@@ -135,10 +149,26 @@ impl Consul {
 
     /// The key-value pairs that a query finds, with the index for the next blocking query.
     async fn pairs(&self, path: &str, limit: Duration) -> Result<(Vec<Pair>, u64), StoreError> {
+        let (pairs, index) = self.visible_pairs(path, limit).await?;
+        // Consul silently leaves keys out of a list if the token may not read them, but refuses to read a single key.
+        // So a read of the prefix itself tells an empty list from a denied one.
+        if let Some((prefix, _)) = path.split_once("?recurse=")
+            && pairs.is_empty()
+        {
+            self.visible_pairs(prefix, REQUEST_TIMEOUT).await?;
+        }
+        Ok((pairs, index))
+    }
+
+    async fn visible_pairs(
+        &self,
+        path: &str,
+        limit: Duration,
+    ) -> Result<(Vec<Pair>, u64), StoreError> {
         let answer = self.ask(Method::GET, path, "", limit).await?;
         let index = answer.index;
-        if index == 0 && answer.status.is_success() {
-            return Err(answer.nonsense("there is no X-Consul-Index"));
+        if index == 0 && (answer.status.is_success() || answer.status == StatusCode::NOT_FOUND) {
+            return Err(answer.nonsense("there is no X-Consul-Index, so it may not be Consul"));
         }
         match answer.status {
             StatusCode::NOT_FOUND => Ok((Vec::new(), index)),
@@ -179,6 +209,16 @@ impl Consul {
             last = if index < last { 0 } else { index.max(1) };
         }
     }
+
+    /// Reports the value of a key while a session holds it. Returns the error that ends the watch.
+    async fn watch_holder(&self, key: &str, tell: TellHolder<'_>) -> StoreError {
+        let query = format!("{}?consistent=", key_path(key));
+        self.watch(&query, &mut |pairs, _| {
+            let held = pairs.iter().find(|pair| !pair.session.is_empty());
+            tell(held.map(Pair::text));
+        })
+        .await
+    }
 }
 
 #[async_trait]
@@ -196,6 +236,20 @@ impl Store for Consul {
             _ => self.open_session("delete", claim.ttl).await?,
         };
         self.acquire(claim, &session).await.map(drop)
+    }
+
+    async fn until_gone(&self, claim: &Claim) -> Result<(), StoreError> {
+        let gone = Notify::new();
+        let mut tell = |owner: Option<String>| {
+            if owner.is_none() {
+                gone.notify_one();
+            }
+        };
+        // Unlike a lock, a claim has no lease to watch.
+        tokio::select! {
+            error = self.watch_holder(&claim.key, &mut tell) => Err(error),
+            () = gone.notified() => Ok(()),
+        }
     }
 
     async fn put(&self, key: &str, value: &str) -> Result<(), StoreError> {
@@ -220,12 +274,7 @@ impl Store for Consul {
     }
 
     async fn follow_holder(&self, key: &str, tell: TellHolder<'_>) -> StoreError {
-        let query = format!("{}?consistent=", key_path(key));
-        self.watch(&query, &mut |pairs, _| {
-            let held = pairs.iter().find(|pair| !pair.session.is_empty());
-            tell(held.map(Pair::text));
-        })
-        .await
+        self.follow_lock(key, tell).await
     }
 
     async fn hold(
@@ -233,38 +282,11 @@ impl Store for Consul {
         claim: &Claim,
         session: &mut Option<Session>,
     ) -> Result<Holding, StoreError> {
-        if let Some(known) = session.clone()
-            && !self.renew(&known.0).await?
-        {
-            *session = None;
-        }
-        let own = match session.clone() {
-            Some(known) => known.0,
-            None => self.open_session("release", claim.ttl).await?,
-        };
-        *session = Some(Session(own.clone()));
-        let mut pair = self.pair(&claim.key).await?;
-        if pair.as_ref().is_none_or(|pair| pair.session != own) {
-            self.acquire(claim, &own).await?;
-            pair = self.pair(&claim.key).await?;
-        }
-        match pair {
-            Some(pair) if pair.session == own => {
-                Ok(Holding::Ours { fence: pair.lock_index, sure: claim.ttl / 2 })
-            }
-            _ => {
-                // The session is not needed any more, but would live until its TTL expires.
-                *session = None;
-                self.destroy(&own).await?;
-                Ok(Holding::Others)
-            }
-        }
+        self.hold_lock(claim, session).await
     }
 
     async fn release(&self, claim: &Claim, session: Session) -> Result<(), StoreError> {
-        let path = format!("{}?release={}&flags={FLAGS}", key_path(&claim.key), session.0);
-        self.write(&path, &claim.value).await?.accepted()?;
-        self.destroy(&session.0).await
+        self.release_lock(claim, session).await
     }
 }
 

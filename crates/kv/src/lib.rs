@@ -60,6 +60,13 @@ pub struct StoreAddress {
     pub tls: Option<TlsFiles>,
 }
 
+impl StoreAddress {
+    /// Whether connections use TLS. For Consul, the environment can turn it on.
+    pub fn uses_tls(&self) -> bool {
+        self.tls.is_some() || (self.kind == StoreKind::Consul && consul::is_tls_requested())
+    }
+}
+
 /// Timeout of the TCP connection to one host, without the TLS handshake. After it, the next host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of all requests except watches.
@@ -121,7 +128,7 @@ pub enum Holding {
         /// For this long after the request was sent, the store gives the lock to nobody else.
         sure: Duration,
     },
-    /// Another candidate holds it.
+    /// Another candidate holds it, or may still rely on it.
     Others,
 }
 
@@ -191,40 +198,52 @@ pub trait Store: fmt::Debug + Send + Sync {
     async fn release(&self, claim: &Claim, session: Session) -> Result<(), StoreError>;
 }
 
+/// The client of a store can't be created.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// The files for TLS can't be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// Consul's environment variables disable certificate verification.
+    #[error(
+        "CONSUL_HTTP_SSL_VERIFY=false is refused: name Consul's authority by CONSUL_CACERT or --discovery-opt kv.cacertfile=FILE instead"
+    )]
+    Unverified,
+    /// Consul's environment variables name a certificate without a key, or a key without a certificate.
+    #[error("CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY go together: set both or none")]
+    HalfKeyPair,
+    /// The file with Consul's token can't be read.
+    #[error("could not read CONSUL_HTTP_TOKEN_FILE \"{file}\": {error}")]
+    ReadToken {
+        /// The file name.
+        file: String,
+        /// The I/O error.
+        error: std::io::Error,
+    },
+    /// The token from this variable can't be sent in a header.
+    #[error("the token in {0} has a control character")]
+    InvalidToken(&'static str),
+}
+
 /// Creates the client of the store at an address, without connecting yet.
 ///
 /// # Errors
-/// [`TlsError`] if the certificates can't be read.
-pub fn open(url: &StoreAddress) -> Result<Arc<dyn Store>, TlsError> {
+/// [`OpenError`] if the certificates or the credentials can't be read.
+pub fn open(url: &StoreAddress) -> Result<Arc<dyn Store>, OpenError> {
     Ok(open_documents(url)?)
 }
 
 /// Like [`open`], for a caller that needs documents too.
 ///
 /// # Errors
-/// [`TlsError`] if the certificates can't be read.
-pub fn open_documents(url: &StoreAddress) -> Result<Arc<dyn DocumentStore>, TlsError> {
-    let files = match url.kind {
-        // The same variables as Consul's own CLI.
-        StoreKind::Consul
-            if says("CONSUL_HTTP_SSL_VERIFY", &["0", "f", "F", "false", "FALSE", "False"]) =>
-        {
-            return Err(TlsError::Unverified);
-        }
-        StoreKind::Consul if says("CONSUL_HTTP_SSL", &["1", "t", "T", "true", "TRUE", "True"]) => {
-            Some(url.tls.clone().unwrap_or_default())
-        }
-        _ => url.tls.clone(),
-    };
-    let tls = files.as_ref().map(TlsFiles::load).transpose()?;
+/// [`OpenError`] if the certificates or the credentials can't be read.
+pub fn open_documents(url: &StoreAddress) -> Result<Arc<dyn DocumentStore>, OpenError> {
     Ok(match url.kind {
-        StoreKind::Etcd => Arc::new(etcd::Etcd::new(url, tls)),
-        StoreKind::Consul => Arc::new(consul::Consul::new(url, tls)),
+        StoreKind::Etcd => {
+            let tls = url.tls.as_ref().map(TlsFiles::load).transpose()?;
+            Arc::new(etcd::Etcd::new(url, tls))
+        }
+        StoreKind::Consul => Arc::new(consul::Consul::new(url)?),
         StoreKind::ZooKeeper => Arc::new(zookeeper::ZooKeeper::new(url)),
     })
-}
-
-/// Whether an environment variable has one of these values.
-fn says(variable: &str, values: &[&str]) -> bool {
-    std::env::var(variable).is_ok_and(|value| values.contains(&&*value))
 }

@@ -1,6 +1,7 @@
 //! TLS connections to a store, with the files from the discovery options.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject as _;
@@ -14,11 +15,15 @@ use tokio_rustls::client::TlsStream;
 
 use swarm_ca::{Purpose, warn_of_invalid};
 
-/// The files of `kv.cacertfile`, `kv.certfile` and `kv.keyfile`.
+/// The files of `kv.cacertfile`, `kv.certfile` and `kv.keyfile`, or of Consul's environment variables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TlsFiles {
-    /// The CA to trust in addition to the system's.
+    /// A file with the CAs to trust, or a directory of such files.
     pub authority: Option<String>,
+    /// Whether the system's CAs are not trusted.
+    pub ignores_system: bool,
+    /// The name that the store's certificate must have, if that is not the host in the URL.
+    pub server_name: Option<String>,
     /// The client certificate and its key.
     pub own: Option<(String, String)>,
 }
@@ -40,29 +45,27 @@ pub enum TlsError {
     /// Certificate and key do not match, or can't be read.
     #[error("Could not load X509 key pair: {0}")]
     KeyPair(String),
-    /// Consul's environment variables disable certificate verification.
-    #[error(
-        "CONSUL_HTTP_SSL_VERIFY=false is refused: name Consul's authority by --discovery-opt kv.cacertfile=FILE instead"
-    )]
-    Unverified,
 }
 
 /// The TLS configuration for a store.
 #[derive(Debug, Clone)]
-pub struct Tls(Arc<ClientConfig>);
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    server_name: Option<String>,
+}
 
 impl TlsFiles {
     /// Reads the files.
     pub fn load(&self) -> Result<Tls, TlsError> {
         let mut roots = RootCertStore::empty();
-        // If the system has no CA certificates, only those of the file are trusted.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if !self.ignores_system {
+            // If the system has no CA certificates, only those of the file are trusted.
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        }
         let mut listed = Vec::new();
         if let Some(file) = &self.authority {
-            let text = swarm_base::read_pem(file)
+            listed = read_authorities(file.as_ref())
                 .map_err(|error| TlsError::ReadAuthority { file: file.clone(), error })?;
-            let read = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
-            listed = read.unwrap_or_default();
             let (added, _) = roots.add_parsable_certificates(listed.iter().cloned());
             if added == 0 {
                 return Err(TlsError::NoAuthority(file.clone()));
@@ -100,16 +103,16 @@ impl TlsFiles {
                 builder.with_client_cert_resolver(own)
             }
         };
-        Ok(Tls(Arc::new(config)))
+        Ok(Tls { config: Arc::new(config), server_name: self.server_name.clone() })
     }
 }
 
 impl Tls {
     /// Sets a protocol to negotiate in the handshake (ALPN), such as `h2`.
     pub(super) fn speaking(&self, protocol: &str) -> Self {
-        let mut config = ClientConfig::clone(&self.0);
+        let mut config = ClientConfig::clone(&self.config);
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-        Self(Arc::new(config))
+        Self { config: Arc::new(config), server_name: self.server_name.clone() }
     }
 
     /// Performs the TLS handshake with `host:port` on a connection to it.
@@ -118,10 +121,27 @@ impl Tls {
         host: &str,
         stream: TcpStream,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let name = host_name(host);
+        let name = self.server_name.clone().unwrap_or_else(|| host_name(host));
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        TlsConnector::from(self.0.clone()).connect(name, stream).await
+        TlsConnector::from(self.config.clone()).connect(name, stream).await
     }
+}
+
+/// The certificates in a file, or in the files of a directory.
+fn read_authorities(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    if !path.is_dir() {
+        let text = swarm_base::read_pem(path)?;
+        let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+        return Ok(read.unwrap_or_default());
+    }
+    let mut all = Vec::new();
+    for entry in path.read_dir()? {
+        let file = entry?.path();
+        if file.is_file() {
+            all.extend(read_authorities(&file)?);
+        }
+    }
+    Ok(all)
 }
 
 /// The host of `host:port`, as it appears in a certificate.

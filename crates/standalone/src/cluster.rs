@@ -61,6 +61,8 @@ struct State {
     /// By address.
     engines: BTreeMap<String, Watched>,
     first_look: initial_scan::InitialScan,
+    /// Why discovery has failed, if it has not listed the engines since.
+    discovery_error: Option<String>,
     /// Containers being created, by reservation number.
     pending: BTreeMap<u64, Pending>,
     unnamed: Unnamed,
@@ -106,6 +108,7 @@ impl Cluster {
     fn take_in(&self, entries: &[Entry], absence: Absence) {
         let mut state = self.lock();
         state.first_look.discovered();
+        state.discovery_error = None;
         let State { engines, unnamed, departed, .. } = &mut *state;
         let named = entries.iter().map(Entry::to_string).collect();
         unnamed.note(Instant::now(), engines.keys(), &named, absence);
@@ -120,6 +123,16 @@ impl Cluster {
                 }
             });
         }
+    }
+
+    /// Notes why discovery can't list the engines.
+    pub(crate) fn note_discovery_error(&self, error: &str) {
+        self.lock().discovery_error = Some(error.to_owned());
+    }
+
+    /// Why discovery can't list the engines at present.
+    pub(crate) fn discovery_error(&self) -> Option<String> {
+        self.lock().discovery_error.clone()
     }
 
     /// The engines, ordered by address.

@@ -132,7 +132,7 @@ fn run_async<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, Stri
 
 /// Opens a store, and logs whether it uses TLS.
 fn open_store(url: &StoreUrl) -> Result<Arc<dyn Store>, String> {
-    let with = if url.address.tls.is_some() { "with" } else { "without" };
+    let with = if url.address.uses_tls() { "with" } else { "without" };
     tracing::info!("Initializing discovery {with} TLS");
     swarm_kv::open(&url.address).map_err(|error| error.to_string())
 }

@@ -86,6 +86,7 @@ mod stacks;
 mod standalone;
 mod standalone_burst;
 mod standalone_chaos;
+mod standalone_consul;
 mod standalone_events;
 mod standalone_exec;
 mod standalone_ha;

@@ -1,6 +1,6 @@
 //! Standalone Swarm with several managers: stores, agents, leader election, and replicas that forward requests.
 //!
-//! Consul is the testkit's fake; etcd and ZooKeeper are real.
+//! Consul is the testkit's stand-in; etcd and ZooKeeper are real. `standalone_consul` has the tests with a real Consul.
 
 #![expect(clippy::print_stdout, reason = "figures are printed, and logs where a test fails")]
 
@@ -51,9 +51,14 @@ impl Process {
 
     /// Starts a manager that advertises its host's address.
     fn manager(host: Host, store: &dyn KeyStore, ttl: Duration) -> Self {
+        Self::manager_at(host, &store.url(), ttl)
+    }
+
+    /// Like [`Process::manager`], with the store's URL.
+    pub(crate) fn manager_at(host: Host, store: &str, ttl: Duration) -> Self {
         let socket = format!("unix://{}", host.folder().join("docker.sock").display());
         let own = format!("{}:{PORT}", host.address());
-        let (ttl, store) = (format!("{}ms", ttl.as_millis()), format!("{}/{PREFIX}", store.url()));
+        let (ttl, store) = (format!("{}ms", ttl.as_millis()), format!("{store}/{PREFIX}"));
         let listen = format!(":{PORT}");
         let mut arguments = vec!["manage", "-H", &socket, "-H", &listen, "--replication"];
         arguments.extend(["--replication-ttl", &ttl, "--advertise", &own, &store]);
@@ -106,7 +111,7 @@ impl Process {
         }
     }
 
-    fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.role().as_deref() == Some("primary")
     }
 }

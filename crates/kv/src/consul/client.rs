@@ -3,7 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -16,10 +15,6 @@ use tokio::net::TcpStream;
 use super::super::tls::Tls;
 use super::super::{ANSWER_BYTES_MAX, CONNECT_TIMEOUT, StoreError};
 use swarm_base::log::causes;
-
-/// The same variables as Consul's own CLI. docker/swarm honours them, too.
-const TOKEN_VARIABLE: &str = "CONSUL_HTTP_TOKEN";
-const AUTH_VARIABLE: &str = "CONSUL_HTTP_AUTH";
 
 /// A client of one agent.
 #[derive(Debug)]
@@ -37,6 +32,8 @@ pub(super) struct Answer {
     /// The `X-Consul-Index` of the response; blocking queries wait for a higher one.
     pub(super) index: u64,
     body: Bytes,
+    /// The path of the request, without its query.
+    path: String,
     store: String,
 }
 
@@ -47,18 +44,22 @@ impl Answer {
             return Ok(self);
         }
         let said = String::from_utf8_lossy(&self.body);
-        let problem =
+        let mut problem =
             format!("Unexpected response code: {} ({})", self.status.as_u16(), said.trim());
-        // Server errors are temporary: an agent without a leader responds with one.
-        Err(
-            match self.status.is_server_error()
-                && !said.contains("invalid")
-                && !said.contains("Invalid")
-            {
-                true => StoreError::Unavailable { store: self.store, problem },
-                false => StoreError::Refused { store: self.store, problem },
-            },
-        )
+        if self.status == StatusCode::FORBIDDEN {
+            let advice = "set CONSUL_HTTP_TOKEN to a token whose policy allows it";
+            problem = format!("{problem} for {}: {advice}", self.path);
+        } else if said.contains("HTTP request to an HTTPS server") {
+            problem.push_str(": set CONSUL_HTTP_SSL=true");
+        }
+        // An agent without a leader responds with a server error, but so does one that finds a request invalid.
+        let is_invalid = said.contains("invalid") || said.contains("Invalid");
+        let is_temporary = self.status == StatusCode::TOO_MANY_REQUESTS
+            || (self.status.is_server_error() && !is_invalid);
+        if is_temporary {
+            return Err(StoreError::Unavailable { store: self.store, problem });
+        }
+        Err(StoreError::Refused { store: self.store, problem })
     }
 
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, StoreError> {
@@ -76,19 +77,8 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl Client {
-    pub(super) fn new(addr: &str, tls: Option<Tls>) -> Self {
-        let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let mut headers = HeaderMap::new();
-        let token = env(TOKEN_VARIABLE).and_then(|token| HeaderValue::from_str(&token).ok());
-        headers
-            .extend(token.map(|token| (header::HeaderName::from_static("x-consul-token"), token)));
-        let auth = env(AUTH_VARIABLE).and_then(|auth| {
-            // Like Consul's CLI: a user name alone has an empty password.
-            let auth = if auth.contains(':') { auth } else { format!("{auth}:") };
-            let coded = base64::engine::general_purpose::STANDARD.encode(auth);
-            HeaderValue::from_str(&format!("Basic {coded}")).ok()
-        });
-        headers.extend(auth.map(|auth| (header::AUTHORIZATION, auth)));
+    pub(super) fn new(addr: &str, tls: Option<Tls>, credentials: &HeaderMap) -> Self {
+        let mut headers = credentials.clone();
         if let Ok(host) = HeaderValue::from_str(addr) {
             headers.insert(header::HOST, host);
         }
@@ -126,7 +116,8 @@ impl Client {
         let index = index.and_then(|index| index.to_str().ok()?.parse().ok()).unwrap_or_default();
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| failed(&*error))?.to_bytes();
-        Ok(Answer { status, index, body, store: self.name() })
+        let path = path.split_once('?').map_or(path, |(path, _)| path).to_owned();
+        Ok(Answer { status, index, body, path, store: self.name() })
     }
 
     async fn dial(&self) -> io::Result<Box<dyn Stream>> {

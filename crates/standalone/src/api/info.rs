@@ -179,6 +179,7 @@ fn rows(manager: &Manager, engines: &mut [Seen]) -> Vec<[String; 2]> {
             .then_with(|| one.engine.addr().cmp(other.engine.addr()))
     });
     rows.extend(engines.iter().flat_map(engine_rows));
+    rows.extend(manager.cluster.discovery_error().map(|error| row("Discovery Error", error)));
     let doubled = manager.cluster.namesakes();
     if !doubled.is_empty() {
         let doubled = doubled.iter().map(|(name, all)| format!("{name} ({})", all.join(", ")));

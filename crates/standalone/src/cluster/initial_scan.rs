@@ -18,9 +18,15 @@ const ENGINES_PATIENCE: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Discovery has not listed any engines yet.
-#[derive(Debug, Clone, Copy, Error)]
-#[error("The engines of this cluster are not known yet: the discovery service has not answered")]
-pub(crate) struct NotDiscovered;
+#[derive(Debug, Clone, Error)]
+#[error("The engines of this cluster are not known yet: the discovery service has not answered{}", in_brackets(.cause.as_deref()))]
+pub(crate) struct NotDiscovered {
+    cause: Option<String>,
+}
+
+fn in_brackets(cause: Option<&str>) -> String {
+    cause.map(|cause| format!(" ({cause})")).unwrap_or_default()
+}
 
 /// The progress of the initial scan.
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,7 +63,7 @@ impl Cluster {
             match self.look_first() {
                 InitialScan::Over => return Ok(()),
                 InitialScan::Undiscovered if asked_at.elapsed() >= DISCOVERY_PATIENCE => {
-                    return Err(NotDiscovered);
+                    return Err(NotDiscovered { cause: self.discovery_error() });
                 }
                 _ => tokio::time::sleep(LOOK_INTERVAL).await,
             }

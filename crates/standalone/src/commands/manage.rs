@@ -204,7 +204,8 @@ async fn discover(manager: Arc<Manager>, source: Source, store: Option<Arc<dyn S
         Source::Store(url) => {
             let tell = |entries: &[Entry], absence| manager.cluster.name_engines(entries, absence);
             if let Some(store) = store {
-                follow(&*store, &url.nodes_path, tell).await;
+                let tell_error = |error: &str| manager.cluster.note_discovery_error(error);
+                follow(&*store, &url.nodes_path, tell, tell_error).await;
             }
         }
     }

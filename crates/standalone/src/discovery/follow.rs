@@ -16,12 +16,13 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 /// Maximum delay. One request per second from each manager is a negligible load.
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// Reports the engines below a path, at once and after each change, forever. While the store is unavailable, nothing is
-/// reported, so the last known engines stay.
+/// Reports the engines below a path, at once and after each change, forever. While the store is unavailable, only the
+/// error is reported, so the last known engines stay.
 pub(crate) async fn follow(
     store: &dyn Store,
     path: &str,
     tell: impl Fn(&[Entry], Absence) + Send + Sync,
+    tell_error: impl Fn(&str) + Send + Sync,
 ) {
     let mut pause = RETRY_MIN;
     let mut said = String::new();
@@ -42,6 +43,7 @@ pub(crate) async fn follow(
         if answered || error != said {
             tracing::error!("Discovery error: {error}");
         }
+        tell_error(&error);
         said = error;
         pause = if answered { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
         // Add jitter, so that managers that lost the store at the same time don't all reconnect at the same time.

@@ -161,7 +161,7 @@ fn tls_files(options: &BTreeMap<String, String>) -> Result<Option<TlsFiles>, Url
         (None, None) => None,
         _ => return Err(UrlError::HalfKeyPair),
     };
-    let files = TlsFiles { authority: file(AUTHORITY_OPTION), own };
+    let files = TlsFiles { authority: file(AUTHORITY_OPTION), own, ..TlsFiles::default() };
     Ok((files != TlsFiles::default()).then_some(files))
 }
 
@@ -254,7 +254,11 @@ mod tests {
             ("kv.keyfile", "k"),
         ];
         let Ok(Source::Store(store)) = with(&options) else { panic!("a store") };
-        let files = TlsFiles { authority: Some("a".into()), own: Some(("c".into(), "k".into())) };
+        let files = TlsFiles {
+            authority: Some("a".into()),
+            own: Some(("c".into(), "k".into())),
+            ..TlsFiles::default()
+        };
         assert_eq!(store.address.tls, Some(files));
         assert_eq!(
             (store.nodes_path, store.leader_key),
