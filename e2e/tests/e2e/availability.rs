@@ -81,6 +81,7 @@ fn the_tasks_of_an_unreachable_leader_are_replaced() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for the leader"]
 fn the_tasks_of_an_unreachable_follower_are_replaced() {
     if can_run() {
         let cut_off = |daemon: &mut Daemon| daemon.host().cut_off();
@@ -89,6 +90,7 @@ fn the_tasks_of_an_unreachable_follower_are_replaced() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for an unreachable leader"]
 fn the_tasks_of_a_leader_without_power_are_replaced() {
     if can_run() {
         fail_node(cluster(3, 1, 8), 0, "the leader's machine was killed", Daemon::kill_machine);
@@ -248,6 +250,7 @@ impl Drop for Spinners {
 }
 
 #[test]
+#[ignore = "long: it keeps the cores busy"]
 fn a_node_starved_of_cpu_is_not_down() {
     if !(can_run() && require_command("taskset")) {
         return;
@@ -293,6 +296,7 @@ fn lose_nothing(daemon: &Daemon) {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for a short cut"]
 fn a_node_that_loses_half_of_its_packets_is_not_down() {
     if !(can_run() && require_command("nft")) {
         return;

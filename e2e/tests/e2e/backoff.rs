@@ -19,6 +19,7 @@ fn reasons(service: &str) -> [&str; 8] {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn restart_delays_grow_and_survive_a_change_of_leader() {
     if !can_run() {
         return;
@@ -83,6 +84,7 @@ fn an_update_does_not_wait_for_earlier_restart_delays() {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn a_restart_loop_without_delay_leaves_few_containers() {
     if !can_run() {
         return;

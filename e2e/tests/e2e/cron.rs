@@ -131,6 +131,7 @@ fn invalid_schedules_are_refused() {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn no_tick_runs_twice_when_leaders_are_killed() {
     if !can_run() {
         return;

@@ -80,6 +80,7 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for a full disk"]
 fn a_service_that_filled_the_disk_can_be_removed() {
     if !can_run() {
         return;

@@ -81,6 +81,7 @@ fn no_task_is_restarted_through_a_partition() {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn original_tasks_come_back_if_preferred() {
     if !can_run() {
         return;

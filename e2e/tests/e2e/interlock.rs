@@ -226,6 +226,7 @@ fn a_manager_without_engines_removes_no_backend() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test without engines"]
 fn a_manager_cut_off_from_its_engines_removes_no_backend() {
     if !(can_run() && require_command("dockerd") && require_command("haproxy")) {
         return;

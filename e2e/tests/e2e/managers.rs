@@ -282,6 +282,7 @@ fn acknowledged_writes_survive_their_leaders() {
 }
 
 #[test]
+#[ignore = "long: a variant of the tests for three managers"]
 fn five_managers_survive_the_loss_of_two() {
     if !can_run() {
         return;

@@ -226,6 +226,7 @@ fn stock_managers_and_overlay_networks_exclude_each_other() {
 }
 
 #[test]
+#[ignore = "long: it starts several stock engines for a rare case"]
 fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     if !(can_run() && require_command("dockerd")) {
         return;

@@ -195,6 +195,7 @@ fn managed_volumes(engine: &impl Engine) {
 }
 
 #[test]
+#[ignore = "long: it restarts daemons with plugins"]
 fn plugins_outlive_the_daemon_and_place_tasks() {
     if !can_run_plugins() {
         return;

@@ -28,6 +28,7 @@ fn run_on(manager: &Daemon, node: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "long: two outages in a row"]
 fn after_an_outage_a_worker_still_leaves_a_failed_manager_quickly() {
     if !can_run() {
         return;

@@ -130,6 +130,7 @@ fn tasks_leave_a_drained_node_without_downtime() {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn a_drain_avoids_a_node_where_tasks_fail() {
     if !can_run() {
         return;
@@ -186,6 +187,7 @@ fn tasks_stay_if_their_replacement_is_unhealthy() {
 }
 
 #[test]
+#[ignore = "long: the orchestrator's tests cover the same decisions"]
 fn tasks_stay_if_their_replacement_exits_early() {
     if !can_run() {
         return;

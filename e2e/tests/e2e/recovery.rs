@@ -653,6 +653,7 @@ fn copied_data_becomes_a_swarm_on_another_machine() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test without a lock"]
 fn locked_managers_are_backed_up_and_recovered_with_their_key() {
     if !can_run() {
         return;

@@ -131,6 +131,7 @@ fn stop_with_a_signal(engine: &Daemon) {
 }
 
 #[test]
+#[ignore = "long: many scenarios, whose features have short tests"]
 fn reported_problems_of_services_are_fixed() {
     if !can_run() {
         return;

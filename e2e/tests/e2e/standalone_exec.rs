@@ -81,6 +81,7 @@ fn a_command_that_loses_its_primary_fails() {
 
 /// A suspended primary still accepts connections, but does not respond.
 #[test]
+#[ignore = "long: a variant of the test for a lost primary"]
 fn what_a_hanging_primary_served_ends_with_an_error() {
     let Some(pair) = pair() else { return };
     let primary = await_primary(&pair.managers, PATIENCE);

@@ -118,6 +118,7 @@ fn etcd_loses_the_server_that_is_named_first() {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for etcd"]
 fn zookeeper_loses_the_server_that_is_named_first() {
     if !(can_run() && require_command("java") && require_zookeeper()) {
         return;

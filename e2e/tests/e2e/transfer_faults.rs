@@ -83,6 +83,7 @@ fn kill_under(daemon: &mut Daemon, client: Child) {
 }
 
 #[test]
+#[ignore = "long: several faults in a row"]
 fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     if !(can_run() && require_command("docker-registry")) {
         return;

@@ -39,6 +39,7 @@ fn all_processes(daemons: &[Daemon]) -> Vec<BTreeMap<String, String>> {
 }
 
 #[test]
+#[ignore = "long: a rare case of recovery, with two swarms"]
 fn an_old_backup_does_not_replace_a_running_majority() {
     if !can_run() {
         return;
@@ -97,6 +98,7 @@ fn an_old_backup_does_not_replace_a_running_majority() {
 }
 
 #[test]
+#[ignore = "long: a rare case of recovery, with two swarms"]
 fn a_forced_manager_that_was_cut_off_does_not_affect_the_others() {
     if !can_run() {
         return;

@@ -175,6 +175,7 @@ fn start_first_falls_back_to_stop_first_without_room_for_two() {
 }
 
 #[test]
+#[ignore = "long: the simulation covers the same decisions"]
 fn an_update_and_its_monitoring_survive_the_loss_of_the_leader() {
     if !can_run() {
         return;

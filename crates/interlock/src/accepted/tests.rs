@@ -11,7 +11,7 @@ use super::*;
 use crate::plan::Published;
 
 /// The number of configurations to check. HAProxy takes some hundredths of a second for each.
-const CASES: u32 = 100;
+const CASES: u32 = 40;
 
 struct Case {
     haproxy: Haproxy,

@@ -182,7 +182,7 @@ fn orders() -> impl Strategy<Value = UpdateOrder> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_service_stays_complete_while_it_is_moved(

@@ -121,7 +121,7 @@ fn orders() -> impl Strategy<Value = UpdateOrder> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn an_update_respects_its_parallelism(

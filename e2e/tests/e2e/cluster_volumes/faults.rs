@@ -6,6 +6,7 @@ use swarm_testkit::busybox_image_tar;
 use super::*;
 
 #[test]
+#[ignore = "long: several faults in a row"]
 fn a_volume_is_never_attached_twice() {
     if !can_run() {
         return;

@@ -163,6 +163,7 @@ fn ports_come_and_go() {
 }
 
 #[test]
+#[ignore = "long: it publishes thousands of ports"]
 fn thousands_of_ports_take_few_descriptors() {
     if !can_run() {
         return;

@@ -14,6 +14,7 @@ use super::truth::Service;
 const THIRD_IS_DOWN: [&str; 3] = ["node1: Ready Leader", "node2: Ready", "node3: Down"];
 
 #[test]
+#[ignore = "long: the test of suspensions runs without managers too"]
 fn a_node_without_managers_works_with_what_it_knows() {
     if !can_run() {
         return;

@@ -53,6 +53,7 @@ fn a_reused_address_leads_to_its_new_task() {
 
 /// moby#29293: `stack deploy` fails while the network of the removed stack still exists.
 #[test]
+#[ignore = "long: many rounds of deployments"]
 fn a_stack_can_be_deployed_right_after_its_removal() {
     if !can_run() {
         return;

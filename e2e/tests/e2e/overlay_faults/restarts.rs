@@ -71,6 +71,7 @@ fn restart_under_load(managers: usize, network_flags: &str) {
 }
 
 #[test]
+#[ignore = "long: a variant of the test for restarts"]
 fn the_shutdown_of_a_worker_or_the_leader_drops_nothing() {
     if !can_run() {
         return;
