@@ -39,22 +39,25 @@ impl Trace {
     }
 
     pub(super) fn encode(&self, started: Timestamp, ended: Timestamp, has_failed: bool) -> Bytes {
-        let trace_id = format!("{:032x}", rand::random::<u128>());
+        let trace_id = rand::random::<u128>();
         let job =
             Span { name: "moby.buildkit.v1.Control/Solve".to_owned(), started, ended, has_failed };
         let mut text = String::new();
         for (span, number) in std::iter::once(&job).chain(&self.tasks).zip(JOB_SPAN..) {
-            let mut object = json!({
+            // Readers require a parent, which is all zeros for the root.
+            let parent = match number {
+                JOB_SPAN => span_context(0, 0),
+                _ => span_context(trace_id, JOB_SPAN),
+            };
+            let object = json!({
                 "Name": span.name,
-                "SpanContext": span_context(&trace_id, number),
+                "Parent": parent,
+                "SpanContext": span_context(trace_id, number),
                 "StartTime": format_time(span.started),
                 "EndTime": format_time(span.ended),
                 "Status": { "Code": if span.has_failed { "Error" } else { "Unset" } },
                 "Resource": [{ "Key": "service.name", "Value": { "Type": "STRING", "Value": "swarm" } }],
             });
-            if number != JOB_SPAN {
-                object["Parent"] = span_context(&trace_id, JOB_SPAN);
-            }
             text.push_str(&object.to_string());
             text.push('\n');
         }
@@ -62,8 +65,8 @@ impl Trace {
     }
 }
 
-fn span_context(trace_id: &str, number: usize) -> Value {
-    json!({ "TraceID": trace_id, "SpanID": format!("{number:016x}"), "TraceFlags": "01" })
+fn span_context(trace_id: u128, number: usize) -> Value {
+    json!({ "TraceID": format!("{trace_id:032x}"), "SpanID": format!("{number:016x}"), "TraceFlags": "01" })
 }
 
 fn format_time(time: Timestamp) -> String {
