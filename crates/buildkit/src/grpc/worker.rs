@@ -19,6 +19,8 @@ use crate::Shared;
 use crate::status::timestamp;
 
 const LABEL: &str = "org.mobyproject.buildkit.worker";
+/// The version of BuildKit in the Docker release whose API we serve. Clients compare it, as they do Docker's.
+const BUILDKIT_VERSION: &str = "v0.25.2";
 
 pub(super) fn list(shared: &Shared) -> ListWorkersResponse {
     // Without this label, the plugin refuses `--output type=docker,dest=`. With it, the plugin leaves pushes to us.
@@ -42,7 +44,8 @@ pub(super) fn list(shared: &Shared) -> ListWorkersResponse {
 pub(super) fn info() -> InfoResponse {
     let version = BuildkitVersion {
         package: "swarm".to_owned(),
-        version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned(),
+        version: BUILDKIT_VERSION.to_owned(),
+        revision: env!("CARGO_PKG_VERSION").to_owned(),
         ..BuildkitVersion::default()
     };
     InfoResponse { buildkit_version: Some(version) }

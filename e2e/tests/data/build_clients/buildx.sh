@@ -64,6 +64,8 @@ if docker buildx --help | grep -q history; then
   fails docker buildx history logs
   says 'is not supported'
 fi
+passes docker buildx inspect
+says v0.25.2
 passes docker buildx du
 says Reclaimable
 passes docker buildx prune --force --all
