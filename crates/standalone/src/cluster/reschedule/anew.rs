@@ -45,6 +45,7 @@ pub(super) async fn run_elsewhere(
     match try_elsewhere(cluster, lost, made).await {
         // Free the endpoints only now: if the lost engine comes back, its container needs them.
         Err(error) if error.contains(ENDPOINT_TAKEN) && free_endpoints(cluster, lost).await => {
+            tracing::info!("{error}; trying again without the endpoints of the lost container");
             try_elsewhere(cluster, lost, None).await
         }
         outcome => outcome,
