@@ -139,7 +139,11 @@ impl Solver {
         let key = step::key(&("imported", &base.key, found.step)).ok()?;
         let _turn = job.cancel.run_until_cancelled(job.cache.turn(&key)).await?;
         let reporter = start_task(job, &self.planned, id).await;
-        let snapshot = job.import(found, &base, key, &reporter).await;
+        let snapshot = if job.has_newer(&found, &base, &reporter) {
+            None
+        } else {
+            job.import(found, &base, key, &reporter).await
+        };
         reporter.end(if snapshot.is_some() { Outcome::Cached } else { Outcome::Done }).await;
         Some(base.with(snapshot?))
     }

@@ -96,13 +96,15 @@ pub(crate) async fn take(
     let content = work.key(job, "portable", None, &digests)?;
     // A build that needs the same step at the same time waits, and then finds it.
     let _turn = job.unless_cancelled(async { Ok(job.cache.turn(&key).await) }).await?;
-    // An imported layer comes before this node's own, since the later layers of its cache fit only onto it.
+    let own = find(&key);
+    // As in BuildKit, the newer result wins, so that an old cache does not undo a build with `--no-cache`.
     if let Some(found) = imports.and_then(|imports| imports.find(&base, &content))
+        && own.as_ref().is_none_or(|own| own.created <= found.step.created)
         && let Some(snapshot) = job.import(found, &base, key.clone(), reporter).await
     {
         return Ok((base.with(snapshot), Outcome::Cached));
     }
-    if let Some(snapshot) = find(&key) {
+    if let Some(snapshot) = own {
         snapshot.add_alias(alias);
         if lists_steps {
             snapshot.set_content(content);
@@ -138,12 +140,16 @@ pub(crate) async fn take(
 
 /// The record of a step's snapshot on top of `base`.
 pub(crate) fn record(key: Digest, content: Digest, base: &Stack, reporter: &Reporter) -> Record {
-    let description = reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest);
     Record {
         parent: base.top().map(|parent| parent.id.clone()),
         content: Some(content),
-        ..Record::new(Kind::Snapshot, key, description)
+        ..Record::new(Kind::Snapshot, key, description(reporter))
     }
+}
+
+/// The step's instruction, without its stage and its number.
+pub(crate) fn description(reporter: &Reporter) -> &str {
+    reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest)
 }
 
 /// Files to build on. A plain folder is copied into a snapshot first.

@@ -181,8 +181,9 @@ fn the_cache_outlives_daemons_and_images() {
 fn entries_that_share_an_imported_layer_outlive_each_other() {
     let Some(mut daemon) = start("", "{}") else { return };
     let dockerfile = "FROM BASE\nRUN cat /proc/sys/kernel/random/uuid > /id";
-    // The inline cache gives the step another time, so the import makes a second entry for its layer.
-    let flags = "--tag app --build-arg BUILDKIT_INLINE_CACHE=1 --build-arg SOURCE_DATE_EPOCH=1";
+    // The inline cache gives the step a later time, so the import makes a second entry for its layer.
+    let flags =
+        "--tag app --build-arg BUILDKIT_INLINE_CACHE=1 --build-arg SOURCE_DATE_EPOCH=4000000000";
     build(&daemon, flags, dockerfile).ok();
     let id = docker(&daemon, "run --rm app cat /id");
     build(&daemon, &format!("{flags} --cache-from app"), dockerfile).ok();
@@ -193,9 +194,9 @@ fn entries_that_share_an_imported_layer_outlive_each_other() {
 
     let (_, usage) = request(&daemon, "GET", "/v1.41/system/df", b"");
     let entries = usage["BuildCache"].as_array().expect("a list");
-    let imported = entries.iter().min_by_key(|entry| entry["CreatedAt"].as_str());
-    let imported = imported.and_then(|entry| entry["ID"].as_str()).expect("an ID");
-    docker(&daemon, &format!("builder prune --all --force --filter id={imported}"));
+    let older = entries.iter().min_by_key(|entry| entry["CreatedAt"].as_str());
+    let older = older.and_then(|entry| entry["ID"].as_str()).expect("an ID");
+    docker(&daemon, &format!("builder prune --all --force --filter id={older}"));
     assert_eq!(cache(&daemon).0, 1);
     build(&daemon, "--tag app", dockerfile).ok();
     assert_eq!(docker(&daemon, "run --rm app cat /id"), id);

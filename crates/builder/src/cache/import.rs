@@ -4,7 +4,7 @@ use swarm_engine::Result;
 use swarm_engine::build::Assembly;
 use swarm_engine::image::Digest;
 
-use super::record::{Layer, Record};
+use super::record::{self, Layer, Record};
 use super::{Cache, Held};
 use crate::copy;
 
@@ -22,6 +22,21 @@ impl Cache {
         })?;
         let id = id.clone();
         self.hold(&mut state, &id)
+    }
+
+    /// Whether a snapshot of such an instruction was made on `parent` after `time`, in nanoseconds since 1970.
+    pub(crate) fn has_step_after(
+        &self,
+        parent: Option<&str>,
+        instruction: &str,
+        time: u64,
+    ) -> bool {
+        let description = record::shortened(instruction);
+        self.state().entries.values().map(|entry| &entry.record).any(|record| {
+            record.created > time
+                && record.parent.as_deref() == parent
+                && record.description == description
+        })
     }
 
     /// Adds a snapshot with the top one of `layers`, or an empty one. This blocks.

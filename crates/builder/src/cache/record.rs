@@ -91,7 +91,7 @@ impl Record {
             key,
             aliases: Vec::new(),
             content: None,
-            description: description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect(),
+            description: shortened(description),
             parent: None,
             size_bytes: 0,
             is_empty: false,
@@ -114,4 +114,9 @@ impl Record {
         fs::write(&new, serde_json::to_vec(self)?)?;
         fs::rename(new, folder.join(FILE))
     }
+}
+
+/// As much of a description as a record keeps.
+pub(super) fn shortened(description: &str) -> String {
+    description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect()
 }

@@ -91,6 +91,12 @@ impl Imports {
 }
 
 impl Job {
+    /// Whether this node seems to have run the step after the cache's build did. Its stages may then be newer too.
+    pub(crate) fn has_newer(&self, found: &Match<'_>, base: &Stack, reporter: &Reporter) -> bool {
+        let parent = base.top().map(|parent| parent.id.as_str());
+        self.cache.has_step_after(parent, step::description(reporter), found.step.created)
+    }
+
     /// The snapshot of a listed step. If it is new, it gets `key`. A failure is reported as a warning.
     pub(crate) async fn import(
         &self,

@@ -17,7 +17,13 @@ prints "$id" id_of again
 passes build --cache-from "$app" --no-cache -t again .
 reran '/tools /made /first /last' again
 
-# The cache's layers win over the node's own, and a step after a change runs again.
+# The node's own layers are now newer than the cache's.
+refreshed=$(words again)
+passes build --cache-from "$app" -t again .
+prints "$refreshed" words again
+
+# A step after a change runs again.
+forget_builds
 echo 2 >page
 passes build --cache-from "$app" -t again .
 reran /last again
@@ -42,3 +48,11 @@ passes docker rmi kept kept-stage again
 passes classic -t again .
 prints "$id" id_of again
 reran '' again
+
+# An old cache does not undo the refresh of a stage that the image only copies from.
+context 'FROM alpine AS make' 'RUN cat /proc/sys/kernel/random/uuid >/made' 'FROM alpine' 'COPY --from=make /made /'
+passes build -t old .
+passes build --no-cache -t again .
+refreshed=$(inside again cat /made)
+passes build --cache-from old -t again .
+prints "$refreshed" inside again cat /made
