@@ -15,6 +15,7 @@ use super::listing::{self, Lineage, ListedStep};
 use crate::Reporter;
 use crate::cache::Held;
 use crate::cache::record::Record;
+use crate::failure::prefixed;
 use crate::files::Stack;
 use crate::job::Job;
 use crate::source::image::with_downloads;
@@ -143,14 +144,18 @@ impl Job {
         with_downloads(pull, messages, reporter).await.map(Some)
     }
 
-    /// As in dockerd, an image of this node hides the one in the registry.
+    /// As in dockerd, an image of this node hides the one in the registry. A pulled cache does not, since a pull stacks
+    /// its layers in another way than they were made.
     async fn open_cache(&self, name: &str) -> Result<ImportedCache> {
         let platform = self.request.platform.as_deref().map(Platform::parse).transpose()?;
         let images = self.engine.images();
         if let Ok(image) = images.find(name, platform.as_ref()) {
             let image = BaseImage::hold(images, &image.id)?;
-            let steps = listing::read(&image.config()?)?;
-            return Ok(ImportedCache { layers: Layers::Local { _image: image }, steps });
+            let config = image.config()?;
+            if !listing::is_cache_only(&config) {
+                let steps = listing::read(&config).map_err(prefixed("the image on this node"))?;
+                return Ok(ImportedCache { layers: Layers::Local { _image: image }, steps });
+            }
         }
         let reference = Reference::parse(name)?;
         let auth = self.client.credentials(reference.domain()).await?;

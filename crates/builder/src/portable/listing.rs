@@ -54,6 +54,11 @@ pub(crate) fn read(config: &ImageConfig) -> Result<Vec<ListedStep>> {
     Vec::deserialize(list).map_err(|error| Error::invalid(format!("its cache is invalid: {error}")))
 }
 
+/// Whether this is the config of a cache for a registry. That of a built image also has a history.
+pub(crate) fn is_cache_only(config: &ImageConfig) -> bool {
+    config.contains_key(FIELD) && !config.contains_key("history")
+}
+
 pub(crate) fn write(config: &mut ImageConfig, steps: &[ListedStep]) {
     let list: Value = json!(steps);
     config.insert(FIELD.to_owned(), list);

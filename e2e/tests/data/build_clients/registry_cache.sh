@@ -11,6 +11,12 @@ for from in "$cache:min" "$REGISTRY/app" "$cache:max"; do
   passes build --cache-from "$from" --cache-to type=inline -t again .
   prints "$id" id_of again
 done
+# Pipelines often pull their cache first.
+forget_builds
+passes docker pull "$REGISTRY/cache:max"
+passes build --cache-from "$cache:max" --cache-to type=inline -t again .
+prints "$id" id_of again
+passes docker rmi "$REGISTRY/cache:max"
 passes build --cache-from "$cache:max" --no-cache-filter make -t again .
 reran '/tools /made /last' again
 
