@@ -60,6 +60,10 @@ pub(super) fn body(
     if let Some(shares) = host.get_mut("CpuShares") {
         *shares = cpus.into();
     }
+    // Engines show this runtime if the user chose none, and our first release does not know its name.
+    if let Some(host) = host.as_object_mut() {
+        host.retain(|field, value| field != "Runtime" || value != "runc");
+    }
     call_by_name(&mut host, name_of);
     let mode = host["NetworkMode"].as_str().unwrap_or_default();
     if mode.starts_with(CONTAINER) {
@@ -103,6 +107,14 @@ fn short_id(details: &Value) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_chosen_runtime_moves_with_a_container() {
+        for (shown, sent) in [("runc", Value::Null), ("runsc", json!("runsc"))] {
+            let details = json!({ "HostConfig": { "Runtime": shown } });
+            assert_eq!(body(&details, 0, &|_| None)["HostConfig"]["Runtime"], sent);
+        }
+    }
 
     #[test]
     fn a_container_is_made_anew_from_what_its_engine_told() {
