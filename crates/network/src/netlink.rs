@@ -84,6 +84,12 @@ impl Netlink {
         self.change(Message::SetLink(message), 0, || format!("bring link {index} up"))
     }
 
+    /// Puts a link into a group, which packet rules can match.
+    pub fn set_link_group(&mut self, index: u32, group: u32) -> Result<()> {
+        let message = LinkUnspec::new_with_index(index).link_group(group).build();
+        self.change(Message::SetLink(message), 0, || format!("set the group of link {index}"))
+    }
+
     /// The link with this name, if there is one.
     pub fn link_by_name(&mut self, name: &str) -> Result<Option<LinkMessage>> {
         let message = LinkUnspec::new_with_name(name).build();

@@ -19,6 +19,9 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use crate::ports::{PortMapping, Protocol};
 use crate::{DirectAccess, Error, GatewayMode, Result};
 
+/// The link group of all our bridges. With it, the rules of one bridge know the others without naming them.
+pub(crate) const BRIDGE_GROUP: u32 = 2377;
+
 /// The settings that determine the rules.
 #[derive(Debug, Clone)]
 pub struct Rules {
@@ -162,6 +165,10 @@ impl Rules {
         let inside = if self.icc { "accept" } else { "drop" };
         script.rule("forward", &format!("iifname \"{bridge}\" oifname \"{bridge}\" {inside}"));
         script.rule("forward", &format!("iifname \"{bridge}\" accept"));
+        // As in Docker, only a routed network is open to the containers of other networks.
+        if mode != GatewayMode::Routed {
+            script.rule("forward", &format!("iifgroup {BRIDGE_GROUP} oifname \"{bridge}\" drop"));
+        }
         match (mode, &self.direct_access) {
             (GatewayMode::NatUnprotected, _) => return,
             (GatewayMode::Routed, _) => {

@@ -88,6 +88,15 @@ fn the_gateway_mode_decides_what_a_neighbour_reaches() {
             }
         }
     }
+    // Only the routed network is open to the containers of the others.
+    let other = Place::container(&daemon, "web3");
+    other.await_answer(at("10.50.0.2", 80));
+    for address in ["10.50.1.2", "fd50:1::2"] {
+        assert!(
+            is_closed(&other, at(address, 80)) && is_closed(&other, at(address, 81)),
+            "{address}"
+        );
+    }
     let ports = daemon.docker(&["inspect", "--format", "{{.NetworkSettings.Ports}}", "web0"]).ok();
     assert_eq!(ports, "map[80/tcp:[{0.0.0.0 } {:: }]]");
     assert!(is_closed(&neighbour, (daemon.host().address(), 8080).into()));

@@ -8,7 +8,7 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage}
 
 use crate::firewall::forwarding::{self, IpVersion};
 use crate::netlink::{Netlink, link_kind};
-use crate::{Error, MacAddress, Result, subnet, sysctl};
+use crate::{Error, MacAddress, Result, nft, subnet, sysctl};
 
 use super::{BridgeConfig, GatewayMode};
 
@@ -58,6 +58,7 @@ pub(super) fn ensure(
         sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
         netlink.add_address_v6(index, address)?;
     }
+    netlink.set_link_group(index, nft::BRIDGE_GROUP)?;
     netlink.link_up(index)?;
     Ok((index, subnet))
 }
