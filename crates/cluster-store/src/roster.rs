@@ -2,9 +2,10 @@
 //!
 //! Every change can be repeated, since a writer does not always learn whether its write happened.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use swarm_allocator::network::choose_address;
 use swarm_proto::v1::Network;
@@ -42,6 +43,19 @@ pub(crate) struct Endpoint {
     pub(crate) serial: u32,
 }
 
+/// Why a running container does not get its endpoint back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Conflict {
+    #[error("the network is being removed")]
+    Closed,
+    #[error("its endpoint was removed by force")]
+    Evicted,
+    #[error("another container took its address while the store lacked its endpoint")]
+    Address,
+    #[error("another container took its name while the store lacked its endpoint")]
+    Name,
+}
+
 impl Endpoint {
     pub(crate) fn name(&self) -> &str {
         self.names.first().map_or("", String::as_str)
@@ -50,12 +64,16 @@ impl Endpoint {
 
 impl Roster {
     /// Gives a container an address. It replaces a container of the same name on a lost engine.
+    ///
+    /// The addresses in `remembered` are chosen last: a store that was restored from a snapshot lacks the newest
+    /// endpoints until their engines notice.
     pub(crate) fn add(
         &mut self,
         catalog: &Catalog,
         network: &Network,
         endpoint: &Endpoint,
         requested: Option<Ipv4Addr>,
+        remembered: &Self,
     ) -> Result<Ipv4Addr> {
         if self.is_closed {
             return Err(Error::NoNetwork(network.name().to_owned()));
@@ -69,8 +87,12 @@ impl Roster {
             }
             self.evict_at(address);
         }
-        let (wanted, taken) = (requested.or(earlier), self.endpoints.keys().copied().collect());
-        let address = choose_address(network, wanted, self.last, &taken)?.addr();
+        let wanted = requested.or(earlier);
+        let taken: BTreeSet<Ipv4Addr> = self.endpoints.keys().copied().collect();
+        let avoided = taken.iter().chain(remembered.endpoints.keys()).copied().collect();
+        let address = choose_address(network, wanted, self.last, &avoided)
+            .or_else(|_| choose_address(network, wanted, self.last, &taken))?
+            .addr();
         if wanted.is_none() {
             self.last = Some(address);
         }
@@ -90,20 +112,29 @@ impl Roster {
         }
     }
 
-    /// Puts back the endpoint of a running container, which the store has lost. Returns false if the container must
-    /// give up the address.
-    pub(crate) fn restore(&mut self, address: Ipv4Addr, endpoint: &Endpoint) -> bool {
+    /// Puts back the endpoint of a running container, which the store has lost. `own` is its address, with the prefix
+    /// of the subnet. After a conflict, the container must give up the address.
+    pub(crate) fn restore(&mut self, own: Ipv4Net, endpoint: &Endpoint) -> Option<Conflict> {
         if self.address_of(endpoint).is_some() {
-            return true;
+            return None;
         }
-        let is_free = !self.is_closed
-            && !self.evicted.contains(&endpoint.container)
-            && !self.endpoints.contains_key(&address)
-            && self.named(endpoint.name()).is_none();
-        if is_free {
-            self.endpoints.insert(address, endpoint.clone());
+        if self.is_closed {
+            return Some(Conflict::Closed);
         }
-        is_free
+        if self.evicted.contains(&endpoint.container) {
+            return Some(Conflict::Evicted);
+        }
+        if self.endpoints.contains_key(&own.addr()) {
+            return Some(Conflict::Address);
+        }
+        if self.named(endpoint.name()).is_some() {
+            return Some(Conflict::Name);
+        }
+        self.endpoints.insert(own.addr(), endpoint.clone());
+        // Engines that are still away probably use addresses near this one, so new ones come from the other half.
+        let half = own.hostmask().to_bits().div_ceil(2);
+        self.last.get_or_insert(Ipv4Addr::from_bits(own.addr().to_bits() ^ half));
+        None
     }
 
     /// Removes an endpoint by its container's name or ID. Returns whether there was one.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
+use ipnet::Ipv4Net;
 use swarm_proto::endpoints::Frame;
 use swarm_proto::network::VNI_OPTION;
 use swarm_proto::v1::{Annotations, IpamConfig, IpamOptions, Network, NetworkSpec};
@@ -13,7 +14,7 @@ use crate::catalog::{Catalog, Registration};
 use crate::format::{CATALOG, decode, encode};
 use crate::frames::Frames;
 use crate::liveness::Absences;
-use crate::roster::{Endpoint, Roster};
+use crate::roster::{Conflict, Endpoint, Roster};
 use crate::world::World;
 
 fn request(digit: char, name: &str, subnet: &str) -> Network {
@@ -55,6 +56,7 @@ struct Cluster {
     catalog: Catalog,
     network: Network,
     roster: Roster,
+    remembered: Roster,
 }
 
 impl Cluster {
@@ -63,14 +65,23 @@ impl Cluster {
         catalog.register("a", &registration(1, 0)).expect("a number");
         catalog.register("b", &registration(2, 0)).expect("a number");
         let network = catalog.add_network(&request('1', "net", "10.5.0.0/29")).expect("a network");
-        Self { catalog, network, roster: Roster::default() }
+        Self { catalog, network, roster: Roster::default(), remembered: Roster::default() }
+    }
+
+    fn restore(&mut self, engine: &str, name: &str, host: u8) -> Option<Conflict> {
+        self.roster.restore(Ipv4Net::new_assert(at(host), 29), &endpoint(engine, name))
     }
 
     /// A refused change leaves the roster as it is, as in the store.
     fn add(&mut self, engine: &str, name: &str, host: Option<u8>) -> Result<u8> {
         let mut roster = self.roster.clone();
-        let address =
-            roster.add(&self.catalog, &self.network, &endpoint(engine, name), host.map(at))?;
+        let address = roster.add(
+            &self.catalog,
+            &self.network,
+            &endpoint(engine, name),
+            host.map(at),
+            &self.remembered,
+        )?;
         self.roster = roster;
         Ok(address.octets()[3])
     }
@@ -230,10 +241,32 @@ fn a_lost_engine_gives_up_names_but_no_other_addresses() {
     refused(cluster.add("a", "other", Some(2)), "Address already in use");
     assert_eq!(cluster.add("a", "one", Some(2)).ok(), Some(2));
     cluster.roster.correct(at(2), 1, None);
-    assert!(!cluster.roster.restore(at(2), &endpoint("b", "one")), "it was evicted");
-    assert!(cluster.roster.restore(at(2), &endpoint("b", "two")));
-    assert!(!cluster.roster.restore(at(2), &endpoint("a", "three")), "the address is taken");
-    assert!(!cluster.roster.restore(at(3), &endpoint("a", "two")), "the name is taken");
+    assert_eq!(cluster.restore("b", "one", 2), Some(Conflict::Evicted));
+    assert_eq!(cluster.restore("b", "two", 2), None);
+    assert_eq!(cluster.restore("a", "three", 2), Some(Conflict::Address));
+    assert_eq!(cluster.restore("a", "two", 3), Some(Conflict::Name));
+}
+
+#[test]
+fn new_addresses_in_an_empty_store_leave_room_for_engines_that_return_later() {
+    let mut cluster = Cluster::new();
+    cluster.network =
+        cluster.catalog.add_network(&request('2', "wide", "10.6.0.0/24")).expect("a network");
+    let own = |host| Ipv4Net::new_assert([10, 6, 0, host].into(), 24);
+    assert_eq!(cluster.roster.restore(own(2), &endpoint("a", "db")), None);
+    assert_eq!(cluster.add("a", "new", None).ok(), Some(131));
+    assert_eq!(cluster.roster.restore(own(3), &endpoint("b", "web")), None);
+}
+
+#[test]
+fn addresses_that_a_restored_store_lacks_are_given_last() {
+    let mut cluster = Cluster::new();
+    cluster.add("a", "db", None).expect("an address");
+    let snapshot = cluster.roster.clone();
+    assert_eq!(cluster.add("a", "web", None).ok(), Some(3));
+    cluster.remembered = std::mem::replace(&mut cluster.roster, snapshot);
+    let given = ["p", "q", "r", "s"].map(|name| cluster.add("b", name, None).expect(name));
+    assert_eq!(given, [4, 5, 6, 3]);
 }
 
 #[test]

@@ -70,7 +70,10 @@ impl ClusterStore {
         let catalog = self.register(&own).await?;
         let network = catalog.find(&request.network)?;
         self.check_support(network).await?;
-        let add = |roster: &mut Roster| roster.add(&catalog, network, endpoint, request.address);
+        let remembered = self.world.borrow().rosters.get(&network.id).cloned().unwrap_or_default();
+        let add = |roster: &mut Roster| {
+            roster.add(&catalog, network, endpoint, request.address, &remembered)
+        };
         let address = self.change(&network.id, add).await?;
         // A whole removal may have happened between the two documents. The write then created the roster again.
         if self.read::<Catalog>(CATALOG).await?.0.network(&network.id).is_none() {

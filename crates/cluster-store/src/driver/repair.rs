@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ipnet::Ipv4Net;
 use swarm_engine::network::Lease;
 use tokio::time::{sleep, timeout};
 
@@ -111,27 +112,30 @@ impl ClusterStore {
         let stored: BTreeSet<&String> = own.iter().map(|(_, it)| &it.container).collect();
         for (container, attachment) in self.engine.overlays().attachments(id) {
             if !stored.contains(&container) {
-                is_complete &= self.restore(id, attachment.ipv4, container).await?;
+                let own = Ipv4Net::new(attachment.ipv4, attachment.prefix_len);
+                let own = own.unwrap_or_else(|_| attachment.ipv4.into());
+                is_complete &= self.restore(id, own, container).await?;
             }
         }
         Ok(is_complete)
     }
 
     /// Handles a connected container without an endpoint: the store has lost it, or another engine has removed it.
-    async fn restore(&self, id: &str, address: Ipv4Addr, container: String) -> Result<bool> {
-        let names = match self.usage(id, address, &container).await {
+    async fn restore(&self, id: &str, own: Ipv4Net, container: String) -> Result<bool> {
+        let names = match self.usage(id, own.addr(), &container).await {
             Usage::Names(names) => names,
             Usage::Unused => return Ok(true),
             Usage::Busy => return Ok(false),
         };
         let endpoint =
             Endpoint { engine: self.engine_id.clone(), container, names, serial: rand::random() };
-        if !self.change(id, |roster: &mut Roster| Ok(roster.restore(address, &endpoint))).await? {
+        let restore = |roster: &mut Roster| Ok(roster.restore(own, &endpoint));
+        if let Some(conflict) = self.change(id, restore).await? {
             let container = &endpoint.container;
             tracing::warn!(
                 container.id = container,
                 network.id = id,
-                "its endpoint was removed by force; cutting it off the network"
+                "{conflict}; cutting it off the network until it restarts"
             );
             self.engine
                 .overlays()
