@@ -1,10 +1,11 @@
 //! TLS with the certificates and keys that users have made for Docker.
 //!
 //! Go accepts more than rustls and ring do. `algorithms` and `p521` add the missing cryptography, `restated` the
-//! certificates that webpki can't read, and `key_pair` our own side of a connection. The swarm's own certificates need
-//! none of this.
+//! certificates that webpki can't read, and `key_pair` our own side of a connection. `issuers` refuses what only Go
+//! refuses. The swarm's own certificates need none of this.
 
 mod algorithms;
+mod issuers;
 mod key_pair;
 mod p521;
 pub(crate) mod restated;

@@ -18,6 +18,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::KeyUsage;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension};
 
 use crate::foreign::restated::{Chain, key_only};
@@ -74,13 +75,7 @@ fn check(
     let Ok(parsed) = pem::parse(certificate) else {
         return refused(CertificateError::BadEncoding);
     };
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < parsed.validity().not_before.timestamp() {
-        return refused(CertificateError::NotValidYet);
-    }
-    if now > parsed.validity().not_after.timestamp() {
-        return refused(CertificateError::Expired);
-    }
+    check_validity(&parsed, now)?;
     for extension in parsed.extensions() {
         match extension.parsed_extension() {
             ParsedExtension::ExtendedKeyUsage(usage) if !usage.any && !is_for(usage) => {
@@ -93,6 +88,21 @@ fn check(
             }
             _ => {}
         }
+    }
+    Ok(())
+}
+
+/// Checks a certificate's period of validity.
+pub(crate) fn check_validity(
+    certificate: &X509Certificate<'_>,
+    now: UnixTime,
+) -> Result<(), CertificateError> {
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < certificate.validity().not_before.timestamp() {
+        return Err(CertificateError::NotValidYet);
+    }
+    if now > certificate.validity().not_after.timestamp() {
+        return Err(CertificateError::Expired);
     }
     Ok(())
 }
@@ -124,7 +134,7 @@ impl ServerCertVerifier for Pinned<dyn ServerCertVerifier> {
         let chain = Chain::new(end_entity, intermediates);
         if self.has(end_entity) {
             check(end_entity, now, |usage| usage.server_auth)?;
-        } else if !chain.is_valid(&self.roots, KeyUsage::server_auth(), now) {
+        } else if !chain.is_valid(&self.roots, &self.list, KeyUsage::server_auth(), now)? {
             return self.others.verify_server_cert(
                 &chain.end_entity,
                 &chain.intermediates,
@@ -184,7 +194,7 @@ impl ClientCertVerifier for Pinned<dyn ClientCertVerifier> {
         let chain = Chain::new(end_entity, intermediates);
         if self.has(end_entity) {
             check(end_entity, now, |usage| usage.client_auth)?;
-        } else if !chain.is_valid(&self.roots, KeyUsage::client_auth(), now) {
+        } else if !chain.is_valid(&self.roots, &self.list, KeyUsage::client_auth(), now)? {
             return self.others.verify_client_cert(&chain.end_entity, &chain.intermediates, now);
         }
         Ok(ClientCertVerified::assertion())
@@ -219,7 +229,8 @@ mod tests {
 
     use rcgen::{
         BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
-        ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, NameConstraints, date_time_ymd,
+        ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
+        date_time_ymd,
     };
     use rustls::server::WebPkiClientVerifier;
 
@@ -294,8 +305,18 @@ mod tests {
         change_intermediate: fn(&mut CertificateParams),
         change_server: fn(&mut CertificateParams),
     ) -> bool {
+        is_accepted_below(|_| {}, change_intermediate, change_server)
+    }
+
+    fn is_accepted_below(
+        change_root: fn(&mut CertificateParams),
+        change_intermediate: fn(&mut CertificateParams),
+        change_server: fn(&mut CertificateParams),
+    ) -> bool {
         let key = || KeyPair::generate().expect("a key");
-        let root = CertifiedIssuer::self_signed(authority("root"), key()).expect("a root");
+        let mut root = authority("root");
+        change_root(&mut root);
+        let root = CertifiedIssuer::self_signed(root, key()).expect("a root");
         let mut intermediate = authority("intermediate");
         change_intermediate(&mut intermediate);
         let intermediate = CertifiedIssuer::signed_by(intermediate, key(), &root).expect("signed");
@@ -366,5 +387,18 @@ mod tests {
         assert!(!is_accepted(|_| {}, |it| name(it, "*.registry.test")));
         assert!(!is_accepted(|_| {}, |it| purpose(it, ExtendedKeyUsagePurpose::ClientAuth)));
         assert!(!is_accepted(|_| {}, |it| critical(it, &[1, 2, 3, 4])));
+    }
+
+    #[test]
+    fn only_a_valid_authority_may_issue_certificates() {
+        let with_root = |change| is_accepted_below(change, |_| {}, |_| {});
+        assert!(with_root(|it| it.key_usages = vec![KeyUsagePurpose::KeyCertSign]));
+        assert!(with_root(|it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1))));
+        assert!(!with_root(|it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))));
+        assert!(!with_root(|it| it.is_ca = IsCa::ExplicitNoCa));
+        assert!(!with_root(|it| it.is_ca = IsCa::NoCa));
+        assert!(!with_root(|it| it.not_after = date_time_ymd(2020, 1, 1)));
+        assert!(!with_root(|it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature]));
+        assert!(!is_accepted(|it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature], |_| {}));
     }
 }

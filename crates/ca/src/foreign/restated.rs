@@ -9,11 +9,13 @@
 //!
 //! The issuer has signed the original, so [`Chain`] checks each signature against that.
 
-use rustls::RootCertStore;
+use std::cell::Cell;
+
+use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
 };
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use crate::pem::der_element;
 
@@ -85,9 +87,16 @@ impl Chain {
         Self { end_entity, intermediates, contents }
     }
 
-    /// Whether it leads to one of `roots`, and is valid now and for this purpose.
-    pub(crate) fn is_valid(&self, roots: &RootCertStore, purpose: KeyUsage, now: UnixTime) -> bool {
-        let Ok(end_entity) = EndEntityCert::try_from(&self.end_entity) else { return false };
+    /// Whether it leads to one of `roots`, and is valid now and for this purpose. `listed` has the certificates of the
+    /// roots that the user has named. Fails if only an unfit authority is in the way, which webpki would accept.
+    pub(crate) fn is_valid(
+        &self,
+        roots: &RootCertStore,
+        listed: &[CertificateDer<'_>],
+        purpose: KeyUsage,
+        now: UnixTime,
+    ) -> Result<bool, CertificateError> {
+        let Ok(end_entity) = EndEntityCert::try_from(&self.end_entity) else { return Ok(false) };
         let supported = super::provider().signature_verification_algorithms.all;
         let wrapped: Vec<OnOriginal<'_>> = supported
             .iter()
@@ -96,9 +105,26 @@ impl Chain {
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
             wrapped.iter().map(|it| it as &dyn SignatureVerificationAlgorithm).collect();
         let others = &self.intermediates;
-        end_entity
-            .verify_for_usage(&algorithms, &roots.roots, others, now, purpose, None, None)
-            .is_ok()
+        let refusal = Cell::new(None);
+        let check_issuers = |path: &VerifiedPath<'_>| {
+            super::issuers::check(path, listed, now).map_err(|reason| {
+                refusal.set(Some(reason));
+                // This makes webpki try the other paths.
+                webpki::Error::UnknownIssuer
+            })
+        };
+        let is_valid = end_entity
+            .verify_for_usage(
+                &algorithms,
+                &roots.roots,
+                others,
+                now,
+                purpose,
+                None,
+                Some(&check_issuers),
+            )
+            .is_ok();
+        refusal.take().filter(|_| !is_valid).map_or(Ok(is_valid), Err)
     }
 }
 
