@@ -53,8 +53,8 @@ impl KeyProvider for Keys {
         match Key::parse(der) {
             Some(key) => Ok(Arc::new(key)),
             None => Err(Error::General(
-                "unsupported private key: make one with RSA of 2048 to 4096 bits, ECDSA on P-256, P-384 or P-521, \
-                 or Ed25519"
+                "unsupported private key: make one with RSA of 2048 to 4096 bits and the exponent 65537, ECDSA on \
+                 P-256, P-384 or P-521 with the public key in the file, or Ed25519"
                     .to_owned(),
             )),
         }
