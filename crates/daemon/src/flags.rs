@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _};
 use ipnet::Ipv4Net;
@@ -27,6 +28,8 @@ const BACKUP_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// `swarm daemon`.
 #[derive(Debug, Clone, Args)]
+// As in dockerd, the last value of a flag counts, so that options from the environment can follow those of a unit.
+#[command(args_override_self = true)]
 pub struct Flags {
     /// Daemon socket(s) to connect to
     #[arg(short = 'H', long = "host", value_name = "list")]
@@ -231,7 +234,12 @@ impl Flags {
             Some(values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(" "))
         };
         let from_file = config_file::arguments(path, |name| of(name).is_some(), value)?;
-        let merged = command.try_get_matches_from(arguments.iter().chain(&from_file));
+        // In the file, a second value is a mistake, such as a list for `data-root`.
+        let strict = command.clone().args_override_self(false).no_binary_name(true);
+        let merged = match strict.try_get_matches_from(&from_file) {
+            Err(error) if error.kind() == ErrorKind::ArgumentConflict => Err(error),
+            _ => command.try_get_matches_from(arguments.iter().chain(&from_file)),
+        };
         let merged = merged.with_context(|| {
             format!("unable to configure the Docker daemon with file {}", path.display())
         })?;
@@ -352,12 +360,32 @@ mod tests {
     }
 
     #[test]
+    fn only_the_command_line_may_set_an_option_twice() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let line = format!("--pidfile=/a --pidfile=/b --config-file={}", file.path().display());
+        let words: Vec<String> =
+            ["daemon"].into_iter().chain(line.split(' ')).map(String::from).collect();
+        for (text, is_valid) in [
+            (r#"{"data-root": "/a"}"#, true),
+            (r#"{"data-root": ["/a", "/b"]}"#, false),
+            (r#"{"data-root": "/a", "graph": "/b"}"#, false),
+        ] {
+            std::fs::write(&file, text).expect("written");
+            let flags = parsed(&line).expect("valid flags").with_config_file(&words);
+            assert_eq!(flags.is_ok(), is_valid, "{text}");
+        }
+    }
+
+    #[test]
     fn accepts_dockerds_flags_and_refuses_others() {
         let flags = parse(&["-H", "tcp://127.0.0.1:1", "-H", "unix:///x", "--icc=false", "-D"]);
         let flags = flags.expect("known flags");
         assert_eq!(flags.host, ["tcp://127.0.0.1:1", "unix:///x"]);
         assert!(!flags.icc && flags.ip_masq && flags.debug);
         assert!(parse(&["--nope"]).is_err());
+        let twice =
+            parse(&["--data-root=/a --icc=false --data-root=/b --icc"]).expect("the last counts");
+        assert!(twice.icc && twice.data_root.as_os_str() == "/b");
         for (flag, expect) in [
             ("--iptables", Ok(0)),
             ("-soverlay2", Ok(0)),
