@@ -1,5 +1,9 @@
 //! Reads the fields of a network that managers and nodes must understand in the same way.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 use crate::v1::{Cluster, Network};
 
 /// The name of the driver whose networks span nodes.
@@ -22,8 +26,9 @@ pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
 /// The `recipient` in the endpoints of a service or an attached container: the FNV-1a hash of its ID.
 pub fn recipient(id: &str) -> u64 {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    id.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    let mut hasher = FnvHasher::default();
+    hasher.write(id.as_bytes());
+    hasher.finish()
 }
 
 impl Network {

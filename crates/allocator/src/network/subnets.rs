@@ -1,7 +1,9 @@
 //! Chooses the subnets of a network whose specification names none.
 
+use std::hash::Hasher as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use fnv::FnvHasher;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_proto::v1::Node;
 use swarm_store::Tables;
@@ -53,8 +55,9 @@ pub(super) fn choose(
 
 /// A prefix of unique local addresses (RFC 4193). It is as random as the network's ID, of which it is the FNV-1a hash.
 pub(super) fn unique_local(network_id: &str) -> Ipv6Net {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    let hash = network_id.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    let mut hasher = FnvHasher::default();
+    hasher.write(network_id.as_bytes());
+    let hash = hasher.finish();
     Ipv6Net::new_assert(Ipv6Addr::from_bits(u128::from(0xfd << 56 | hash >> 8) << 64), 64)
 }
 

@@ -5,7 +5,10 @@
 
 use std::cell::Cell;
 use std::fs;
+use std::hash::Hasher as _;
 use std::path::Path;
+
+use fnv::FnvHasher;
 
 use crate::error::{Error, Result, io};
 
@@ -140,9 +143,9 @@ impl<'a> Bucket<'a> {
 /// The transaction, the page size and the root page of a valid meta page.
 fn meta(page: &[u8]) -> Option<(u64, usize, u64)> {
     let meta = page.get(HEADER..)?;
-    let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    let checksum = meta.get(..56)?.iter().fold(0xcbf2_9ce4_8422_2325, fnv);
-    if number(meta, 0, 4)? != MAGIC || number(meta, 56, 8)? != checksum {
+    let mut checksum = FnvHasher::default();
+    checksum.write(meta.get(..56)?);
+    if number(meta, 0, 4)? != MAGIC || number(meta, 56, 8)? != checksum.finish() {
         return None;
     }
     Some((number(meta, 48, 8)?, size(meta, 8, 4)?, number(meta, 16, 8)?))
