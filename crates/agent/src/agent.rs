@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use swarm_heartbeat::Sender;
 use swarm_proto::absences::Announcement;
 use tokio::sync::watch;
@@ -82,7 +83,7 @@ impl Agent {
 
     /// Runs sessions until the node has announced its end. Dropping the future ends the session but leaves the containers running.
     pub async fn run(&self) {
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         let mut session_id = String::new();
         let mut patience = Patience::new();
         while !self.announcer.is_final() {
@@ -90,12 +91,12 @@ impl Agent {
             let connection = search::find(connector, &session_id, &self.last_error).await;
             let delay = match self.session(connection, &mut session_id, &mut patience).await {
                 Some(period) => {
-                    pause = PAUSE_FIRST;
+                    backoff.reset();
                     reconnect_window(period).mul_f64(rand::random())
                 }
                 None => {
-                    pause = (pause * 2).min(PAUSE_MAX);
-                    pause.mul_f64(rand::random_range(0.5..=1.0))
+                    backoff.grow();
+                    backoff.delay().mul_f64(rand::random_range(0.5..=1.0))
                 }
             };
             tokio::time::sleep(delay).await;

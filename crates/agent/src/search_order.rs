@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use tokio::time::Instant;
 
 /// How long a manager has to answer before the next one is asked too.
@@ -65,9 +66,8 @@ impl SearchOrder {
         let schedule = &mut self.0[index];
         // A query that timed out has been a pause already. Another one would delay the return after a partition.
         let has_waited = now.saturating_duration_since(schedule.asked_at) >= PAUSE_MAX;
-        let doublings =
-            if has_waited || !schedule.backs_off { 0 } else { schedule.failures.min(8) };
-        let pause = (PAUSE_FIRST * (1 << doublings)).min(PAUSE_MAX);
+        let doublings = if has_waited || !schedule.backs_off { 0 } else { schedule.failures };
+        let pause = Backoff::new(PAUSE_FIRST, PAUSE_MAX).doubled(doublings);
         schedule.failures += 1;
         schedule.due = Some(now + pause.mul_f64(0.5 + chance / 2.0));
         let unasked =

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_base::Backoff;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{Task, TaskState, TaskStatus};
@@ -55,7 +56,7 @@ impl TaskManager {
             updates,
             database,
             reporter,
-            retry: RETRY_FIRST,
+            retry: Backoff::new(RETRY_FIRST, RETRY_MAX),
         };
         let remover = Arc::new(RemoveOnce { controller });
         Self { assigned, driver: tokio::spawn(driver.run()), remover }
@@ -94,11 +95,10 @@ impl TaskManager {
             // Removing the container also stops it and frees its resources.
             debug!(task.id = task_id, %error, "removing an unassigned task that failed to shut down");
         }
-        let mut pause = RETRY_FIRST;
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         while let Err(ControllerError::Temporary(error)) = controller.remove().await {
             debug!(task.id = task_id, error, "failed to remove an unassigned task, retrying");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         controller.release();
     }
@@ -111,7 +111,7 @@ struct Driver {
     updates: watch::Receiver<Task>,
     database: Database,
     reporter: Arc<Reporter>,
-    retry: Duration,
+    retry: Backoff,
 }
 
 impl Driver {
@@ -161,7 +161,7 @@ impl Driver {
     ) {
         match result {
             Ok(()) => {
-                self.retry = RETRY_FIRST;
+                self.retry.reset();
                 self.enter(state, message, String::new()).await;
             }
             Err(ControllerError::StatusChanged) => {
@@ -173,8 +173,7 @@ impl Driver {
                 if self.status.err != error {
                     self.enter(now, &message, error).await;
                 }
-                let pause = tokio::time::sleep(self.retry);
-                self.retry = (self.retry * 2).min(RETRY_MAX);
+                let pause = tokio::time::sleep(self.retry.next_delay());
                 self.or_update(pause).await;
             }
             Err(error) => {

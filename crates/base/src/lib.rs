@@ -1,9 +1,10 @@
 //! Basics that all crates share. Parses durations and booleans, reads text files and opens listening sockets as Go's
 //! libraries do, since Docker's users write their input for those. Also has atomic file replacement, error classes, the
-//! log format and the terminal.
+//! delay between retries, the log format and the terminal.
 
 use std::time::Duration;
 
+mod backoff;
 mod class;
 mod duration;
 pub mod file;
@@ -14,6 +15,7 @@ pub mod memory;
 pub mod terminal;
 mod text;
 
+pub use backoff::Backoff;
 pub use class::ErrorClass;
 pub use duration::{DurationError, Span, shown};
 pub use listen::{listen_tcp, listen_udp};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use tokio::time::Instant;
 
 /// The delay after the first failure. It doubles up to [`DELAY_MAX`].
@@ -10,8 +11,8 @@ const DELAY_FIRST: Duration = Duration::from_millis(250);
 /// Short enough that users see the effect of a repair, and long enough for the rate limits of storage providers.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// The last delay and the next attempt of each operation that failed.
-pub(crate) struct Retries<K>(BTreeMap<K, (Duration, Instant)>);
+/// The delay and the next attempt of each operation that failed.
+pub(crate) struct Retries<K>(BTreeMap<K, (Backoff, Instant)>);
 
 impl<K: Ord> Retries<K> {
     pub(crate) fn new() -> Self {
@@ -28,9 +29,9 @@ impl<K: Ord> Retries<K> {
     }
 
     pub(crate) fn failed(&mut self, operation: K, now: Instant) {
-        let last = self.0.get(&operation).map(|(delay, _)| *delay);
-        let delay = last.map_or(DELAY_FIRST, |last| (last * 2).min(DELAY_MAX));
-        self.0.insert(operation, (delay, now + delay));
+        let first = (Backoff::new(DELAY_FIRST, DELAY_MAX), now);
+        let (backoff, due) = self.0.entry(operation).or_insert(first);
+        *due = now + backoff.next_delay();
     }
 
     /// Forgets the operations that are no longer needed.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use swarm_base::Backoff;
+
 use crate::Invitation;
 use crate::datagram::{DATAGRAM_BYTES, Datagram, Kind, Name, is_signed};
 
@@ -85,8 +87,8 @@ impl Schedule {
 
     fn retry_delay(&self) -> Duration {
         let unanswered = self.sent.saturating_sub(self.answered);
-        let doubled = unanswered.saturating_sub(UNANSWERED_MAX).min(8);
-        (RETRY * (1 << doubled)).min(self.period.max(RETRY))
+        let doublings = unanswered.saturating_sub(UNANSWERED_MAX).min(8) as u32;
+        Backoff::new(RETRY, self.period.max(RETRY)).doubled(doublings)
     }
 
     /// Processes a datagram.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use serde_json::Value;
+use swarm_base::Backoff;
 use tokio::sync::mpsc;
 
 use crate::client::{Client, ClientError};
@@ -35,28 +36,27 @@ const IDLE_ACTIONS: [&str; 12] = [
 
 /// Follows events until it is dropped; `hints` needs a capacity of one.
 pub(crate) async fn follow(client: Client, hints: mpsc::Sender<()>) {
-    let mut pause = RETRY_FIRST;
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     loop {
-        match stream(&client, &hints, &mut pause).await {
+        match stream(&client, &hints, &mut backoff).await {
             Ok(()) => tracing::debug!("the event stream ended, reopening it"),
             // Logs an outage once.
-            Err(error) if pause == RETRY_FIRST => {
+            Err(error) if backoff.is_fresh() => {
                 tracing::error!("event stream failed, will retry: {}", error.with_causes());
             }
             Err(error) => tracing::debug!("no event stream yet: {}", error.with_causes()),
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
 async fn stream(
     client: &Client,
     hints: &mpsc::Sender<()>,
-    pause: &mut Duration,
+    backoff: &mut Backoff,
 ) -> Result<(), ClientError> {
     let mut body = client.stream("/events").await?;
-    *pause = RETRY_FIRST;
+    backoff.reset();
     tracing::debug!("listening to events");
     // If the channel is full, a hint is pending already.
     let _ = hints.try_send(());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use swarm_base::Backoff;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -85,8 +86,8 @@ struct Controller {
     failure: String,
     /// The last configuration that was wanted, whether HAProxy accepted it or not.
     wanted: String,
-    retry: Backoff,
-    restart: Backoff,
+    retry: Retry,
+    restart: Retry,
     started_at: Instant,
 }
 
@@ -104,8 +105,8 @@ impl Controller {
             served: BTreeSet::new(),
             failure: String::new(),
             wanted: String::new(),
-            retry: Backoff::default(),
-            restart: Backoff::default(),
+            retry: Retry::default(),
+            restart: Retry::default(),
             started_at: now,
         })
     }
@@ -142,7 +143,7 @@ impl Controller {
         self.debounce.updating();
         match self.try_update().await {
             Ok(is_reloaded) => {
-                self.retry = Backoff::default();
+                self.retry = Retry::default();
                 self.failure.clear();
                 if is_reloaded {
                     self.debounce.reloaded(Instant::now());
@@ -242,7 +243,7 @@ impl Controller {
         tracing::error!("haproxy exited ({status}), restarting it");
         let now = Instant::now();
         if now.duration_since(self.started_at) > STABLE_AFTER {
-            self.restart = Backoff::default();
+            self.restart = Retry::default();
         }
         self.restart.schedule(now);
     }
@@ -262,17 +263,18 @@ impl Controller {
     }
 }
 
-/// When to retry a failed step.
+/// When to retry a failed step. The first retry comes at once.
 #[derive(Debug, Clone, Copy, Default)]
-struct Backoff {
+struct Retry {
     at: Option<Instant>,
-    pause: Duration,
+    backoff: Option<Backoff>,
 }
 
-impl Backoff {
+impl Retry {
     fn schedule(&mut self, now: Instant) {
-        self.at = Some(now + self.pause);
-        self.pause = (self.pause * 2).clamp(RETRY_FIRST, RETRY_MAX);
+        let pause = self.backoff.as_mut().map_or(Duration::ZERO, Backoff::next_delay);
+        self.at = Some(now + pause);
+        self.backoff.get_or_insert(Backoff::new(RETRY_FIRST, RETRY_MAX));
     }
 
     /// Whether the retry is due. If so, it is no longer pending.

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use swarm_base::Backoff;
 use swarm_ca::{CertificateFiles, Role, TlsMaterials};
 use swarm_csi::Plugins;
 use swarm_manager::{BackupSource, Bootstrap, Manager, ManagerConfig, View};
@@ -247,7 +248,7 @@ impl ManagerSupervisor {
 
     /// Starts and stops the manager as the certificate's role changes. Never returns.
     pub(crate) async fn run(&self) {
-        let mut pause = RETRY_FIRST;
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
             let held = self.running.lock().await.as_ref().map(|m| (m.removed(), m.failed()));
             let Some((removed, failed)) = held else {
@@ -268,10 +269,11 @@ impl ManagerSupervisor {
                 continue;
             }
             if let End::Failed(failure) = reason {
-                pause = if began.elapsed() > STEADY { RETRY_FIRST } else { pause };
+                if began.elapsed() > STEADY {
+                    backoff.reset();
+                }
                 self.stop_after_failure(&failure).await;
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_MAX);
+                tokio::time::sleep(backoff.next_delay()).await;
                 continue;
             }
             info!(?reason, "this node stops being a manager");
@@ -298,7 +300,7 @@ impl ManagerSupervisor {
 
     /// Retries until the manager runs or the certificate's role changes.
     async fn start_with_retries(&self) {
-        let mut pause = RETRY_FIRST;
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         while self.materials.identity().role == Role::Manager {
             match self.start(StartMode::Resume).await {
                 Ok(()) => {
@@ -315,8 +317,7 @@ impl ManagerSupervisor {
             }
             let demoted = self.materials.wait_for(|identity| identity.role == Role::Worker);
             // Whichever comes first, the loop checks both again.
-            let _ = tokio::time::timeout(pause, demoted).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            let _ = tokio::time::timeout(backoff.next_delay(), demoted).await;
         }
         self.set_last_error(None);
     }

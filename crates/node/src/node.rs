@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use swarm_agent::Agent;
+use swarm_base::Backoff;
 use swarm_ca::{CaError, CertificateFiles};
 use swarm_manager::View;
 use swarm_proto::Channel;
@@ -97,10 +98,13 @@ impl Node {
 
     /// Retries until a user gives up the membership: the disk may have free space again, for example.
     async fn retry_start(self, mut saved: SavedMembership, files: CertificateFiles) {
-        let mut pause = RESTART_FIRST;
+        let mut backoff = Backoff::new(RESTART_FIRST, RESTART_MAX);
         loop {
-            let _ = tokio::time::timeout(pause, address_watch::interface_returns(&saved)).await;
-            pause = (pause * 2).min(RESTART_MAX);
+            let _ = tokio::time::timeout(
+                backoff.next_delay(),
+                address_watch::interface_returns(&saved),
+            )
+            .await;
             let _changing = self.shared.changing.lock().await;
             if self.current().error.is_empty() {
                 return;

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use swarm_dns::Supervisor;
 use swarm_network::{AttachRequest, Attachment};
 use swarm_proto::endpoints::Frame;
@@ -306,12 +307,14 @@ impl Overlays {
 }
 
 async fn retry(inner: Weak<Inner>, failed: Arc<Notify>) {
-    let mut delay = RETRY_FIRST;
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     loop {
         failed.notified().await;
-        sleep(delay).await;
+        sleep(backoff.next_delay()).await;
         let Some(inner) = inner.upgrade() else { return };
         let has_failures = Overlays { inner }.change(State::retry).await.unwrap_or(false);
-        delay = if has_failures { (delay * 2).min(RETRY_MAX) } else { RETRY_FIRST };
+        if !has_failures {
+            backoff.reset();
+        }
     }
 }

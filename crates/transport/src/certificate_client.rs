@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use swarm_proto::Channel;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::ca_client::CaClient;
@@ -141,7 +142,8 @@ async fn wait_until_issued(
     node_id: NodeId,
     csr: &[u8],
 ) -> Result<Vec<u8>, CaError> {
-    let (mut pause, mut failures) = (POLL_FIRST, 0);
+    let mut backoff = Backoff::new(POLL_FIRST, POLL_MAX);
+    let mut failures = 0;
     loop {
         let request = NodeCertificateStatusRequest { node_id: node_id.clone().into() };
         match within(client.node_certificate_status(request)).await {
@@ -158,8 +160,7 @@ async fn wait_until_issued(
                 }
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(POLL_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rand::Rng as _;
+use swarm_base::Backoff;
 use swarm_proto::Channel;
 use tokio::sync::Notify;
 use tracing::{info, warn};
@@ -38,7 +39,7 @@ impl RenewalClock {
     pub fn delay(&self, validity: Validity, now: SystemTime, chance: f64) -> Duration {
         if self.failures > 0 {
             let max = if now > validity.not_after { RETRY_EXPIRED_MAX } else { RETRY_MAX };
-            return RETRY_FIRST.saturating_mul(1 << (self.failures - 1).min(16)).min(max);
+            return Backoff::new(RETRY_FIRST, max).doubled(self.failures - 1);
         }
         if self.forced {
             return Duration::ZERO;

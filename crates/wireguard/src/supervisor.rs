@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use swarm_node_server::{Connection, Launch};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -69,21 +70,21 @@ struct Driver {
 
 impl Driver {
     async fn run(mut self, mut queue: mpsc::Receiver<Queued>) {
-        let mut delay = RESTART_DELAY_MIN;
+        let mut backoff = Backoff::new(RESTART_DELAY_MIN, RESTART_DELAY_MAX);
         loop {
             tokio::select! {
                 next = queue.recv() => {
                     let Some((request, reply)) = next else { return };
                     let _ = reply.send(self.apply(request).await);
                 }
-                config = self.until_missing(delay) => {
-                    delay = match self.apply(Request::Configure(config)).await {
-                        Ok(()) => RESTART_DELAY_MIN,
+                config = self.until_missing(backoff.delay()) => {
+                    match self.apply(Request::Configure(config)).await {
+                        Ok(()) => backoff.reset(),
                         Err(error) => {
                             tracing::warn!(%error, "can't replace the WireGuard process");
-                            (delay * 2).min(RESTART_DELAY_MAX)
+                            backoff.grow();
                         }
-                    };
+                    }
                 }
             }
         }

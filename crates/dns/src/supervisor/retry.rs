@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use tokio::time::Instant;
 
 use super::Driver;
@@ -25,7 +26,7 @@ pub(super) struct Refused {
 impl Refused {
     pub(super) fn add(&mut self, id: String) {
         self.ids.push(id);
-        let delay = DELAY_MIN.saturating_mul(2u32.saturating_pow(self.retries)).min(DELAY_MAX);
+        let delay = Backoff::new(DELAY_MIN, DELAY_MAX).doubled(self.retries);
         self.due = Some(Instant::now() + delay);
     }
 }

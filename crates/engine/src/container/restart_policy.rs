@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bollard_stubs::models::{RestartPolicy, RestartPolicyNameEnum};
+use swarm_base::Backoff;
 
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(60);
@@ -37,7 +38,7 @@ pub(crate) fn next_start(policy: Option<&RestartPolicy>, ended: &Ended) -> Optio
     wanted.then(|| match ended.last_delay {
         _ if ended.ran_for >= STABLE_RUN => DELAY_MIN,
         Duration::ZERO => DELAY_MIN,
-        last => (last * 2).min(DELAY_MAX),
+        last => Backoff::new(last, DELAY_MAX).doubled(1),
     })
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarm_base::Backoff;
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -24,8 +25,9 @@ pub(super) const START_MAX: Duration = Duration::from_secs(15);
 /// How long a plugin has between SIGTERM and SIGKILL, as in Docker.
 const STOP_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The delay before a restart doubles from the first value to the second, so a plugin that always fails costs little.
-const RESTART_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+/// The delay before a restart. It doubles, so a plugin that always fails costs little.
+const RESTART_DELAY_FIRST: Duration = Duration::from_millis(100);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// The task that keeps a plugin running.
 pub(super) struct Supervisor {
@@ -62,7 +64,8 @@ async fn supervise(
         Some(run) => Some(run),
         None => plugin.unlisted(&engine).adopt().await,
     };
-    let (mut delay, mut is_restart) = (RESTART_DELAYS.0, false);
+    let mut backoff = Backoff::new(RESTART_DELAY_FIRST, RESTART_DELAY_MAX);
+    let mut is_restart = false;
     loop {
         if let Some(mut run) = current.take() {
             let began = Instant::now();
@@ -80,14 +83,13 @@ async fn supervise(
                 tracing::warn!(plugin = plugin.name, %error, "starting the plugin again");
             }
             run.stop(STOP_MAX).await;
-            if began.elapsed() > RESTART_DELAYS.1 {
-                delay = RESTART_DELAYS.0;
+            if began.elapsed() > RESTART_DELAY_MAX {
+                backoff.reset();
             }
         }
-        if stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_none() {
+        if stop.run_until_cancelled(tokio::time::sleep(backoff.next_delay())).await.is_none() {
             return;
         }
-        delay = (delay * 2).min(RESTART_DELAYS.1);
         match plugin.launch(&engine).await {
             Ok(run) => (current, is_restart) = (Some(run), true),
             Err(error) => tracing::error!(plugin = plugin.name, %error, "the plugin can't start"),

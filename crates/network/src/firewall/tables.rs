@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Family;
 use super::ruleset::Ruleset;
-use super::watcher::Backoff;
+use super::watcher::Attempts;
 use crate::Result;
 
 pub(super) struct Kept {
@@ -23,7 +23,7 @@ pub(super) struct Kept {
 struct State {
     /// The handles of the tables as their owner loaded them; none while one is lost.
     handles: Option<Vec<u64>>,
-    backoff: Backoff,
+    attempts: Attempts,
 }
 
 impl Kept {
@@ -68,7 +68,7 @@ impl Kept {
             return Ok(true);
         }
         state.handles = None;
-        if !state.backoff.is_due() {
+        if !state.attempts.is_due() {
             return Ok(false);
         }
         (self.restore)();
@@ -77,7 +77,7 @@ impl Kept {
         if is_restored {
             tracing::info!(interface = self.interface, "restored the packet rules");
         }
-        state.backoff.record(is_restored);
+        state.attempts.record(is_restored);
         Ok(is_restored)
     }
 

@@ -13,6 +13,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, recv};
 use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
+use swarm_base::Backoff;
 
 use super::foreign::{Firewall, Occasion};
 use super::forwarding;
@@ -61,7 +62,7 @@ pub(super) fn forget(is_meant: impl Fn(&Arc<Kept>) -> bool) {
 }
 
 fn watch(notifications: Option<&Socket>) {
-    let mut firewalls = Firewall::ALL.map(|firewall| (firewall, Backoff::default()));
+    let mut firewalls = Firewall::ALL.map(|firewall| (firewall, Attempts::default()));
     let mut is_settled = true;
     loop {
         let has_changed = wait(notifications);
@@ -72,9 +73,9 @@ fn watch(notifications: Option<&Socket>) {
         let compares_all = has_changed || has_new || !is_settled;
         // The tables come first: they filter what the accept rules let through.
         is_settled = !compares_all || (forwarding::restore().is_ok() & repair_tables(&kept));
-        for (firewall, backoff) in &mut firewalls {
+        for (firewall, attempts) in &mut firewalls {
             if compares_all || matches!(firewall, Firewall::Legacy(_)) {
-                is_settled &= repair_firewall(*firewall, backoff, &kept);
+                is_settled &= repair_firewall(*firewall, attempts, &kept);
             }
         }
         drop(kept);
@@ -91,13 +92,13 @@ fn repair_tables(kept: &[Arc<Kept>]) -> bool {
 }
 
 /// Returns whether the firewall forwards the traffic of all interfaces.
-fn repair_firewall(firewall: Firewall, backoff: &mut Backoff, kept: &[Arc<Kept>]) -> bool {
+fn repair_firewall(firewall: Firewall, attempts: &mut Attempts, kept: &[Arc<Kept>]) -> bool {
     let is_open = || firewall.is_right(kept).unwrap_or(false);
     if is_open() {
-        backoff.record(true);
+        attempts.record(true);
         return true;
     }
-    if !backoff.is_due() {
+    if !attempts.is_due() {
         return false;
     }
     match firewall.admit(kept, Occasion::Change) {
@@ -108,7 +109,7 @@ fn repair_firewall(firewall: Firewall, backoff: &mut Backoff, kept: &[Arc<Kept>]
         }
     }
     let is_repaired = is_open();
-    backoff.record(is_repaired);
+    attempts.record(is_repaired);
     is_repaired
 }
 
@@ -141,18 +142,24 @@ fn registry() -> MutexGuard<'static, Registry> {
 
 /// Spaces the attempts of a repair that keeps failing.
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(super) struct Attempts {
     /// When the last attempt failed, and the pause before the next.
-    failure: Option<(Instant, Duration)>,
+    failure: Option<(Instant, Backoff)>,
 }
 
-impl Backoff {
+impl Attempts {
     pub(super) fn is_due(&self) -> bool {
-        self.failure.is_none_or(|(failed, pause)| failed.elapsed() >= pause)
+        self.failure.is_none_or(|(failed, pause)| failed.elapsed() >= pause.delay())
     }
 
     pub(super) fn record(&mut self, has_succeeded: bool) {
-        let pause = self.failure.map_or(PAUSE, |(_, pause)| (pause * 2).min(BACKOFF_MAX));
-        self.failure = (!has_succeeded).then(|| (Instant::now(), pause));
+        if has_succeeded {
+            self.failure = None;
+        } else if let Some((failed, pause)) = &mut self.failure {
+            *failed = Instant::now();
+            pause.grow();
+        } else {
+            self.failure = Some((Instant::now(), Backoff::new(PAUSE, BACKOFF_MAX)));
+        }
     }
 }

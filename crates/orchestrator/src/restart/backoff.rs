@@ -14,6 +14,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use swarm_base::Backoff;
 use swarm_proto::timestamp::{from_system_time, to_duration, to_system_time};
 use swarm_proto::v1::{RestartBackoff, Service, Task, TaskState};
 use swarm_scheduler::FAILURES_MAX;
@@ -66,8 +67,8 @@ fn delay(first: Duration, longest: Duration, failures: u64) -> Duration {
         return first.min(longest);
     }
     let doublings = u32::try_from(failures - 2).unwrap_or(u32::MAX);
-    let factor = 2_u32.checked_pow(doublings).unwrap_or(u32::MAX);
-    first.saturating_mul(2).max(SECOND_MIN).saturating_mul(factor).min(longest)
+    let second = first.saturating_mul(2).max(SECOND_MIN);
+    Backoff::new(second, longest).doubled(doublings)
 }
 
 /// Whether a task ran long enough before it ended, counted from the earliest time at which it could have started.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use rand::Rng as _;
+use swarm_base::Backoff;
 
 use super::Absence;
 use super::entry::Entry;
@@ -24,7 +25,7 @@ pub(crate) async fn follow(
     tell: impl Fn(&[Entry], Absence) + Send + Sync,
     tell_error: impl Fn(&str) + Send + Sync,
 ) {
-    let mut pause = RETRY_MIN;
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     let mut said = String::new();
     loop {
         let mut answered = false;
@@ -45,10 +46,14 @@ pub(crate) async fn follow(
         }
         tell_error(&error);
         said = error;
-        pause = if answered { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
+        if answered {
+            backoff.reset();
+        } else {
+            backoff.grow();
+        }
         // Add jitter, so that managers that lost the store at the same time don't all reconnect at the same time.
         let share = rand::rng().random_range(0.5..1.0);
-        tokio::time::sleep(pause.mul_f64(share)).await;
+        tokio::time::sleep(backoff.delay().mul_f64(share)).await;
     }
 }
 

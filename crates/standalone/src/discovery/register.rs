@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use rand::Rng as _;
+use swarm_base::Backoff;
 
 use swarm_kv::{Claim, Store};
 
@@ -25,7 +26,7 @@ pub(crate) async fn register(
     discovery: &str,
 ) {
     let addr = &claim.value;
-    let mut retry = RETRY_MIN;
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX.min(heartbeat));
     let mut said = String::new();
     let announce = || {
         tracing::info!(
@@ -46,7 +47,7 @@ pub(crate) async fn register(
                 }
                 let (problem, lasted) = stay(store, claim, heartbeat, announce).await;
                 if lasted {
-                    retry = RETRY_MIN;
+                    backoff.reset();
                 }
                 problem
             }
@@ -59,8 +60,7 @@ pub(crate) async fn register(
         said = problem;
         // Add jitter, so that agents that lost the store at the same time don't all reconnect at the same time.
         let share = rand::rng().random_range(0.5..1.0);
-        tokio::time::sleep(retry.mul_f64(share)).await;
-        retry = (retry * 2).min(RETRY_MAX).min(heartbeat);
+        tokio::time::sleep(backoff.next_delay().mul_f64(share)).await;
     }
 }
 
