@@ -3,11 +3,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_agent::{
     Agent, AgentConfig, Connection, Connector, Controller, ControllerError, Dependencies, Executor,
@@ -153,8 +154,7 @@ async fn crowd(part: Part, folder: &Path, stop: CancellationToken) -> Result<()>
     }
     stop.cancelled().await;
     if part.follows {
-        let copy =
-            |it: &Arc<Mutex<Arrivals>>| it.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let copy = |it: &Arc<Mutex<Arrivals>>| it.lock().clone();
         serde_json::to_writer(std::io::stdout(), &followers.iter().map(copy).collect::<Vec<_>>())?;
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! Lets simulated nodes follow the endpoints of their networks, and records when each frame arrives.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use swarm_proto::Channel;
 use swarm_proto::codec::LeanCodec;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
@@ -39,7 +39,7 @@ pub(crate) async fn follow(
     let receive = async {
         while let Some(frame) = frames.message().await? {
             let arrival = (frame.sequence, SystemTime::now());
-            arrivals.lock().unwrap_or_else(PoisonError::into_inner).push(arrival);
+            arrivals.lock().push(arrival);
             if frame.wants_acknowledgement {
                 owed.send_replace(frame.sequence);
             }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use swarm_network::netns;
 use tokio::net::TcpListener;
@@ -180,8 +181,8 @@ impl Engine {
         Response::new(BodyExt::boxed(StreamBody::new(frames)))
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Container>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, Container>> {
+        self.containers.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The secrets and configs that the node's tasks use, as the manager sent them. They are kept only in memory.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarm_proto::v1::{Config, Secret};
 
 /// Secrets and configs by identifier.
@@ -63,6 +64,6 @@ impl Dependencies {
     }
 
     fn with<R>(&self, action: impl FnOnce(&mut Held) -> R) -> R {
-        action(&mut self.held.lock().unwrap_or_else(PoisonError::into_inner))
+        action(&mut self.held.lock())
     }
 }

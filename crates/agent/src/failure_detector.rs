@@ -15,11 +15,11 @@
 //! A manager with many nodes assigns longer heartbeat periods. All delays here grow in proportion, so that the nodes'
 //! reactions cannot keep an overloaded manager busy.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_heartbeat::Pulse;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -97,7 +97,7 @@ impl Heartbeats {
     }
 
     fn grpc(&self) -> MutexGuard<'_, GrpcHeartbeats> {
-        self.grpc.lock().unwrap_or_else(PoisonError::into_inner)
+        self.grpc.lock()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Queues task statuses for the manager. It keeps the newest one of each task, and sends them in batches.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::v1::TaskStatus;
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 use tokio::sync::Notify;
@@ -86,7 +86,7 @@ impl Reporter {
     }
 
     fn statuses(&self) -> MutexGuard<'_, Statuses> {
-        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.statuses.lock()
     }
 }
 

@@ -100,8 +100,8 @@ async fn round(
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
-    use std::sync::Mutex;
 
+    use parking_lot::Mutex;
     use tokio::sync::watch;
     use tonic::body::Body;
     use tonic::codegen::http::Request;
@@ -129,11 +129,11 @@ mod tests {
                 let channel = swarm_proto::channel::local(service);
                 Connection { address: number.to_string(), channel }
             };
-            self.answers.lock().expect("not poisoned").iter().enumerate().map(connection).collect()
+            self.answers.lock().iter().enumerate().map(connection).collect()
         }
 
         fn observe(&self, address: &str, ok: bool) {
-            self.observed.lock().expect("not poisoned").push((address.to_owned(), ok));
+            self.observed.lock().push((address.to_owned(), ok));
         }
 
         fn changes(&self) -> watch::Receiver<()> {
@@ -152,7 +152,7 @@ mod tests {
             let case = format!("{answers:?}");
             let known = Known { answers: Mutex::new(answers), ..Known::default() };
             let found = find(&known, "s", &LastError::default()).await;
-            let observed = known.observed.into_inner().expect("not poisoned");
+            let observed = known.observed.into_inner();
             assert_eq!(found.address, expect, "{case}");
             assert_eq!(observed.last(), Some(&(found.address, true)));
         }
@@ -163,11 +163,11 @@ mod tests {
         let known = Known { answers: Mutex::new(vec![None]), ..Known::default() };
         let last_error = LastError::default();
         let change = async {
-            *known.answers.lock().expect("not poisoned") = vec![Some(Code::NotFound)];
+            *known.answers.lock() = vec![Some(Code::NotFound)];
             known.changes.send_replace(());
         };
         let (found, ()) = tokio::join!(find(&known, "s", &last_error), change);
-        let observed = known.observed.into_inner().expect("not poisoned");
+        let observed = known.observed.into_inner();
         assert_eq!(observed, [(found.address, true)], "the silent one was not waited for");
     }
 }

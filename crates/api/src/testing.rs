@@ -13,12 +13,13 @@ mod requests;
 mod tls;
 mod transfer;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Body;
 use http::{Method, Request};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use swarm_proto::Channel;
 use tower::ServiceExt;
 
@@ -47,12 +48,12 @@ impl Cluster for FakeCluster {
         if self.control.is_some() {
             return Err(refusal::already_in_swarm());
         }
-        self.inits.lock().expect("lock").push(request);
+        self.inits.lock().push(request);
         Ok("node1".to_owned())
     }
 
     async fn join(&self, request: JoinRequest) -> Result<(), ClusterError> {
-        self.joins.lock().expect("lock").push(request);
+        self.joins.lock().push(request);
         Ok(())
     }
 

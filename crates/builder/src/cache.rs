@@ -18,8 +18,9 @@ use std::fs::{self, File};
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use swarm_engine::build::{Scratch, blocking, io_error};
 use swarm_engine::image::Digest;
 use swarm_engine::{Engine, Result, timestamp};
@@ -154,7 +155,7 @@ impl Cache {
 
     /// No [`Held`] may be dropped while this is locked.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 
@@ -241,7 +242,7 @@ impl Holding {
 impl Held {
     /// Opens the folder of a snapshot, wherever it is.
     pub(crate) fn open(&self) -> Result<File> {
-        let _still = self.cache.0.moving.read().unwrap_or_else(PoisonError::into_inner);
+        let _still = self.cache.0.moving.read();
         File::open(self.folder().0).map_err(io_error("opening a snapshot of the build cache"))
     }
 }

@@ -6,10 +6,11 @@
 mod node;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
+use parking_lot::Mutex;
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Mount, NodeId, Operation};
 use swarm_engine::Error;
@@ -91,7 +92,7 @@ impl Solver {
         let mut results = vec![None; is_chosen.len()];
         for (index, result) in chosen.into_iter().zip(join_all(pending).await) {
             if result.is_none() {
-                let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let failure = self.failure.lock().take();
                 return Err(
                     failure.unwrap_or_else(|| Error::system("a step was interrupted").into())
                 );
@@ -125,7 +126,7 @@ impl Solver {
             Ok(files) => Some(files),
             Err(error) => {
                 let error = self.planned.script.at(&node.lines, error);
-                self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                self.failure.lock().get_or_insert(error);
                 self.job.cancel.cancel();
                 None
             }

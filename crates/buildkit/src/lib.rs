@@ -103,8 +103,3 @@ impl Shared {
 fn unsupported(what: impl std::fmt::Display) -> Error {
     Error::new(ErrorClass::NotImplemented, format!("{what} is not supported by this daemon"))
 }
-
-/// Locks data that a panic can't leave half changed.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

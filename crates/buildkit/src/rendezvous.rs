@@ -1,9 +1,10 @@
 //! Lets the calls of one build find each other. A client makes them side by side, so they arrive in any order.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarm_engine::{Error, Result};
 use tokio::sync::watch;
 
@@ -80,12 +81,12 @@ impl<T: Send + 'static> Handover<T> {
     }
 
     pub(crate) fn has(&self, id: &str) -> bool {
-        self.0.get(id).is_ok_and(|slot| crate::lock(&slot).is_some())
+        self.0.get(id).is_ok_and(|slot| slot.lock().is_some())
     }
 
     pub(crate) async fn take(&self, id: &str) -> Result<T> {
         let slot = self.0.wait(id).await?;
-        crate::lock(&slot).take().ok_or_else(|| self.0.missing(id))
+        slot.lock().take().ok_or_else(|| self.0.missing(id))
     }
 }
 

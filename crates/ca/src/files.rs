@@ -15,7 +15,9 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::chain::is_pair;
 use crate::key_file::KeyFile;
@@ -132,7 +134,7 @@ impl CertificateFiles {
     }
 
     fn secrets(&self) -> MutexGuard<'_, Secrets> {
-        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.secrets.lock()
     }
 
     /// The trusted roots, without a signer. [`CaError::NoLocalRoot`] if this node was never in a swarm.

@@ -1,7 +1,7 @@
 //! Tests the external CA client over real mutual TLS, with a server that implements what nodes need of CFSSL's `sign`.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
@@ -99,7 +100,7 @@ impl Cfssl {
                 "errors": [{ "code": 1, "message": error.to_string() }],
             }),
         };
-        self.seen.lock().unwrap().push(asked);
+        self.seen.lock().push(asked);
         Ok(Response::new(Full::from(answer.to_string())))
     }
 }
@@ -121,14 +122,14 @@ async fn an_external_authority_signs_for_nodes_and_cross_signs() {
     let chain = external.sign(request.csr_pem(), &worker).await.unwrap();
     let node = NodeCertificate::from_pem(&chain, request.key_pem(), &trusted).unwrap();
     assert_eq!(node.identity(), &worker);
-    let hosts = seen.lock().unwrap()[0]["hosts"].clone();
+    let hosts = seen.lock()[0]["hosts"].clone();
     assert_eq!(hosts, json!(["swarm-worker", "w1"]));
     let refused = external.sign(b"rubbish", &worker).await.unwrap_err();
     assert!(matches!(refused, CaError::ExternalRefused(_)), "{refused}");
 
     let cross = external.cross_sign(&next).await.unwrap();
     assert!(String::from_utf8(cross).unwrap().starts_with("-----BEGIN CERTIFICATE-----"));
-    let last = seen.lock().unwrap().last().unwrap().clone();
+    let last = seen.lock().last().unwrap().clone();
     assert_eq!((&last["profile"], &last["subject"]["CN"]), (&json!("CA"), &json!("swarm-ca")));
     // The server signs another root than the requested one.
     let other = RootCa::create().unwrap();

@@ -12,7 +12,7 @@ mod transfer;
 
 use std::cell::LazyCell;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use async_trait::async_trait;
@@ -27,6 +27,7 @@ use bollard_stubs::models::{
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use swarm_engine::image::{self, Digest, ImportOptions, Platform, Reference, RemoveOptions};
 use swarm_engine::registry::{PullRequest, RegistryAuth, RegistryClient, parse_auth, web};
 use swarm_engine::volume::CreateVolume;
@@ -67,8 +68,7 @@ impl EmbeddedEngine {
     /// Takes over the flags that SIGHUP reloads.
     pub(crate) fn reload(&self, flags: &Flags) {
         self.registry.reload(crate::registry_config(flags));
-        *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) =
-            describe::Reloaded::of(flags);
+        *self.reloaded.lock() = describe::Reloaded::of(flags);
     }
 }
 
@@ -120,7 +120,7 @@ fn output_stream(output: Output, end: impl Future<Output = ()> + Send + 'static)
 #[async_trait]
 impl EngineBackend for EmbeddedEngine {
     async fn info(&self) -> EngineResult<SystemInfo> {
-        let reloaded = self.reloaded.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reloaded = self.reloaded.lock().clone();
         let mut info = describe::info(&self.engine, &reloaded.registry)?;
         plugins::add_drivers(&self.engine, &mut info).await;
         let (labels, debug) = (Some(reloaded.labels), Some(reloaded.debug));

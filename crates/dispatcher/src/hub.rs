@@ -1,9 +1,10 @@
 //! The open sessions and their streams: wakes the streams of a node when something changed for it, and ends them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::id::{NodeId, SessionId};
 use tokio::sync::watch;
 
@@ -143,6 +144,6 @@ impl Hub {
 
     // The map is consistent between any two statements that could panic.
     fn sessions(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 }

@@ -1,8 +1,9 @@
 //! One term as leader: runs the core with a clock, follows the store's changes and wakes the affected streams.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::id::{NodeId, SessionId};
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::{Cluster, Node, WeightedPeer, node_status};
@@ -204,7 +205,7 @@ impl Leadership {
 
     // The core's maps are consistent between any two statements that could panic.
     fn core(&self) -> MutexGuard<'_, Core> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Runs the [`Publisher`] with a clock and the store's commits, and wakes the streams that it names.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::id::NodeId;
 use swarm_store::{Store, Tables, Watch};
 use tokio::sync::Notify;
@@ -114,6 +114,6 @@ impl Publishing {
 
     // A panic inside the publisher ends the term, and with it this state.
     fn publisher(&self) -> MutexGuard<'_, Publisher> {
-        self.publisher.lock().unwrap_or_else(PoisonError::into_inner)
+        self.publisher.lock()
     }
 }

@@ -3,10 +3,11 @@
 use std::future::Future;
 use std::io;
 use std::net::UdpSocket;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
 use swarm_ca::Role;
 use swarm_heartbeat::{Listener, SECRET_BYTES};
@@ -172,7 +173,7 @@ impl Dispatcher {
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Arc<Leadership>>> {
-        self.shared.leadership.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.leadership.lock()
     }
 
     fn leadership(&self) -> Result<Arc<Leadership>, SessionError> {

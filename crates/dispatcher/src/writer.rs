@@ -4,9 +4,9 @@
 //! So a single write is never delayed, and under load the duration of a commit determines the batch size. A call is
 //! answered only when its writes are committed, so an acknowledged status is not lost when the leader fails.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_store::Store;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
@@ -94,6 +94,6 @@ impl Writer {
 
     // A panic inside `add` leaves at worst an incomplete batch, and agents report again.
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use simple_dns::RCODE;
 use swarm_network::{netns, nft};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -36,7 +37,7 @@ pub(crate) struct View {
 
 impl View {
     fn decide(&self, query: &[u8], transport: Transport) -> Option<(Decision, Arc<Sandbox>)> {
-        let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
+        let directory = self.directory.read();
         let client = directory.sandbox(&self.id)?;
         // A counter would always give the same order to a client that alternates between two queries.
         let rotation = rand::random::<u16>().into();

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use nix::sys::statfs;
+use parking_lot::Mutex;
 use swarm_network::Bridge;
 
 use crate::apparmor;
@@ -62,7 +63,7 @@ impl Engine {
 
     /// The settings with the changes of [`Engine::reload`].
     pub fn current_config(&self) -> Arc<EngineConfig> {
-        self.inner.reloaded.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.reloaded.lock().clone()
     }
 
     /// Takes over the settings that dockerd reloads: the runtimes and some defaults. After an error nothing has changed.
@@ -75,7 +76,7 @@ impl Engine {
         config.defaults.cgroupns_mode = new.defaults.cgroupns_mode;
         config.defaults.stop_timeout = new.defaults.stop_timeout;
         config.check()?;
-        *self.inner.reloaded.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        *self.inner.reloaded.lock() = Arc::new(config);
         Ok(())
     }
 
@@ -109,7 +110,7 @@ impl Engine {
     }
 
     pub(crate) fn with_registry<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
-        let mut registry = self.inner.containers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.inner.containers.lock();
         work(&mut registry)
     }
 

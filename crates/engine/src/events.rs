@@ -4,12 +4,13 @@
 //! filters.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bollard_stubs::models::{
     EventActor, EventMessage, EventMessageScopeEnum, EventMessageTypeEnum,
 };
 use futures::Stream;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use crate::timestamp;
@@ -63,7 +64,7 @@ impl EventBus {
 
     /// Publishes a complete event.
     pub fn publish_message(&self, message: EventMessage) {
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock();
         if history.len() == HISTORY_MAX {
             history.pop_front();
         }
@@ -85,7 +86,7 @@ impl EventBus {
         until: Option<u64>,
     ) -> impl Stream<Item = EventMessage> + Send + 'static {
         let (past, live) = {
-            let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+            let history = self.history.lock();
             let past: VecDeque<EventMessage> = match since {
                 Some(since) => {
                     history.iter().filter(|e| within(e, since, until)).cloned().collect()

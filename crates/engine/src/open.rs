@@ -1,8 +1,9 @@
 //! Opens the engine: creates its folders, and takes over what a former daemon left.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use swarm_network::Bridge;
 use swarm_overlay::Overlays;
 

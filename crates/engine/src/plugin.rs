@@ -22,8 +22,6 @@ mod sandbox;
 pub(crate) mod settings;
 mod store;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use client::Endpoint;
 pub(crate) use client::Failure;
 pub use config::Kind;
@@ -32,8 +30,3 @@ pub(crate) use logs::log_plugin;
 pub use privileges::Privilege;
 pub use store::Plugins;
 pub(crate) use store::is_installed;
-
-/// Locks a table. A panic can't leave one half changed.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -49,7 +49,9 @@ pub use push::PushRequest;
 pub use search::SearchResult;
 pub use tuning::Transfers;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::image::ImageStore;
 
@@ -68,11 +70,11 @@ impl RegistryClient {
 
     /// Replaces the settings of this client and of its clones.
     pub fn reload(&self, config: RegistryConfig) {
-        *self.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        *self.config.lock() = Arc::new(config);
     }
 
     fn config(&self) -> Arc<RegistryConfig> {
-        self.config.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.config.lock().clone()
     }
 }
 

@@ -3,10 +3,11 @@
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -74,16 +75,16 @@ impl Sender {
 
     fn set_next(&self, invitation: Option<Invitation>) {
         self.pulse.send_replace(Pulse::default());
-        *self.next.lock().unwrap_or_else(PoisonError::into_inner) = Some(invitation);
+        *self.next.lock() = Some(invitation);
         // The thread keeps reading as long as this handle exists.
-        let _ = self.wake.lock().unwrap_or_else(PoisonError::into_inner).write_all(&[0]);
+        let _ = self.wake.lock().write_all(&[0]);
     }
 
     /// Sets the managers' addresses (`ip:port`). They all get heartbeats while the manager that sent the invitation is
     /// silent.
     pub fn know<'a>(&self, managers: impl Iterator<Item = &'a str>) {
         let managers = managers.filter_map(|addr| addr.parse().ok()).collect();
-        *self.others.lock().unwrap_or_else(PoisonError::into_inner) = managers;
+        *self.others.lock() = managers;
     }
 
     /// Stops sending heartbeats: the manager does not support UDP.
@@ -156,7 +157,7 @@ impl Connection {
             // If the network is unreachable now, the next heartbeat may get through.
             let _ = self.socket.send_to(&heartbeat, self.to);
             if self.schedule.is_unanswered() {
-                let others = others.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let others = others.lock().clone();
                 for other in others.into_iter().filter(|other| *other != self.to) {
                     let _ = self.socket.send_to(&heartbeat, other);
                 }
@@ -192,7 +193,7 @@ fn run(
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
-            let instruction = next.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let instruction = next.lock().take();
             if let Some(invitation) = instruction {
                 connection = invitation.and_then(|invitation| Connection::open(node, invitation));
             }

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Invitation;
 use crate::datagram::{DATAGRAM_BYTES, Datagram, Kind, Name, is_signed};
@@ -193,7 +194,7 @@ impl Sessions {
 
     // The maps are consistent between any two statements that could panic.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -225,7 +226,7 @@ mod tests {
         }
 
         fn unregistered(&self, node_id: &str) {
-            self.0.lock().expect("not poisoned").push(node_id.to_owned());
+            self.0.lock().push(node_id.to_owned());
         }
     }
 
@@ -245,7 +246,7 @@ mod tests {
         let now = Instant::now();
         let mut schedule = invited(&new_term(), "s1", now);
         let (follower, next, uninvited) = (Sessions::default(), new_term(), Uninvited::default());
-        let heard = || uninvited.0.lock().expect("not poisoned").len();
+        let heard = || uninvited.0.lock().len();
         let heartbeat = schedule.next_heartbeat(now);
         assert_eq!(follower.take(now, &heartbeat, here(), &uninvited), None, "it does not lead");
         for expect in [1, 1] {

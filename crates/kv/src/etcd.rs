@@ -8,10 +8,10 @@ mod documents;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -166,8 +166,8 @@ impl Etcd {
     }
 
     // A panic while the lock is held loses one lease at most, which is then created again.
-    fn leases(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, i64>> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+    fn leases(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, i64>> {
+        self.leases.lock()
     }
 
     /// Renews the session's lease or creates a new one, and returns it with its TTL.

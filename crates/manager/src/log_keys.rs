@@ -12,9 +12,10 @@
 //! `RaftDEKManager`.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{RwLock, RwLockWriteGuard};
 use swarm_ca::{
     CaError, CertificateFiles, Cipher, Lock, RaftKeys, Role, SEALED_FORM, SecretKey, UnlockKey,
 };
@@ -81,18 +82,18 @@ impl LogSealer {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Ciphers> {
-        self.keys.write().unwrap_or_else(PoisonError::into_inner)
+        self.keys.write()
     }
 }
 
 impl Sealer for LogSealer {
     fn seal(&self, plain: Vec<u8>) -> Vec<u8> {
-        let newest = self.keys.read().unwrap_or_else(PoisonError::into_inner).newest.clone();
+        let newest = self.keys.read().newest.clone();
         newest.seal(&plain)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
-        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys.read();
         if keys.is_plain_read && sealed.first() != Some(&SEALED_FORM) {
             return Ok(sealed.to_vec());
         }

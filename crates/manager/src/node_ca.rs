@@ -11,9 +11,10 @@ mod signer;
 mod tests;
 mod throttle;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use swarm_ca::Role;
 use swarm_dispatcher::standing;
 use swarm_proto::v1::ca_server::Ca;
@@ -51,7 +52,7 @@ impl NodeCaService {
     }
 
     fn check_rate(&self, node_id: &str) -> Result<(), Status> {
-        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttle = self.throttle.lock();
         match throttle.admits(node_id, Instant::now()) {
             true => Ok(()),
             false => Err(Status::resource_exhausted(format!(

@@ -8,11 +8,12 @@
 //! The leader only passes chunks on. The ends, in the crate `tunnel`, interpret them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, future};
+use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, Waiting, authorizer, channel, standing};
 use swarm_proto::id::new_id;
@@ -70,7 +71,7 @@ impl Tunnels {
 
     // Both maps are consistent even after a panic.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 
     /// The ID of the calling node, if it has one of the roles.

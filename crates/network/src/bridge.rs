@@ -15,9 +15,10 @@ mod rules;
 pub(crate) mod state;
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use ipnet::Ipv4Net;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::firewall::{self, Guard};
 use crate::netlink::{Netlink, delete_link_promptly, link_kind};
@@ -149,7 +150,7 @@ impl Bridge {
         blocking(move || {
             let deleted = delete_link_promptly(&attachment.host_interface);
             // The address is free only when neither a rule nor a link leads to it.
-            lock(&inner.allocations).remove(&container_id);
+            inner.allocations.lock().remove(&container_id);
             inner.save();
             withdrawn.and(deleted)
         })
@@ -162,10 +163,10 @@ impl Bridge {
         self.allocations().keep_only(attached);
         let inner = self.inner.clone();
         blocking(move || {
-            let keep = lock(&inner.allocations).host_interfaces();
-            endpoint::remove_others(&mut lock(&inner.netlink), inner.index, &keep)?;
+            let keep = inner.allocations.lock().host_interfaces();
+            endpoint::remove_others(&mut inner.netlink.lock(), inner.index, &keep)?;
             // The previous daemon may have connected them with a different setting.
-            let attachments = lock(&inner.allocations).attachments();
+            let attachments = inner.allocations.lock().attachments();
             attachments.iter().try_for_each(|(_, attachment)| inner.isolate(attachment))?;
             inner.save();
             Ok(())
@@ -247,7 +248,7 @@ impl Bridge {
     }
 
     fn allocations(&self) -> MutexGuard<'_, Allocations> {
-        lock(&self.inner.allocations)
+        self.inner.allocations.lock()
     }
 }
 
@@ -260,13 +261,13 @@ impl Inner {
 
     fn isolate(&self, attachment: &Attachment) -> Result<()> {
         let is_isolated = self.is_isolated(attachment);
-        endpoint::isolate(&mut lock(&self.netlink), &attachment.host_interface, is_isolated)
+        endpoint::isolate(&mut self.netlink.lock(), &attachment.host_interface, is_isolated)
     }
 
     /// Updates the state file. If that fails, the next change tries again: containers still start and stop on a full
     /// disk, and after a restart [`Bridge::restore`] gets the list of connected ones.
     fn save(&self) {
-        if let Err(error) = self.state.save(|| lock(&self.allocations).record(self.subnet)) {
+        if let Err(error) = self.state.save(|| self.allocations.lock().record(self.subnet)) {
             let error: &dyn std::error::Error = &error;
             tracing::warn!(
                 bridge = self.config.name,
@@ -275,11 +276,6 @@ impl Inner {
             );
         }
     }
-}
-
-/// Locks a mutex. A panic under one of these locks leaks an address at worst.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(

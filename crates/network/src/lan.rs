@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use parking_lot::Mutex;
 
 use crate::bridge::state::{Record, StateFile};
-use crate::bridge::{blocking, endpoint, lock};
+use crate::bridge::{blocking, endpoint};
 use crate::ipam::{Address, Ipam, is_point_to_point};
 use crate::netlink::{LanKind, Netlink, NewLink};
 use crate::{
@@ -78,7 +79,7 @@ impl Lan {
 
     /// All endpoints, by container ID.
     pub fn attachments(&self) -> Vec<(String, Attachment)> {
-        lock(&self.0.endpoints).clone().into_iter().collect()
+        self.0.endpoints.lock().clone().into_iter().collect()
     }
 
     /// Connects a container, and ignores its ports. If this fails, it leaves nothing behind.
@@ -99,7 +100,7 @@ impl Lan {
                     .inspect_err(|_| drop(inside.delete_link(&attachment.interface)))
                     .map(|()| mac)
             })??;
-            lock(&lan.0.endpoints).insert(id.clone(), attachment.clone());
+            lan.0.endpoints.lock().insert(id.clone(), attachment.clone());
             lan.save();
             Ok(attachment)
         })
@@ -110,7 +111,7 @@ impl Lan {
     pub async fn detach(&self, container_id: &str) -> Result<()> {
         let id = container_id.to_owned();
         self.change(move |lan, _| {
-            let Some(attachment) = lock(&lan.0.endpoints).remove(&id) else { return Ok(()) };
+            let Some(attachment) = lan.0.endpoints.lock().remove(&id) else { return Ok(()) };
             // A removed namespace keeps its links for a while, and the next container may get the same Ethernet address.
             let delete = || Netlink::open()?.delete_link(&attachment.interface).map(drop);
             let deleted = netns::run_in(lan.0.config.netns_dir.join(id), delete);
@@ -123,7 +124,7 @@ impl Lan {
 
     /// After a restart of the daemon, makes exactly these containers connected.
     pub async fn restore(&self, attached: &[(String, Attachment)]) -> Result<()> {
-        lock(&self.0.endpoints).extend(attached.iter().cloned());
+        self.0.endpoints.lock().extend(attached.iter().cloned());
         let mut result = Ok(());
         for (id, _) in self.attachments() {
             if attached.iter().all(|(kept, _)| *kept != id) {
@@ -151,7 +152,7 @@ impl Lan {
     ) -> Result<T> {
         let lan = self.clone();
         blocking(move || {
-            let _changing = lock(&lan.0.changing);
+            let _changing = lan.0.changing.lock();
             work(&lan, &mut Netlink::open()?)
         })
         .await
@@ -164,7 +165,7 @@ impl Lan {
     }
 
     fn plan(&self, request: &AttachRequest) -> Result<Attachment> {
-        let endpoints = lock(&self.0.endpoints);
+        let endpoints = self.0.endpoints.lock();
         if endpoints.contains_key(&request.container_id) {
             return Err(Error::AlreadyAttached(request.container_id.clone()));
         }

@@ -1,9 +1,10 @@
 //! How this node's agent finds a manager: the one in this process if there is one, otherwise one of the known ones.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent::{Connection, Connector};
 use swarm_ca::{Role, TlsMaterials};
 use swarm_proto::Channel;
@@ -86,7 +87,7 @@ impl Managers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

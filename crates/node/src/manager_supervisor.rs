@@ -9,10 +9,11 @@
 //! Mirrors the manager half of SwarmKit's `node.Node`.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use swarm_base::Backoff;
 use swarm_ca::{CertificateFiles, Role, TlsMaterials};
 use swarm_csi::Plugins;
@@ -21,7 +22,7 @@ use swarm_proto::v1::watch_message::Event;
 use swarm_raft::Seed;
 use swarm_transport::Renewer;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tracing::{info, warn};
 
 use crate::connector::Managers;
@@ -55,15 +56,15 @@ pub(crate) struct ManagerSupervisor {
     listener_of_changes: mpsc::Sender<Event>,
     csi_plugins: Plugins,
     address_change: Notify,
-    running: Mutex<Option<Manager>>,
+    running: tokio::sync::Mutex<Option<Manager>>,
     /// The first manager's Raft ID, used only for the first start. Later starts read it from the log's directory.
     initial_raft_id: AtomicU64,
     /// Whether the next start drops all other managers.
     forced: AtomicBool,
     /// Why the manager is not running although it should be.
-    last_error: StdMutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
     /// The manager's warnings about another swarm with the same ID. None if no manager is running.
-    conflict: StdMutex<Option<watch::Receiver<String>>>,
+    conflict: Mutex<Option<watch::Receiver<String>>>,
 }
 
 /// How a manager starts.
@@ -109,11 +110,11 @@ impl ManagerSupervisor {
             listener_of_changes,
             csi_plugins: Plugins::default(),
             address_change: Notify::new(),
-            running: Mutex::default(),
+            running: tokio::sync::Mutex::default(),
             initial_raft_id,
             forced,
-            last_error: StdMutex::default(),
-            conflict: StdMutex::default(),
+            last_error: Mutex::default(),
+            conflict: Mutex::default(),
         }
     }
 
@@ -129,21 +130,21 @@ impl ManagerSupervisor {
 
     /// Why this node's manager is down, if it failed.
     pub(crate) fn last_error(&self) -> Option<String> {
-        self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_error.lock().clone()
     }
 
     pub(crate) fn set_last_error(&self, last_error: Option<String>) {
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = last_error;
+        *self.last_error.lock() = last_error;
     }
 
     /// A warning about another swarm with the same ID; usually empty.
     pub(crate) fn conflict(&self) -> String {
-        let conflict = self.conflict.lock().unwrap_or_else(PoisonError::into_inner);
+        let conflict = self.conflict.lock();
         conflict.as_ref().map(|warning| warning.borrow().clone()).unwrap_or_default()
     }
 
     fn set_conflict(&self, warning: Option<watch::Receiver<String>>) {
-        *self.conflict.lock().unwrap_or_else(PoisonError::into_inner) = warning;
+        *self.conflict.lock() = warning;
     }
 
     /// The numbers of reachable and unreachable managers. None if this node is not a manager or there is no leader.

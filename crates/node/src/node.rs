@@ -2,15 +2,15 @@
 //!
 //! The modules `init`, `join`, `leave`, `unlock` and `recovery` implement the user's commands.
 
-use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent::Agent;
 use swarm_base::Backoff;
 use swarm_ca::{CaError, CertificateFiles};
 use swarm_manager::View;
 use swarm_proto::Channel;
-use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::address_watch;
@@ -36,8 +36,8 @@ pub(crate) struct Shared {
     pub(crate) config: NodeConfig,
     pub(crate) folder: StateFolder,
     /// Held during a membership change, so that two commands don't change it at once.
-    pub(crate) changing: Mutex<()>,
-    current: StdMutex<Current>,
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    current: Mutex<Current>,
 }
 
 /// The node's current state.
@@ -55,8 +55,12 @@ impl Node {
     /// usable and the status contains the reason.
     pub async fn open(config: NodeConfig) -> Self {
         let folder = StateFolder::new(&config.folder);
-        let shared =
-            Shared { config, folder, changing: Mutex::default(), current: StdMutex::default() };
+        let shared = Shared {
+            config,
+            folder,
+            changing: tokio::sync::Mutex::default(),
+            current: Mutex::default(),
+        };
         let node = Self { shared: Arc::new(shared) };
         match node.shared.folder.load() {
             Ok(None) => {}
@@ -278,7 +282,7 @@ impl Node {
     }
 
     pub(crate) fn current(&self) -> MutexGuard<'_, Current> {
-        self.shared.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.current.lock()
     }
 }
 

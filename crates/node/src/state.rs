@@ -5,8 +5,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use tokio::sync::watch;
@@ -195,7 +195,7 @@ impl Record {
 
     // After a panic a change may be incomplete in memory, but it is not on disk.
     fn saved(&self) -> MutexGuard<'_, SavedMembership> {
-        self.saved.lock().unwrap_or_else(PoisonError::into_inner)
+        self.saved.lock()
     }
 }
 

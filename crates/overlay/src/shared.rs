@@ -1,8 +1,9 @@
 //! The part of the state that the engine reads while it describes containers. Readers never wait for the kernel.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::v1::Network;
 
 use crate::local::Locals;
@@ -42,6 +43,6 @@ impl Shared {
 
     /// The entries are consistent between any two statements that could panic.
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -5,8 +5,9 @@
 //! [`RaftProposer::attach`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use prost::encoding::WireType;
 use swarm_proto::v1::{ClusterSnapshot, RaftMember, Snapshot};
@@ -92,7 +93,7 @@ impl Members {
     }
 
     fn with<R>(&self, work: impl FnOnce(&mut ClusterMembers) -> R) -> R {
-        work(&mut self.content.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.content.lock())
     }
 
     fn change(&self, change: MemberChange) {

@@ -1,9 +1,10 @@
 //! Tests a group of one with a real disk: it leads at once, keeps acknowledged entries, and continues after a restart.
 
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use swarm_raft::{
     Capture, Committed, Leadership, LogError, MachineError, MemberChange, Outgoing, RaftConfig,
     RaftError, RaftNode, StateMachine, Status, Transport,
@@ -27,13 +28,13 @@ struct Gate {
 
 impl Gate {
     fn set(&self, is_closed: bool) {
-        *self.is_closed.lock().expect("not poisoned") = is_closed;
+        *self.is_closed.lock() = is_closed;
         self.changed.notify_all();
     }
 
     fn pass(&self) {
-        let is_closed = self.is_closed.lock().expect("not poisoned");
-        drop(self.changed.wait_while(is_closed, |is_closed| *is_closed).expect("not poisoned"));
+        let mut is_closed = self.is_closed.lock();
+        self.changed.wait_while(&mut is_closed, |is_closed| *is_closed);
     }
 }
 
@@ -47,18 +48,18 @@ struct Numbers {
 
 impl Numbers {
     fn applied(&self) -> Vec<u64> {
-        self.applied.lock().expect("not poisoned").clone()
+        self.applied.lock().clone()
     }
 
     fn note(&self, event: impl ToString) {
-        self.events.lock().expect("not poisoned").push(event.to_string());
+        self.events.lock().push(event.to_string());
     }
 }
 
 impl StateMachine for Numbers {
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
         let number = u64::from_be_bytes(entry.data.try_into()?);
-        self.applied.lock().expect("not poisoned").push(number);
+        self.applied.lock().push(number);
         if let Some(ticket) = entry.ticket {
             assert_eq!(ticket, number);
             self.note(format!("own {ticket}"));
@@ -85,8 +86,7 @@ impl StateMachine for Numbers {
 
     fn restore(&mut self, body: &[u8]) -> Result<(), MachineError> {
         let numbers = body.chunks_exact(8).map(|chunk| Ok(u64::from_be_bytes(chunk.try_into()?)));
-        *self.applied.lock().expect("not poisoned") =
-            numbers.collect::<Result<_, MachineError>>()?;
+        *self.applied.lock() = numbers.collect::<Result<_, MachineError>>()?;
         Ok(())
     }
 }
@@ -145,7 +145,7 @@ async fn submitted_entries_are_applied_in_order_with_their_tickets() {
     propose(&node, 500).await.expect("committed");
     assert_eq!(machine.applied(), (0..=500).collect::<Vec<_>>());
     node.shutdown();
-    let events = machine.events.lock().expect("not poisoned").clone();
+    let events = machine.events.lock().clone();
     assert_eq!(events[0], "1: Added { id: 7, context: [109, 101] }");
     assert_eq!(events[1], "Gained { index: 2 }");
     assert_eq!(events[2..502], (0..500).map(|ticket| format!("own {ticket}")).collect::<Vec<_>>());

@@ -5,8 +5,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use swarm_proto::v1::{Node, Service};
 use swarm_raft::{Members, Outgoing, RaftConfig, RaftNode, RaftProposer, StoreMachine, Transport};
@@ -120,7 +121,7 @@ async fn the_store_commits_through_the_log_and_survives_a_restart() {
 
     let (store, node, _) = start(dir.path());
     serving(&node).await;
-    let before = begun.lock().expect("not poisoned").clone();
+    let before = begun.lock().clone();
     let after = store.view();
     assert_eq!(after.len::<Service>(), 64 * 20);
     assert!(

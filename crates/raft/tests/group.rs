@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarm_raft::{
     Capture, Committed, Leadership, MachineError, MemberChange, Outgoing, RaftConfig, RaftNode,
     StateMachine, Transport,
@@ -19,11 +20,11 @@ struct Network {
 
 impl Network {
     fn put(&self, id: u64, node: &RaftNode) {
-        self.nodes.lock().expect("not poisoned").insert(id, node.clone());
+        self.nodes.lock().insert(id, node.clone());
     }
 
     fn get(&self, id: u64) -> Option<RaftNode> {
-        self.nodes.lock().expect("not poisoned").get(&id).cloned()
+        self.nodes.lock().get(&id).cloned()
     }
 
     /// The transport for this member.
@@ -59,13 +60,13 @@ struct Bytes {
 
 impl Bytes {
     fn applied(&self) -> Vec<u8> {
-        self.applied.lock().expect("not poisoned").clone()
+        self.applied.lock().clone()
     }
 }
 
 impl StateMachine for Bytes {
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
-        self.applied.lock().expect("not poisoned").extend_from_slice(entry.data);
+        self.applied.lock().extend_from_slice(entry.data);
         Ok(())
     }
 
@@ -79,8 +80,8 @@ impl StateMachine for Bytes {
     }
 
     fn restore(&mut self, body: &[u8]) -> Result<(), MachineError> {
-        *self.applied.lock().expect("not poisoned") = body.to_vec();
-        *self.restores.lock().expect("not poisoned") += 1;
+        *self.applied.lock() = body.to_vec();
+        *self.restores.lock() += 1;
         Ok(())
     }
 }
@@ -127,7 +128,7 @@ async fn a_late_member_gets_a_snapshot_while_more_entries_are_committed() {
     }
     until("both have all", || second.applied() == first.applied()).await;
     assert_eq!(first.applied().len(), 300);
-    assert!(*second.restores.lock().expect("not poisoned") >= 1);
+    assert!(*second.restores.lock() >= 1);
     follower.shutdown();
 
     // Its own log contains what it received.

@@ -5,8 +5,9 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use swarm_raft::log::{Compact, DiskLog, LogBatch, Recovered, SnapshotWriter};
 use swarm_raft::sealer::Plain;
@@ -121,7 +122,7 @@ impl Disk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Simulates a manager: the real Raft member and store with a simulated disk and network, and the leader's duties.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use swarm_raft::{
     ManualNode, MemberChange, Members, Outgoing, RaftConfig, RaftError, RaftNode, RaftProposer,
     StateMachine, Status, StoreMachine, Transport,
@@ -75,13 +76,13 @@ struct Outbox(Arc<Mutex<Vec<Outgoing>>>);
 
 impl Transport for Outbox {
     fn send(&self, messages: Vec<Outgoing>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(messages);
+        self.0.lock().extend(messages);
     }
 }
 
 impl Outbox {
     fn take(&self) -> Vec<Outgoing> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

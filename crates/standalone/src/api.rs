@@ -27,11 +27,12 @@ mod route;
 mod volumes;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, Request, StatusCode};
+use parking_lot::Mutex;
 use swarm_http::json::Object;
 use swarm_http::{BodyDrain, body, origin, percent};
 
@@ -106,7 +107,7 @@ impl Manager {
     }
 
     fn note_exec(&self, id: &str, addr: &str) {
-        let mut execs = self.execs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut execs = self.execs.lock();
         if execs.len() >= EXECS_MAX {
             // Forgotten commands can still be found by asking all engines.
             execs.clear();
@@ -116,7 +117,7 @@ impl Manager {
 
     fn exec_engine(&self, id: &str) -> Option<Arc<Engine>> {
         let addr = {
-            let execs = self.execs.lock().unwrap_or_else(PoisonError::into_inner);
+            let execs = self.execs.lock();
             execs.get(id).cloned()?
         };
         self.cluster.engines().into_iter().find(|engine| engine.addr() == addr)

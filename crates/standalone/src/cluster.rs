@@ -18,7 +18,7 @@ mod unregistered;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use crate::discovery::{Absence, Entry};
@@ -27,6 +27,7 @@ use crate::scheduler::Scheduler;
 use choose::Pending;
 use intents::Intents;
 use late_creates::Strays;
+use parking_lot::{Mutex, MutexGuard};
 use saved_engines::Remembered;
 use unregistered::Unnamed;
 
@@ -142,6 +143,6 @@ impl Cluster {
 
     // A panic while the lock is held leaves a stale reservation at worst.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -19,10 +19,11 @@ mod specs;
 mod verbatim;
 mod watch;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use connect::{Unsent, is_to_itself};
@@ -281,6 +282,6 @@ impl Engine {
 
     // A panic under the lock leaves a picture that the next events correct.
     fn lock(&self) -> MutexGuard<'_, Picture> {
-        self.picture.lock().unwrap_or_else(PoisonError::into_inner)
+        self.picture.lock()
     }
 }

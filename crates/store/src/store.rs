@@ -3,10 +3,11 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use swarm_proto::v1::{InternalRaftRequest, StoreSnapshot};
 use tokio::sync::{Notify, oneshot, watch};
@@ -376,10 +377,10 @@ impl Store {
 
     // A panic in a closure leaves the state behind both locks unchanged: it is assigned after everything that can fail.
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.shared.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.writer.lock()
     }
 
     fn pending(&self) -> MutexGuard<'_, VecDeque<Pending>> {
-        self.shared.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.pending.lock()
     }
 }

@@ -1,8 +1,9 @@
 //! The store from its users' point of view: transactions, watches, the feed, and the loss of leadership.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use swarm_proto::v1::{Annotations, Service, ServiceSpec, Task};
 use swarm_store::{
     Change, Error, ImmediateProposer, Kind, Object, Proposal, ProposeError, Proposer, Store,
@@ -171,13 +172,13 @@ struct Recorder(Mutex<Vec<Proposal>>);
 
 impl Recorder {
     fn take(&self) -> Vec<Proposal> {
-        std::mem::take(&mut self.0.lock().expect("no panic holds it"))
+        std::mem::take(&mut self.0.lock())
     }
 }
 
 impl Proposer for Recorder {
     fn propose(&self, proposal: Proposal) -> Result<(), ProposeError> {
-        self.0.lock().expect("no panic holds it").push(proposal);
+        self.0.lock().push(proposal);
         Ok(())
     }
 }

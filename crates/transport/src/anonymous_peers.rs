@@ -9,11 +9,12 @@ use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
 use nix::sys::resource::{Resource, getrlimit};
+use parking_lot::Mutex;
 
 /// The limit per address. A whole site may share one address and start its machines together. Each joining node needs a
 /// connection for a tenth of a second, or for a second or two when a thousand join at once and the managers have to
@@ -57,7 +58,7 @@ impl AnonymousPeers {
     /// Counts a new connection until the returned value is dropped.
     pub(crate) fn admit(&self, address: IpAddr) -> Arc<PeerSlot> {
         let (address, slot) = (counted_address(address), Arc::new(PeerSlot::default()));
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         connections.retain(|(_, known)| known.strong_count() > 0);
         let same_address = connections.iter().filter(|(other, _)| *other == address).count();
         let full_address = if same_address >= self.per_address_max {

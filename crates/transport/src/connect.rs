@@ -7,13 +7,14 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::{CertificateError, ClientConfig};
 use rustls_pki_types::ServerName;
 use swarm_proto::Channel;
@@ -142,7 +143,7 @@ impl Answering {
     }
 
     fn node_id(&self) -> MutexGuard<'_, Option<String>> {
-        self.node_id.lock().unwrap_or_else(PoisonError::into_inner)
+        self.node_id.lock()
     }
 }
 

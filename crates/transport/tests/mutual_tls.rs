@@ -1,9 +1,10 @@
 //! Tests joining, authorization and renewal over real mutual TLS on loopback, with a CA that signs at once.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use swarm_ca::rpc_error_text;
 use swarm_ca::{
     CaError, CertificateFiles, Identity, JoinToken, NodeCertificate, PeerIdentity, Role, RootCa,
@@ -46,7 +47,7 @@ impl NodeCa for Authority {
         let member =
             request.extensions().get::<PeerIdentity>().and_then(|peer| peer.identity.clone());
         let request = request.into_inner();
-        self.tokens_seen.lock().unwrap().push(request.token.clone());
+        self.tokens_seen.lock().push(request.token.clone());
         let identity = match member {
             Some(member) => identity(&member.node_id, Role::Manager, CLUSTER),
             None if self.token.matches(&request.token) => identity("joined", Role::Worker, CLUSTER),
@@ -59,7 +60,7 @@ impl NodeCa for Authority {
         let chain = self.root.sign(&request.csr, &identity, Duration::from_secs(7200)).unwrap();
         let certificate =
             Certificate { csr: request.csr, certificate: chain, ..Default::default() };
-        self.issued.lock().unwrap().push((identity.node_id.clone(), certificate));
+        self.issued.lock().push((identity.node_id.clone(), certificate));
         Ok(Response::new(IssueNodeCertificateResponse {
             node_id: identity.node_id,
             ..Default::default()
@@ -71,14 +72,8 @@ impl NodeCa for Authority {
         request: Request<NodeCertificateStatusRequest>,
     ) -> Result<Response<NodeCertificateStatusResponse>, Status> {
         let id = request.into_inner().node_id;
-        let certificate = self
-            .issued
-            .lock()
-            .unwrap()
-            .iter()
-            .rev()
-            .find(|(n, _)| *n == id)
-            .map(|(_, c)| c.clone());
+        let certificate =
+            self.issued.lock().iter().rev().find(|(n, _)| *n == id).map(|(_, c)| c.clone());
         let status = Some(IssuanceStatus { state: State::Issued as i32, ..Default::default() });
         Ok(Response::new(NodeCertificateStatusResponse { status, certificate }))
     }
@@ -174,7 +169,7 @@ async fn no_token_is_sent_to_a_server_with_a_wrong_root() {
         connect(&addr.to_string(), Credentials::Joining(RootCa::create().unwrap())).unwrap();
     let request = CertificateRequest { token: foreign.to_string(), availability: 0 };
     request_certificate(channel, &authority.root, &request).await.map(|_| ()).unwrap_err();
-    assert!(authority.tokens_seen.lock().unwrap().is_empty());
+    assert!(authority.tokens_seen.lock().is_empty());
 }
 
 #[tokio::test]

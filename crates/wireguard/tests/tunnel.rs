@@ -9,12 +9,13 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use swarm_testkit::{require, require_root};
@@ -122,7 +123,7 @@ fn relay(listen: &str, port: u16, wire: &Wire) -> SocketAddr {
     std::thread::spawn(move || {
         let mut buffer = [0; 2000];
         while let Ok(length) = socket.recv(&mut buffer) {
-            wire.lock().expect("lock").push(buffer[..length].to_vec());
+            wire.lock().push(buffer[..length].to_vec());
             let _ = socket.send_to(&buffer[..length], (address.ip(), port));
         }
     });
@@ -130,7 +131,7 @@ fn relay(listen: &str, port: u16, wire: &Wire) -> SocketAddr {
 }
 
 fn handshakes(wire: &Wire) -> usize {
-    wire.lock().expect("lock").iter().filter(|datagram| datagram[0] == 1).count()
+    wire.lock().iter().filter(|datagram| datagram[0] == 1).count()
 }
 
 fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
@@ -170,7 +171,7 @@ async fn scenario() {
     b.config.peers = vec![a.at(relay("127.0.0.1:0", a.config.port, &wire))];
     a.configure().await;
     b.configure().await;
-    assert!(wire.lock().expect("lock").is_empty(), "handshakes are lazy");
+    assert!(wire.lock().is_empty(), "handshakes are lazy");
     assert!(a.reaches(&b, PATIENCE) && b.reaches(&a, PATIENCE), "the first packet arrives");
 
     a_new_daemon_takes_over(&mut a, &b, &wire).await;
@@ -178,7 +179,7 @@ async fn scenario() {
     another_source_gets_nothing(&mut a, &b).await;
     a_killed_process_is_replaced(&a, &b);
     another_key_gets_nothing(&mut a, &b).await;
-    for datagram in wire.lock().expect("lock").iter() {
+    for datagram in wire.lock().iter() {
         assert!(!datagram.windows(8).any(|part| part == &PLAINTEXT[..8]));
     }
     for host in [Ipv4Addr::LOCALHOST.into(), std::net::IpAddr::from(Ipv6Addr::LOCALHOST)] {

@@ -1,11 +1,12 @@
 //! Clients that write while managers fail, to check that every acknowledged write is kept.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use swarm_testkit::{Cluster, Engine, wait_until};
 
 use swarm_e2e::{PATIENCE, services, try_request};
@@ -54,7 +55,7 @@ impl Load {
     #[track_caller]
     pub(crate) fn await_write_after(&self, event: Instant) {
         wait_until(PATIENCE, "a write to be accepted", || {
-            (*self.newest.lock().expect("no client panicked") > event).then_some(())
+            (*self.newest.lock() > event).then_some(())
         });
     }
 
@@ -85,7 +86,7 @@ fn write(
         let name = format!("{prefix}-{number}");
         let started = Instant::now();
         if create(&sockets[(client + number) % sockets.len()], &name) == Some(201) {
-            let mut newest = newest.lock().expect("no client panicked");
+            let mut newest = newest.lock();
             *newest = started.max(*newest);
             written.acknowledged.push(Write { name, started, accepted: Instant::now() });
         }

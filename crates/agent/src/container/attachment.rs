@@ -4,12 +4,13 @@
 //! as long as the container uses the address. Mirrors moby's `daemon/cluster/executor/container/attachment.go`.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard_stubs::models::NetworkCreateRequest;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use swarm_engine::network::{Lease, LeaseRequest, Lessor};
 use swarm_engine::{Engine, Error, ErrorClass};
 use swarm_proto::Channel;
@@ -51,7 +52,7 @@ pub(super) struct Attachments {
 
 impl Lessor for Attachments {
     fn own_network(&self, network_id: &str) -> Option<NetworkCreateRequest> {
-        self.own_networks.lock().unwrap_or_else(PoisonError::into_inner).get(network_id).cloned()
+        self.own_networks.lock().get(network_id).cloned()
     }
 
     fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, swarm_engine::Result<Lease>> {
@@ -188,7 +189,7 @@ impl AttachmentController {
         let mut lease = networks::leases(task).next();
         // Such an attachment only brings the network's settings, and ends with the container's start.
         for (network_id, request) in networks::required(task) {
-            let mut known = attachments.own_networks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = attachments.own_networks.lock();
             known.insert(network_id.clone(), request);
             lease = Some(Lease { network_id, address: std::net::Ipv4Addr::UNSPECIFIED });
         }
@@ -206,7 +207,7 @@ impl AttachmentController {
                 self.attachments.set(&self.task_id, None);
                 return None;
             };
-            let mut known = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.names.lock();
             Some(std::mem::replace(&mut *known, names) != *known)
         };
         self.engine.with_lease(&self.container_id, self.lease.as_ref()?, decide).await
@@ -264,7 +265,7 @@ impl Controller for AttachmentController {
     }
 
     async fn dns_names(&self) -> Vec<String> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.names.lock().clone()
     }
 
     async fn logs(&self, _: LogSubscriptionOptions, _: LogSink) -> Result<(), ControllerError> {

@@ -1,8 +1,8 @@
 //! The volume and log plugins in the node's description, by which managers place tasks.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarm_engine::Engine;
 use swarm_proto::v1::PluginDescription;
 
@@ -17,13 +17,13 @@ impl DescribedPlugins {
     /// The plugins for a new description.
     pub(super) async fn describe(&self, engine: &Engine) -> Vec<PluginDescription> {
         let plugins = current(engine).await;
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&plugins);
+        self.0.lock().clone_from(&plugins);
         plugins
     }
 
     /// Returns when the engine has other plugins.
     pub(super) async fn changed(&self, engine: &Engine) {
-        let described = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let described = self.0.lock().clone();
         let mut changes = engine.plugins().changes();
         while current(engine).await == described {
             let _ = tokio::time::timeout(SCAN_INTERVAL, changes.changed()).await;

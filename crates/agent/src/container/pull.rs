@@ -4,10 +4,11 @@
 //! Concurrent tasks with the same image share one pull and its result.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 use swarm_engine::Error;
 use swarm_engine::image::Reference;
 use swarm_engine::registry::{PullRequest, RegistryClient, parse_auth};
@@ -69,7 +70,7 @@ impl Running {
     /// Returns the running pull for the same image and credentials, or starts this one.
     fn join(&self, reference: &str, auth: &str, pull: Pull) -> Shared<Pull> {
         // The map is consistent even after a panic.
-        let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.0.lock();
         running.retain(|_, pull| pull.upgrade().is_some());
         let key = (reference.to_owned(), auth.to_owned());
         if let Some(pull) = running.get(&key).and_then(WeakShared::upgrade) {

@@ -2,9 +2,9 @@
 
 mod http;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_engine::Engine;
 use swarm_proto::v1::Task;
 use swarm_task_labels::Readiness;
@@ -62,7 +62,7 @@ impl Monitor {
 
     // The state is consistent even after a panic.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

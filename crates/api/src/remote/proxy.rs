@@ -1,7 +1,7 @@
 //! The manager's side of a tunnel: passes one request to the node of a task, and its response back.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -9,6 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::{HeaderName, StatusCode, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value};
 use swarm_proto::tunnels::Chunk;
 use swarm_proto::tunnels::tunnels_client::TunnelsClient;
@@ -63,7 +64,7 @@ impl LostExecs {
     }
 
     fn ids(&self) -> MutexGuard<'_, VecDeque<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

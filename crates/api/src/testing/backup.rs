@@ -57,7 +57,7 @@ async fn forced_new_cluster_refuses_settings() {
         let body = format!(r#"{{"ForceNewCluster":true{settings}}}"#);
         let (found, text) = api.post("/swarm/init", &body).await;
         assert_eq!(found, status, "{settings}: {text}");
-        let init = api.cluster.inits.lock().expect("lock").pop();
+        let init = api.cluster.inits.lock().pop();
         assert_eq!(init.is_some_and(|init| init.force_new_cluster), status == 200);
     }
 }

@@ -178,8 +178,8 @@ async fn refuses_requests_outside_a_swarm() {
         let got = json["message"].as_str().unwrap_or_default();
         assert!(got.contains(message), "{method} {uri}: {got}");
     }
-    assert!(api.cluster.inits.lock().expect("lock").is_empty());
-    assert!(api.cluster.joins.lock().expect("lock").is_empty());
+    assert!(api.cluster.inits.lock().is_empty());
+    assert!(api.cluster.joins.lock().is_empty());
 }
 
 #[tokio::test]

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full};
+use parking_lot::Mutex;
 use prost::Message;
 use swarm_proto::Channel;
 use swarm_proto::channel::local;
@@ -36,13 +37,13 @@ impl FakeControl {
     }
 
     pub(crate) fn fails_once(self, method: &'static str, status: Status) -> Self {
-        self.failures.lock().expect("lock").insert(method, status);
+        self.failures.lock().insert(method, status);
         self
     }
 
     /// The last request to a method.
     pub(crate) fn last_request<T: Message + Default>(&self, method: &str) -> T {
-        let requests = self.requests.lock().expect("lock");
+        let requests = self.requests.lock();
         let (_, bytes) = requests.iter().rev().find(|(m, _)| m == method).expect("a request");
         T::decode(bytes.clone()).expect("request")
     }
@@ -59,8 +60,8 @@ impl FakeControl {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
         let framed = request.into_body().collect().await.expect("body").to_bytes();
         let answer = self.answers.get(method.as_str()).cloned();
-        self.requests.lock().expect("lock").push((method.clone(), framed.slice(5..)));
-        if let Some(failure) = self.failures.lock().expect("lock").remove(method.as_str()) {
+        self.requests.lock().push((method.clone(), framed.slice(5..)));
+        if let Some(failure) = self.failures.lock().remove(method.as_str()) {
             return failure.into_http();
         }
         match answer {

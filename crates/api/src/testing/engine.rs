@@ -1,7 +1,5 @@
 //! A fake engine with one container, one image, one volume and the predefined networks.
 
-use std::sync::Mutex;
-
 use async_trait::async_trait;
 use bollard_stubs::models::{
     ContainerConfig, ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse,
@@ -16,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 
@@ -34,11 +33,11 @@ pub(crate) struct FakeEngine {
 
 impl FakeEngine {
     fn called(&self, call: String) {
-        self.calls.lock().expect("lock").push(call);
+        self.calls.lock().push(call);
     }
 
     pub(crate) fn last_call(&self) -> String {
-        self.calls.lock().expect("lock").last().cloned().unwrap_or_default()
+        self.calls.lock().last().cloned().unwrap_or_default()
     }
 
     fn container(id: &str) -> EngineResult<()> {

@@ -485,7 +485,7 @@ async fn initialises_and_updates_the_swarm() {
     let body = r#"{"ListenAddr":"0.0.0.0:2377","AdvertiseAddr":"10.0.0.1","Availability":"drain",
         "Spec":{"Orchestration":{"TaskHistoryRetentionLimit":2},"Dispatcher":{"HeartbeatPeriod":1000000000}}}"#;
     check(&api, Method::POST, "/swarm/init", body, expect![[r#"200 "node1""#]]).await;
-    let init = api.cluster.inits.lock().expect("lock").pop().expect("a request");
+    let init = api.cluster.inits.lock().pop().expect("a request");
     assert_eq!(init.availability, v1::node_spec::Availability::Drain);
     assert_eq!(init.spec.orchestration.map(|o| o.task_history_retention_limit), Some(2));
     assert_eq!(init.spec.raft.map(|raft| raft.snapshot_interval), Some(10_000));

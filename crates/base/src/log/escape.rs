@@ -88,7 +88,9 @@ impl VisitFmt for FieldsVisitor<'_> {
 #[cfg(test)]
 mod tests {
     use std::io;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -97,7 +99,7 @@ mod tests {
 
     impl io::Write for Lines {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("nobody panicked").write(bytes)
+            self.0.lock().write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -123,7 +125,7 @@ mod tests {
                 let _entered = span.enter();
                 tracing::info!(image = %hostile, quoted = hostile, "no such image: {hostile}");
             });
-            let written = lines.0.lock().expect("nobody panicked").clone();
+            let written = lines.0.lock().clone();
             let line = String::from_utf8(written).expect("text");
             assert_eq!(line.matches('\n').count(), 1, "{line:?}");
             assert!(line.contains(&format!("no such image: {shown}")), "{line:?}");

@@ -1,7 +1,5 @@
 //! Turns snapshots into layers of the image store. Their files move there, so they are on the disk only once.
 
-use std::sync::PoisonError;
-
 use swarm_engine::Result;
 use swarm_engine::build::{Assembly, io_error};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +18,7 @@ impl Cache {
         if layers.peek().is_none() {
             return Ok(assembly);
         }
-        let _exporting = self.0.exporting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _exporting = self.0.exporting.lock();
         for snapshot in layers {
             if push_stored(&mut assembly, snapshot) {
                 continue;
@@ -35,7 +33,7 @@ impl Cache {
             }
         }
         assembly.flush()?;
-        let _moving = self.0.moving.write().unwrap_or_else(PoisonError::into_inner);
+        let _moving = self.0.moving.write();
         assembly.store_layers()?;
         Ok(assembly)
     }

@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::MutexGuard;
 use swarm_engine::Result;
 use swarm_engine::build::remove_tree;
 use swarm_engine::image::Digest;
@@ -177,6 +177,6 @@ impl Cache {
     }
 
     pub(super) fn maintaining(&self) -> MutexGuard<'_, ()> {
-        self.0.maintaining.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.maintaining.lock()
     }
 }

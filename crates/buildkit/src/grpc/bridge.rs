@@ -14,7 +14,7 @@ use super::error::{from_proto, refusal};
 use super::fetched::Fetched;
 use super::job::POLICY;
 use super::worker;
-use crate::{Shared, lock, unsupported};
+use crate::{Shared, unsupported};
 
 const BRIDGE_CAPABILITIES: [&str; 13] = [
     "readfile",
@@ -79,13 +79,13 @@ pub(super) async fn solve(
             let source = Source::of(&request.definition.unwrap_or_default()).map_err(refusal)?;
             let caller = job.caller(shared).await.map_err(refusal)?;
             let fetched = Fetched::get(shared, source, caller, &job.progress).await;
-            lock(&job.fetched).insert(id.clone(), fetched.map_err(refusal)?);
+            job.fetched.lock().insert(id.clone(), fetched.map_err(refusal)?);
             return Ok(HashMap::new());
         }
         let (options, inputs) = (&request.frontend_opt, &request.frontend_inputs);
         let built = job.build(shared, &request.frontend, options, inputs).await?;
         let config = serde_json::to_vec(built.config()).unwrap_or_default();
-        lock(&job.results).push(shared.results.add(&id, built).map_err(refusal)?);
+        job.results.lock().push(shared.results.add(&id, built).map_err(refusal)?);
         Ok::<_, Status>(HashMap::from([("containerimage.config".to_owned(), config)]))
     };
     let done = shared.until_stopped(job.ended.run_until_cancelled(work)).await.map_err(refusal)?;
@@ -133,6 +133,6 @@ pub(super) async fn read(
 
 fn fetched(shared: &Shared, job: &str, id: &str) -> Result<Fetched, Status> {
     let job = shared.jobs.get(job).map_err(refusal)?;
-    let found = lock(&job.fetched).get(id).cloned();
+    let found = job.fetched.lock().get(id).cloned();
     found.ok_or_else(|| refusal(unsupported("reading the files of a result")))
 }

@@ -2,7 +2,7 @@
 //! logs and arguments.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bollard_buildkit_proto::google::rpc;
@@ -12,6 +12,7 @@ use bollard_buildkit_proto::moby::buildkit::v1::{
 };
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use swarm_syntax::digest::Digest;
 use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
@@ -20,7 +21,6 @@ use tonic::{Code, Status};
 use super::trace::{self, Trace};
 use super::{Answers, listed};
 use crate::export::Response;
-use crate::lock;
 use crate::status::timestamp;
 
 /// As many as the plugin lists.
@@ -69,10 +69,10 @@ impl History {
             ..BuildHistoryRecord::default()
         }));
         if !request.internal {
-            let mut records = lock(&self.records);
+            let mut records = self.records.lock();
             records.truncate(RECORDS_MAX - 1);
             records.push_front(record.clone());
-            self.publish(&lock(&record));
+            self.publish(&record.lock());
         }
         let tracer = (!request.internal).then(|| {
             let traces = self.traces.clone();
@@ -82,7 +82,7 @@ impl History {
     }
 
     pub(super) fn trace(&self, digest: &str) -> Option<Bytes> {
-        let traces = lock(&self.traces);
+        let traces = self.traces.lock();
         traces.iter().find(|(own, _)| own.as_str() == digest).map(|(_, trace)| trace.clone())
     }
 
@@ -94,7 +94,7 @@ impl History {
         });
         let later =
             stream::iter(later).flatten().filter_map(|event| std::future::ready(event.ok()));
-        let mut known: Vec<_> = lock(&self.records).iter().map(|it| event(&lock(it))).collect();
+        let mut known: Vec<_> = self.records.lock().iter().map(|it| event(&it.lock())).collect();
         known.retain(|it| !request.active_only || it.r#type() == BuildHistoryEventType::Started);
         let is_wanted = move |event: &Result<BuildHistoryEvent, Status>| {
             let record = event.as_ref().ok().and_then(|event| event.record.as_ref());
@@ -105,15 +105,17 @@ impl History {
     }
 
     pub(super) fn has_ended(&self, id: &str) -> bool {
-        let records = lock(&self.records);
-        records.iter().map(|it| lock(it)).any(|it| it.r#ref == id && it.completed_at.is_some())
+        let records = self.records.lock();
+        records.iter().map(|it| it.lock()).any(|it| it.r#ref == id && it.completed_at.is_some())
     }
 
     pub(super) fn update(&self, request: UpdateBuildHistoryRequest) -> Result<(), Status> {
         if request.pinned {
             return Err(super::refusal(crate::unsupported("pinning a build record")));
         }
-        lock(&self.records).retain(|record| !request.delete || lock(record).r#ref != request.r#ref);
+        self.records
+            .lock()
+            .retain(|record| !request.delete || record.lock().r#ref != request.r#ref);
         Ok(())
     }
 
@@ -130,7 +132,7 @@ impl Running<'_> {
         let record = self.record.clone();
         let tracer = self.tracer.clone();
         move |message| {
-            let mut record = lock(&record);
+            let mut record = record.lock();
             record.num_warnings += message.warnings.len() as i32;
             for vertex in &message.vertexes {
                 let has_ended = vertex.completed.is_some();
@@ -138,14 +140,14 @@ impl Running<'_> {
                 record.num_completed_steps += i32::from(has_ended && vertex.error.is_empty());
                 record.num_cached_steps += i32::from(vertex.cached);
                 if let Some(tracer) = &tracer {
-                    lock(&tracer.trace).add(vertex);
+                    tracer.trace.lock().add(vertex);
                 }
             }
         }
     }
 
     pub(super) fn end(self, outcome: &Result<Response, Status>) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         record.completed_at = Some(timestamp(SystemTime::now()));
         match outcome {
             Ok(response) => record.exporter_response.clone_from(response),
@@ -156,7 +158,7 @@ impl Running<'_> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         if record.completed_at.is_none() {
             record.completed_at = Some(timestamp(SystemTime::now()));
             record.error = Some(error(Code::Cancelled, "context canceled"));
@@ -169,9 +171,9 @@ impl Drop for Running<'_> {
 
 impl Drop for Tracer {
     fn drop(&mut self) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         let (Some(started), Some(ended)) = (record.created_at, record.completed_at) else { return };
-        let blob = lock(&self.trace).encode(started, ended, record.error.is_some());
+        let blob = self.trace.lock().encode(started, ended, record.error.is_some());
         let digest = Digest::of(&blob);
         record.trace = Some(Descriptor {
             media_type: trace::MEDIA_TYPE.to_owned(),
@@ -179,7 +181,7 @@ impl Drop for Tracer {
             size: blob.len() as i64,
             ..Descriptor::default()
         });
-        let mut traces = lock(&self.traces);
+        let mut traces = self.traces.lock();
         traces.truncate(RECORDS_MAX - 1);
         traces.push_front((digest, blob));
     }

@@ -1,11 +1,12 @@
 //! `Control.Solve`: a job, from its start to the export of its result.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bollard_buildkit_proto::moby::buildkit::v1::{SolveRequest, SolveResponse};
 use bollard_buildkit_proto::pb::Definition;
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use swarm_builder::{Built, CacheOptions, Context, Entitlement, Outcome, Progress};
 use swarm_engine::{Error, Result};
 use tokio::sync::mpsc;

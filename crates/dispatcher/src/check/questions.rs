@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::endpoints::{Frame, ReportRequest};
 use swarm_proto::id::NodeId;
 use swarm_proto::report::{DIFFERENCES_MAX, bounded};
@@ -105,6 +105,6 @@ impl Questions {
 
     // The map is consistent between any two statements that could panic.
     fn open(&self) -> MutexGuard<'_, BTreeMap<NodeId, Question>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }

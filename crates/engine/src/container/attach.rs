@@ -6,7 +6,6 @@
 use std::io;
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::path::Path;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -140,7 +139,7 @@ impl Output {
 impl Container {
     /// Registers a client for the container's next start; `None` if the container runs.
     fn wait_for_start(&self, options: AttachOptions) -> Option<oneshot::Receiver<UnixStream>> {
-        let mut attachers = self.attachers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attachers = self.attachers.lock();
         // Check under the lock: the container counts as running before the last attachers are taken.
         if self.read(Record::is_running) {
             return None;
@@ -152,7 +151,7 @@ impl Container {
 
     /// Takes the clients that wait for the start and are still connected.
     pub(crate) fn take_attachers(&self) -> Vec<Attacher> {
-        let mut attachers = self.attachers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attachers = self.attachers.lock();
         let mut taken = std::mem::take(&mut *attachers);
         taken.retain(|attacher| !attacher.connection.is_closed());
         taken

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard_stubs::models::{ExecConfig, ExecInspectResponse, ProcessConfig};
@@ -287,7 +287,7 @@ impl Engine {
     }
 
     fn with_execs<T>(&self, work: impl FnOnce(&mut HashMap<String, Arc<Exec>>) -> T) -> T {
-        work(&mut self.inner.execs.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.inner.execs.lock())
     }
 }
 

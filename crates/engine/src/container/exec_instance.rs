@@ -1,10 +1,11 @@
 //! An exec in memory: its request, its state and the connection to its shim.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bollard_stubs::models::ExecConfig;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::id::ContainerId;
@@ -38,11 +39,11 @@ impl Exec {
     }
 
     pub(super) fn shim(&self) -> Option<ShimClient> {
-        self.shim.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shim.lock().clone()
     }
 
     pub(super) fn set_shim(&self, shim: Option<ShimClient>) {
-        *self.shim.lock().unwrap_or_else(PoisonError::into_inner) = shim;
+        *self.shim.lock() = shim;
     }
 
     pub(super) fn end(&self, exit_code: i32) {

@@ -5,10 +5,11 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bollard_stubs::models::EventMessageTypeEnum;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
@@ -177,19 +178,19 @@ impl Container {
     }
 
     pub(crate) fn shim(&self) -> Option<ShimClient> {
-        self.shim.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shim.lock().clone()
     }
 
     pub(crate) fn set_shim(&self, shim: Option<ShimClient>) {
-        *self.shim.lock().unwrap_or_else(PoisonError::into_inner) = shim;
+        *self.shim.lock() = shim;
     }
 
     pub(crate) fn last_delay(&self) -> Duration {
-        *self.last_delay.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last_delay.lock()
     }
 
     pub(crate) fn set_last_delay(&self, delay: Duration) {
-        *self.last_delay.lock().unwrap_or_else(PoisonError::into_inner) = delay;
+        *self.last_delay.lock() = delay;
     }
 
     /// The log file.
@@ -222,11 +223,11 @@ impl Container {
     }
 
     fn lock_list_entry(&self) -> MutexGuard<'_, Weak<Entry>> {
-        self.list_entry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list_entry.lock()
     }
 
     fn lock_record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::config::Image;
 use super::digest::{Digest, is_lower_hex};
@@ -20,6 +20,7 @@ use crate::error::{Error, Result, io};
 use crate::events::{EventBus, Listener};
 use crate::timestamp;
 use bollard_stubs::models::{EventMessageTypeEnum, ImageConfig};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The images of one engine; clones share it.
 #[derive(Clone)]
@@ -175,7 +176,7 @@ impl ImageStore {
 
     /// Locks the state. A panic can't leave a change half-done, since the index is replaced as a whole.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.state.lock()
     }
 
     /// Changes the index, on disk first, then in memory. A failed write changes nothing.

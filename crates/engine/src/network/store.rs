@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_base::file::{self, Durability};
 use swarm_network::{AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, Lan};
 
@@ -260,7 +261,7 @@ impl NetworkStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Network>>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_name.lock()
     }
 }
 

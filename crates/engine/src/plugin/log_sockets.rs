@@ -13,7 +13,6 @@ use futures::future::join_all;
 
 use super::client::{Endpoint, Failure};
 use super::config::Kind;
-use super::lock;
 use super::logs::{announce, log_plugin};
 use crate::container::Record;
 use crate::engine::Engine;
@@ -31,7 +30,7 @@ impl Engine {
                 let records = engine.socket_loggers();
                 join_all(records.iter().map(|record| engine.tell_new_socket(record))).await;
                 // A container that is starting has its pipe, but does not run yet.
-                let is_idle = records.is_empty() && lock(&engine.plugins().log_pipes).is_empty();
+                let is_idle = records.is_empty() && engine.plugins().log_pipes.lock().is_empty();
                 drop((engine, records));
                 match is_idle {
                     true => started.notified().await,

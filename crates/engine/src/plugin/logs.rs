@@ -15,7 +15,7 @@ use serde_json::json;
 use super::client::{Endpoint, Failure};
 use super::config::Kind;
 use super::store::Plugins;
-use super::{lock, log_sockets, sandbox};
+use super::{log_sockets, sandbox};
 use crate::container::Record;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorClass, Result, io};
@@ -53,7 +53,7 @@ impl Engine {
         };
         // Without a writer, the plugin would wait for one before it answers, or see the end at once.
         let pipe = create().map_err(io(path.display()))?;
-        lock(&self.plugins().log_pipes).insert(record.id.clone(), pipe);
+        self.plugins().log_pipes.lock().insert(record.id.clone(), pipe);
         log_sockets::remember(&plugin, &path);
         self.plugins().log_started.notify_one();
         let failed = |why| Error::system(format!("{OPEN_FAILED}: error creating logger: {why}"));
@@ -63,7 +63,7 @@ impl Engine {
     /// Tells the plugin that a run has ended.
     pub(crate) async fn stop_logging(&self, record: &Record) {
         let Some(driver) = log_plugin(&record.host) else { return };
-        let held = lock(&self.plugins().log_pipes).remove(&record.id);
+        let held = self.plugins().log_pipes.lock().remove(&record.id);
         let path = self.plugins().log_pipe(record);
         log_sockets::forget(&path);
         let Some(pipe) = held.or_else(|| open_pipe(&path).ok()) else { return };

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::plugin::lock;
 use futures::future::join_all;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -88,7 +87,7 @@ impl Plugins {
     /// The plugins with a socket or a spec file that have answered.
     async fn others(&self) -> Vec<(Endpoint, Vec<Kind>)> {
         let names = discovery::names(&self.plugin_dir);
-        lock(&self.activations).retain(|name, _| names.contains(name));
+        self.activations.lock().retain(|name, _| names.contains(name));
         let activations = names.iter().map(|name| async move {
             let file = discovery::find(&self.plugin_dir, name).ok()??;
             self.activate(name, file, LIST_ACTIVATION_MAX).await.ok()
@@ -111,7 +110,7 @@ impl Plugins {
         let (name, address) = (name.to_owned(), file.address.clone());
         let endpoint =
             Endpoint { name, address, socket_root: None, folders: Vec::new(), call_max: CALL_MAX };
-        if let Some(known) = lock(&self.activations).get(&endpoint.name)
+        if let Some(known) = self.activations.lock().get(&endpoint.name)
             && known.file == file
         {
             return Ok((endpoint, known.kinds.clone()));
@@ -131,7 +130,7 @@ impl Plugins {
         }
         let kinds: Vec<Kind> = manifest.implements.iter().filter_map(|i| Kind::of(i)).collect();
         let activation = Activation { file, kinds: kinds.clone() };
-        lock(&self.activations).insert(endpoint.name.clone(), activation);
+        self.activations.lock().insert(endpoint.name.clone(), activation);
         self.changes.send_replace(());
         Ok((endpoint, kinds))
     }

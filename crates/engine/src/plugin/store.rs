@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use crate::plugin::lock;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -107,7 +107,7 @@ impl Plugins {
                 Ok(record) => {
                     let plugin = plugins.plugin(id, record);
                     plugin.remove_other_content();
-                    lock(&plugins.managed).insert(plugin.name.clone(), plugin);
+                    plugins.managed.lock().insert(plugin.name.clone(), plugin);
                 }
                 Err(error) => tracing::error!(%error, "ignoring a damaged plugin"),
             }
@@ -120,12 +120,12 @@ impl Plugins {
     }
 
     pub(super) fn all(&self) -> Vec<Arc<Managed>> {
-        lock(&self.managed).values().cloned().collect()
+        self.managed.lock().values().cloned().collect()
     }
 
     /// The plugin with this name or ID, or with the only ID that starts like this.
     pub(super) fn resolve(&self, reference: &str) -> Result<Arc<Managed>> {
-        let managed = lock(&self.managed);
+        let managed = self.managed.lock();
         let name = Reference::parse(reference).map(|name| name.or_latest().familiar());
         if let Some(plugin) = name.ok().and_then(|name| managed.get(&name)) {
             return Ok(plugin.clone());
@@ -140,7 +140,7 @@ impl Plugins {
     }
 
     pub(super) fn check_free(&self, name: &str) -> Result<()> {
-        if lock(&self.managed).contains_key(name) { Err(taken(name)) } else { Ok(()) }
+        if self.managed.lock().contains_key(name) { Err(taken(name)) } else { Ok(()) }
     }
 
     /// Adds a plugin whose content is in `scratch`, which becomes its folder.
@@ -151,7 +151,7 @@ impl Plugins {
         // The slow part of making it durable happens outside the lock.
         let folder = fs::File::open(scratch).map_err(failed())?;
         nix::unistd::syncfs(folder).map_err(|error| failed()(error.into()))?;
-        let mut managed = lock(&self.managed);
+        let mut managed = self.managed.lock();
         if managed.contains_key(&plugin.name) {
             return Err(taken(&plugin.name));
         }
@@ -165,7 +165,7 @@ impl Plugins {
     /// Removes a plugin that neither runs nor has mounts.
     pub(super) fn remove(&self, plugin: &Managed) -> Result<()> {
         durable::remove_folder(&self.scratch(), &plugin.folder).map_err(io("remove plugin"))?;
-        lock(&self.managed).remove(&plugin.name);
+        self.managed.lock().remove(&plugin.name);
         let _ = remove_tree(&plugin.exec_folder);
         Ok(())
     }
@@ -185,11 +185,11 @@ impl Plugins {
 
 impl Managed {
     pub(super) fn record(&self) -> Record {
-        lock(&self.record).clone()
+        self.record.lock().clone()
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&Record) -> T) -> T {
-        read(&lock(&self.record))
+        read(&self.record.lock())
     }
 
     /// Changes the record on disk, then in memory. The caller holds the operation lock.
@@ -197,7 +197,7 @@ impl Managed {
         let mut record = self.record();
         change(&mut record);
         record.save(&self.folder)?;
-        *lock(&self.record) = record;
+        *self.record.lock() = record;
         Ok(())
     }
 

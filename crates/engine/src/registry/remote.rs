@@ -5,10 +5,11 @@
 //! that it names, for example for uploads, get no credentials; another registry gets an anonymous token.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{ACCEPT, HeaderValue};
 use reqwest::{Client, Method, Request, RequestBuilder, Response, StatusCode, Url};
 
@@ -255,7 +256,7 @@ impl Remote {
     }
 
     fn access(&self) -> MutexGuard<'_, Access> {
-        self.access.lock().unwrap_or_else(PoisonError::into_inner)
+        self.access.lock()
     }
 }
 

@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use nix::errno::Errno;
 use oci_spec::runtime::{LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSyscall};
+use parking_lot::Mutex;
 
 use super::profile::{NATIVE, default_profile};
 use super::program::{self, INSTRUCTIONS_MAX, Instruction};
@@ -42,14 +43,14 @@ pub(crate) fn compile(profile: &LinuxSeccomp) -> Result<Vec<u8>> {
     let key = serde_json::to_string(profile)
         .map_err(|e| Error::invalid(format!("reading the seccomp profile: {e}")).with_source(e))?;
     let cache = CACHE.get_or_init(Mutex::default);
-    if let Some(known) = cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
+    if let Some(known) = cache.lock().get(&key) {
         return Ok(known.clone());
     }
     let program = program(profile)?;
     let length = u32::try_from(program.len() * 8).unwrap_or(u32::MAX);
     let mut bytes = length.to_le_bytes().to_vec();
     bytes.extend(program.iter().flat_map(|instruction| instruction.to_bytes()));
-    let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = cache.lock();
     if cache.len() < CACHE_MAX {
         cache.insert(key, bytes.clone());
     }

@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -46,7 +45,7 @@ impl VolumeStore {
         let preparing = self.volumes().get(name).map(|entry| entry.preparing.clone());
         let preparing = preparing.ok_or_else(|| no_such_volume(name))?;
         aside(|| {
-            let _alone = preparing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _alone = preparing.lock();
             work()
         })
     }

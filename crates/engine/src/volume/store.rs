@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bollard_stubs::models::{EventMessageTypeEnum, Mount, Volume, VolumeScopeEnum};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::mount_options::MountOptions;
@@ -227,7 +228,7 @@ impl VolumeStore {
     }
 
     pub(super) fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.inner.volumes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.volumes.lock()
     }
 
     pub(super) fn describe(&self, name: &str, entry: &Entry) -> Volume {

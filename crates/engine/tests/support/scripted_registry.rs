@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// A request that was received.
 #[derive(Debug, Clone)]
@@ -76,7 +78,7 @@ impl ScriptedRegistry {
                 let (script, log) = (script.clone(), log.clone());
                 std::thread::spawn(move || {
                     let request = receive(&stream)?;
-                    log.lock().expect("the log").push(request.clone());
+                    log.lock().push(request.clone());
                     send(&stream, &script(&request).unwrap_or_else(|| usual(&request))).ok()
                 });
             }
@@ -86,7 +88,7 @@ impl ScriptedRegistry {
 
     /// The requests so far with this method; with an empty one, all.
     pub(crate) fn requests(&self, method: &str) -> Vec<Request> {
-        let mut requests = self.requests.lock().expect("the log").clone();
+        let mut requests = self.requests.lock().clone();
         requests.retain(|request| request.method.starts_with(method));
         requests
     }

@@ -1,8 +1,9 @@
 //! A lock in Consul: a key that a session has acquired, as in docker/swarm, and a [lease](super::lease) beside it.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Instant;
+
+use parking_lot::MutexGuard;
 
 use super::lease::{Lease, Observer};
 use super::{Consul, FLAGS, Pair, key_path};
@@ -112,7 +113,7 @@ impl Consul {
 
     // An observer is complete after each call, so a panic leaves nothing half done.
     fn observers(&self) -> MutexGuard<'_, BTreeMap<String, Observer>> {
-        self.observers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observers.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use swarm_ca::NodeCertificate;
 use swarm_proto::Channel;
 use swarm_proto::v1::Node;
@@ -131,8 +132,7 @@ impl Leaders {
             tokio::time::sleep(PROBE_AFTER).await;
             let silent = self.silent(PROBE_MAX).await;
             tokio::time::sleep_until(deadline.into()).await;
-            *self.probe_result.lock().unwrap_or_else(PoisonError::into_inner) =
-                Some((Instant::now(), silent.clone()));
+            *self.probe_result.lock() = Some((Instant::now(), silent.clone()));
             silent
         };
         tokio::select! {
@@ -143,7 +143,7 @@ impl Leaders {
     }
 
     fn probe_result(&self) -> Option<Vec<String>> {
-        let probe_result = self.probe_result.lock().unwrap_or_else(PoisonError::into_inner);
+        let probe_result = self.probe_result.lock();
         let (at, silent) = probe_result.as_ref()?;
         (at.elapsed() < PROBE_RESULT_MAX).then(|| silent.clone())
     }
@@ -164,7 +164,7 @@ impl Leaders {
                 return Ok(Leader::Other(Other { raft_id, addr }));
             }
             // The same leader may return after a partition. TCP would then wait for many seconds on the old connection.
-            self.connection.lock().unwrap_or_else(PoisonError::into_inner).take();
+            self.connection.lock().take();
             if now.stopped || status.changed().await.is_err() {
                 return Err(Status::unavailable("this manager is stopping"));
             }
@@ -225,7 +225,7 @@ impl Leaders {
     }
 
     pub(super) fn channel(&self, leader: &Other) -> Result<Channel, Status> {
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.connection.lock();
         let certificate = self.group.materials.certificate();
         if let Some(known) = &*connection
             && known.addr == leader.addr
@@ -244,7 +244,7 @@ impl Leaders {
 
     /// Closes the connection, so that the next call opens a new one.
     pub(super) fn disconnect(&self, addr: &str) {
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.connection.lock();
         connection.take_if(|known| known.addr == addr);
     }
 }

@@ -1,7 +1,8 @@
 //! How long a member has been reachable.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// A member counts as unreachable after this much silence. Heartbeats are far more frequent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -15,7 +16,7 @@ pub(super) struct Contact {
 impl Contact {
     /// Records that the member has answered.
     pub(super) fn note(&self, now: Instant) {
-        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.lock();
         *times = Some(match *times {
             Some((since, last)) if now.duration_since(last) <= SILENCE_MAX => (since, now),
             _ => (now, now),
@@ -24,7 +25,7 @@ impl Contact {
 
     /// Since when the member has been reachable. None if it isn't.
     pub(super) fn active_since(&self, now: Instant) -> Option<Instant> {
-        let times = *self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let times = *self.times.lock();
         times
             .filter(|(_, last)| now.saturating_duration_since(*last) <= SILENCE_MAX)
             .map(|(since, _)| since)

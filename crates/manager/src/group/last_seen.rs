@@ -1,9 +1,9 @@
 //! Records when members were first and last seen in a certain state, by Raft ID.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// After a gap of this length, `since` starts again.
@@ -60,7 +60,7 @@ impl LastSeen {
 
     // The map is consistent even after a panic.
     fn seen(&self) -> MutexGuard<'_, BTreeMap<u64, Sighting>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 }
 

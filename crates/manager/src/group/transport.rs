@@ -4,9 +4,10 @@
 //! a newer one with its certificate. The module `service` receives messages.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use swarm_ca::TlsMaterials;
 use swarm_raft::{Members, Outgoing, RaftNode, Transport};
 use tokio::runtime::Handle;
@@ -76,7 +77,7 @@ impl PeerTransport {
 
     /// Records the address that a member has reported with its certificate.
     pub(crate) fn set_address(&self, raft_id: u64, addr: &str) {
-        let mut reported = self.shared.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.shared.reported.lock();
         let known = reported.get(&raft_id).cloned();
         let known = known.or_else(|| self.shared.members.get(raft_id).map(|member| member.addr));
         if known.as_deref() == Some(addr) {

@@ -1,9 +1,10 @@
 //! The state of the transport: the other members' queues, their addresses, and what their answers say of this member.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::TlsMaterials;
 use swarm_raft::{Members, Outgoing, RaftNode};
 use tokio::runtime::Handle;
@@ -45,7 +46,7 @@ impl Drop for Peer {
 
 impl Shared {
     pub(super) fn address(&self, raft_id: u64) -> Option<String> {
-        let reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let reported = self.reported.lock();
         reported
             .get(&raft_id)
             .cloned()
@@ -92,6 +93,6 @@ impl Shared {
 
     // The map is consistent even after a panic.
     pub(super) fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 }

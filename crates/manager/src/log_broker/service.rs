@@ -1,9 +1,10 @@
 //! The gRPC services Logs (for clients) and LogBroker (for agents). They authorize callers and start streams.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, authorizer, channel, standing};
 use swarm_proto::id::new_id;
@@ -69,7 +70,7 @@ impl LogBroker {
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Arc<Term>>> {
-        self.shared.term.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.term.lock()
     }
 
     pub(super) fn term(&self) -> Result<Arc<Term>, Status> {

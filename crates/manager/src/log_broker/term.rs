@@ -1,9 +1,10 @@
 //! One term as the leader: the registry, the subscribers' outboxes, and the notifications that wake streams.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::v1::{LogMessage, Node, SubscriptionMessage, node_status};
 use swarm_store::{Change, Commit, Delta, Tables, Watch};
 use tokio::sync::{mpsc, watch};
@@ -151,7 +152,7 @@ impl Term {
 
     // Both maps are consistent even after a panic.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

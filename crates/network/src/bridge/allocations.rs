@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ipnet::{Ipv4Net, Ipv6Net};
+use parking_lot::Mutex;
 
 use crate::ipam::Ipam;
 use crate::ports::{PortError, PortTable};
@@ -16,7 +17,7 @@ use crate::{Error, MacAddress, PortMapping, PortRequest, Protocol, Result};
 
 use super::publication::{Method, Publication};
 use super::state::Record;
-use super::{AttachRequest, Attachment, BridgeConfig, Ipv6Attachment, lock};
+use super::{AttachRequest, Attachment, BridgeConfig, Ipv6Attachment};
 
 /// The interface of a container's first network.
 const CONTAINER_INTERFACE: &str = "eth0";
@@ -302,7 +303,7 @@ impl Allocations {
         let parts = how.divide(port, has_ipv6)?;
         if let Some(request) = parts.on_host {
             let bind = |address, protocol| reserve(address, protocol, how);
-            for (mapping, socket) in lock(&self.ports).allocate(&request, has_ipv6, bind)? {
+            for (mapping, socket) in self.ports.lock().allocate(&request, has_ipv6, bind)? {
                 published.add(mapping, socket, how);
             }
         }
@@ -311,8 +312,8 @@ impl Allocations {
     }
 
     fn release(&mut self, ports: &[PortMapping], ports_v6: &[PortMapping<Ipv6Addr>]) {
-        ports.iter().for_each(|port| lock(&self.ports).release(port));
-        ports_v6.iter().for_each(|port| lock(&self.ports).release(port));
+        ports.iter().for_each(|port| self.ports.lock().release(port));
+        ports_v6.iter().for_each(|port| self.ports.lock().release(port));
     }
 
     /// Restores an endpoint from before a restart. Its container is running, so what can't be restored only causes a
@@ -331,7 +332,7 @@ impl Allocations {
         }
         let mut sockets = Sockets::default();
         for port in attachment.published().iter().filter(|port| !port.is_routed()) {
-            lock(&self.ports).take(port);
+            self.ports.lock().take(port);
             // The container's proxy has the sockets of its ports.
             if !self.publication.is_proxied(port) {
                 sockets.translated.extend(reserve_again(container_id, port, self.publication));

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::Path;
-use std::sync::Mutex;
 
 use ipnet::{Ipv4Net, Ipv6Net};
+use parking_lot::Mutex;
 use rtnetlink::packet_route::link::LinkMessage;
 
 use crate::netlink::{Netlink, VethPair, link_controller, link_kind, link_name};
 use crate::{Result, netns, sysctl};
 
-use super::{AttachRequest, Attachment, lock};
+use super::{AttachRequest, Attachment};
 
 /// How containers are connected to the bridge.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) fn connect(
     request: &AttachRequest,
     attachment: &Attachment,
 ) -> Result<()> {
-    create_pair(&mut lock(netlink), port, &request.netns, attachment)?;
+    create_pair(&mut netlink.lock(), port, &request.netns, attachment)?;
     netns::run_in(&request.netns, || set_up_inside(port.internal, request, attachment))?
 }
 

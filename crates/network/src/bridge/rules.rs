@@ -1,7 +1,7 @@
 //! Loads a bridge's rules: after a change of its ports, and after another firewall has removed them.
 
 use super::allocations::Allocations;
-use super::{Bridge, Inner, blocking, lock};
+use super::{Bridge, Inner, blocking};
 use crate::firewall::{self, Family};
 use crate::nft::{self, Rules};
 use crate::{Protocol, Result, conntrack};
@@ -54,9 +54,9 @@ impl Bridge {
 impl Inner {
     /// Returns the generation of the allocations that it loaded.
     fn load_rules(&self) -> Result<u64> {
-        let _loading = lock(&self.loading);
+        let _loading = self.loading.lock();
         let (generation, script, udp_ports) = {
-            let mut allocations = lock(&self.allocations);
+            let mut allocations = self.allocations.lock();
             let udp_ports = std::mem::take(&mut allocations.changed_udp_ports);
             (allocations.generation(), self.rules(&allocations).script(), udp_ports)
         };
@@ -69,7 +69,7 @@ impl Inner {
 
     fn restore_rules(&self) {
         // A flow that began while the rules were missing is not translated.
-        let mut allocations = lock(&self.allocations);
+        let mut allocations = self.allocations.lock();
         let ports = allocations.published().into_iter().map(|(port, _)| port);
         let udp_ports = ports.filter(|port| port.protocol == Protocol::Udp);
         allocations.changed_udp_ports.extend(udp_ports.map(|port| port.host_port));

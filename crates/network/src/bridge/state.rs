@@ -7,15 +7,15 @@ use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use ipnet::Ipv4Net;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 
 use crate::{Error, Result};
 
-use super::{Attachment, lock};
+use super::Attachment;
 
 /// The version of the format. Files with another version are ignored.
 const VERSION: u32 = 1;
@@ -71,7 +71,7 @@ impl StateFile {
 
     /// Replaces the file with the record.
     pub(crate) fn save(&self, record: impl FnOnce() -> Record) -> Result<()> {
-        let _saving = lock(&self.saving);
+        let _saving = self.saving.lock();
         let write = || {
             let text = serde_json::to_vec(&record())?;
             if let Some(folder) = self.path.parent() {

@@ -1,6 +1,8 @@
 //! The other firewalls that may drop forwarded packets, behind one interface.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::forward::{Forward, Repair};
 use super::tables::Kept;
@@ -95,5 +97,5 @@ pub(super) fn is_default(kind: &str) -> bool {
 /// Held from reading a firewall to changing it, so that no rule is added twice or after its removal.
 pub(super) fn lock_changes() -> MutexGuard<'static, ()> {
     static CHANGES: Mutex<()> = Mutex::new(());
-    CHANGES.lock().unwrap_or_else(PoisonError::into_inner)
+    CHANGES.lock()
 }

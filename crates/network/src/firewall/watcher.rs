@@ -5,13 +5,14 @@
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, recv};
+use parking_lot::{Mutex, MutexGuard};
 use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
 use swarm_base::Backoff;
 
@@ -137,7 +138,7 @@ fn wait(notifications: Option<&Socket>) -> bool {
 }
 
 fn registry() -> MutexGuard<'static, Registry> {
-    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+    REGISTRY.lock()
 }
 
 /// Spaces the attempts of a repair that keeps failing.

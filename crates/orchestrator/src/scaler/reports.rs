@@ -1,8 +1,9 @@
 //! The way of the nodes' reports to the scaler. They bypass the store, because they are worthless within seconds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::load::TaskLoad;
 use swarm_proto::v1::Task;
 use swarm_store::Tables;
@@ -27,6 +28,6 @@ impl Reports {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, TaskLoad>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

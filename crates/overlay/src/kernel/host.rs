@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use socket2::{Domain, Socket, Type};
 use swarm_base::log::causes;
 use swarm_network::firewall::forwarding::{self, IpVersion};
@@ -242,5 +243,5 @@ fn configure(has_ipv6: bool) -> Result<()> {
 
 /// The rules are consistent between any two statements that could panic.
 fn lock(rules: &Mutex<Rules>) -> MutexGuard<'_, Rules> {
-    rules.lock().unwrap_or_else(PoisonError::into_inner)
+    rules.lock()
 }

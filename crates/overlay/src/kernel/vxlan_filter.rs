@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_base::log::causes;
 use swarm_network::firewall::{self, Family, Guard};
 use swarm_network::nft::{self, elements::Elements};
@@ -128,5 +129,5 @@ fn entries(addresses: Vec<IpAddr>) -> Entries {
 
 /// The rules are consistent between any two statements that could panic.
 fn lock(rules: &Mutex<Rules>) -> MutexGuard<'_, Rules> {
-    rules.lock().unwrap_or_else(PoisonError::into_inner)
+    rules.lock()
 }

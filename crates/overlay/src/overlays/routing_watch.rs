@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_base::log::causes;
 use swarm_network::netlink::RoutingChanges;
 use swarm_network::netns;
@@ -27,7 +28,7 @@ pub(super) struct RoutingWatches(Mutex<HashMap<String, JoinSet<()>>>);
 
 impl RoutingWatches {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, JoinSet<()>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

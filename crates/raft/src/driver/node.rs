@@ -1,9 +1,10 @@
 //! The handle of a running member.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use super::gauges::Gauges;
@@ -241,7 +242,7 @@ impl RaftNode {
     }
 
     fn thread(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.shared.thread.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.thread.lock()
     }
 
     fn put(&self, input: Input) -> Result<(), RaftError> {

@@ -7,8 +7,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::eraftpb::Snapshot;
 
 use super::background::Background;
@@ -225,5 +226,5 @@ impl LogStore for DiskLog {
 }
 
 fn lock(reference: &Mutex<Option<SnapshotRef>>) -> MutexGuard<'_, Option<SnapshotRef>> {
-    reference.lock().unwrap_or_else(PoisonError::into_inner)
+    reference.lock()
 }

@@ -1,6 +1,8 @@
 //! An in-memory log for simulations. Clones share it, so that a member can be dropped and restarted.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{LogBatch, LogError, LogStore, Recovered};
 
@@ -12,11 +14,11 @@ pub struct MemoryLog {
 
 impl LogStore for MemoryLog {
     fn recover(&mut self) -> Result<Recovered, LogError> {
-        Ok(self.content.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        Ok(self.content.lock().clone())
     }
 
     fn write(&mut self, batch: LogBatch<'_>) -> Result<(), LogError> {
-        let mut content = self.content.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut content = self.content.lock();
         if let Some(acknowledged) = batch.reset {
             *content = Recovered { acknowledged, ..Recovered::default() };
         }

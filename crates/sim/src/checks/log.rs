@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use swarm_proto::v1::{RaftMember, Snapshot};
 use swarm_raft::{Capture, Committed, Leadership, MachineError, MemberChange, StateMachine};
@@ -78,7 +79,7 @@ impl CommittedLog {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        self.content.lock()
     }
 }
 

@@ -3,9 +3,10 @@
 //! The requests of the buildx plugin don't say which build they belong to, so they all go to one engine.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
@@ -50,7 +51,7 @@ impl BuildNodes {
     /// The engine for a connection of the plugin. It stays the same while it is among the candidates, which come best
     /// first.
     pub(super) fn for_plugin(&self, candidates: &[Arc<Engine>]) -> Option<Arc<Engine>> {
-        let mut plugin = self.plugin.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plugin = self.plugin.lock();
         let earlier =
             plugin.as_ref().map(|(engine, _)| engine).filter(|it| is_among(it, candidates));
         let engine = earlier.or(candidates.first())?.clone();
@@ -60,7 +61,7 @@ impl BuildNodes {
 
     /// The engine of a session's build, or else that of the plugin.
     pub(super) async fn for_session(&self, id: &str) -> Option<Place> {
-        let plugin = self.plugin.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let plugin = self.plugin.lock().clone();
         let is_likely = plugin.as_ref().is_some_and(|(_, at)| at.elapsed() < LATELY);
         let found = self.find(id, if is_likely { PLUGIN_TIMEOUT } else { START_TIMEOUT }).await;
         found.or_else(|| {
@@ -95,7 +96,7 @@ impl BuildNodes {
 
     // A panic can't leave the map half changed.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Place, Instant)>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

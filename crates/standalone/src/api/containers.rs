@@ -370,9 +370,9 @@ pub(super) fn find(manager: &Manager, name: &str, missing: String) -> Result<Fou
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use http_body_util::BodyExt as _;
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::hostile::{Answer, engine, honest, manager, wait_for_rows};
@@ -474,7 +474,7 @@ mod tests {
             Some("/containers/json") => Answer::Json(json!([{"Id": format!("{:0<64}", "n"),
                 "Names": ["/web/db", "/web/other/db", "/db"]}])),
             Some(one) if one.starts_with("/containers/") && !one.ends_with("/json") => {
-                told.lock().expect("nobody panicked").push(path.to_owned());
+                told.lock().push(path.to_owned());
                 Answer::Json(json!(null))
             }
             _ => honest("n", path),
@@ -491,7 +491,7 @@ mod tests {
         ] {
             let request = Request::delete(path).body(Body::empty()).expect("a request");
             assert_eq!(manager.serve(request).await.status(), StatusCode::NO_CONTENT, "{path}");
-            assert_eq!(removed.lock().expect("nobody panicked").pop().as_deref(), Some(expect));
+            assert_eq!(removed.lock().pop().as_deref(), Some(expect));
         }
         assert!(manager.cluster.container("db").is_none());
     }

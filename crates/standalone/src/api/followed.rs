@@ -6,7 +6,8 @@
 //! itself may still run.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::EXECS_MAX;
 use crate::engine::Cut;
@@ -39,6 +40,6 @@ impl Followed {
 
     // A panic can't leave the map half changed.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Cut>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

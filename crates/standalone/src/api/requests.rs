@@ -1,10 +1,11 @@
 //! Tests which requests reach engines, and in what form.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 
 use super::Manager;
 use crate::hostile::{engine, honest, manager, wait_for_rows};
@@ -16,7 +17,7 @@ async fn with_engine() -> (Manager, Asked) {
     let asked = Asked::default();
     let told = asked.clone();
     let (addr, _) = engine(move |path| {
-        told.lock().expect("nobody panicked").push(path.to_owned());
+        told.lock().push(path.to_owned());
         honest("n", path)
     })
     .await;
@@ -49,7 +50,7 @@ async fn pages_of_other_sites_do_nothing_unless_they_are_let_in() {
     let origin = ("origin", "http://evil.example");
     let websocket = ("upgrade", "websocket");
     let acts = || {
-        let asked = asked.lock().expect("nobody panicked");
+        let asked = asked.lock();
         asked.iter().filter(|path| path.ends_with("/stop") || path.ends_with("/ws")).count()
     };
     for (method, uri, headers) in [
@@ -98,7 +99,7 @@ async fn bodies_are_json_that_is_called_so() {
         assert!(said.starts_with("config cannot be empty"), "{body}: {said}");
     }
     let has_made = |path: &String| path.contains("/create") || path.ends_with("/exec");
-    assert!(!asked.lock().expect("nobody panicked").iter().any(has_made));
+    assert!(!asked.lock().iter().any(has_made));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,9 +112,9 @@ async fn what_is_escaped_in_a_path_is_passed_on_escaped() {
         ("/exec/..%2fsecrets/json", None),
         ("/exec/%2e%2e/json", None),
     ] {
-        asked.lock().expect("nobody panicked").clear();
+        asked.lock().clear();
         let (status, said) = send(&manager, "GET", uri, &[], "").await;
-        let asked = asked.lock().expect("nobody panicked").clone();
+        let asked = asked.lock().clone();
         let about = asked.iter().find(|path| path.starts_with("/exec") || path.contains("secrets"));
         assert_eq!(about.map(String::as_str), expect, "{uri}: {status} {said}");
         assert_eq!(status == StatusCode::MOVED_PERMANENTLY, expect.is_none(), "{uri}: {said}");

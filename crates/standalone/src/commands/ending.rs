@@ -1,8 +1,8 @@
 //! Graceful shutdown of a manager: it accepts no new requests and finishes the pending ones.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use tokio_util::task::TaskTracker;
@@ -33,7 +33,7 @@ impl Ending {
     /// Records a new request on a connection. The shutdown waits for it if `is_counted` is set.
     pub(super) fn note(&self, current: &Current, is_counted: bool) {
         // Nothing can panic while the lock is held.
-        let mut current = current.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = current.0.lock();
         *current = is_counted.then(|| self.unanswered.token());
     }
 

@@ -4,8 +4,8 @@
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
@@ -13,6 +13,7 @@ use http::{HeaderMap, Method, header};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{setsockopt, sockopt};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -93,7 +94,7 @@ impl Connections {
 
     /// Whether the peer's machine answers, but nothing listens on the port.
     pub(super) fn refuses(&self) -> bool {
-        let refused_at = *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let refused_at = *self.refused_at.lock();
         refused_at.is_some_and(|at| at.elapsed() < REFUSAL_TIME)
     }
 
@@ -146,8 +147,7 @@ impl Connections {
             let Ok(mut peers) = tokio::net::lookup_host(&self.addr).await else { return };
             self.is_beside.store(peers.any(is_own), Ordering::Relaxed);
         }
-        *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner) =
-            is_refused.then(Instant::now);
+        *self.refused_at.lock() = is_refused.then(Instant::now);
     }
 
     async fn handshake(
@@ -182,7 +182,7 @@ impl Connections {
 
     // A panic under the lock leaves connections that are checked before they are used.
     fn lock(&self) -> MutexGuard<'_, Vec<Sender>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

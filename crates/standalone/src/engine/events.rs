@@ -1,9 +1,10 @@
 //! Publishes the events of all engines, and keeps the latest ones for followers that were away.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -135,7 +136,7 @@ impl EventHub {
 
     // Nothing can panic halfway through a change, so the state is always consistent.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -184,7 +184,8 @@ fn nanoseconds(at: SystemTime) -> u64 {
 #[cfg(test)]
 mod tests {
     use std::io;
-    use std::sync::{Mutex, PoisonError};
+
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::hostile::{Answer, engine, honest, manager, wait_for_rows};
@@ -195,7 +196,7 @@ mod tests {
 
     impl io::Write for Log {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+            self.0.lock().write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -221,7 +222,7 @@ mod tests {
         .await;
         let manager = manager(&[&addr]);
         wait_for_rows(&manager, "Status", |rows| rows == ["Healthy"]).await;
-        let log = log.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let log = log.0.lock().clone();
         let log = String::from_utf8(log).expect("text");
         let warnings: Vec<&str> = log.lines().filter(|line| line.contains(" WARN ")).collect();
         assert_eq!(warnings.len(), 2, "{log}");

@@ -16,12 +16,13 @@ mod state;
 
 use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use super::{KeyStore, START_TIMEOUT};
 use crate::{Host, wait_until};
+use parking_lot::{Condvar, Mutex};
 use state::State;
 
 const PORT: u16 = 8500;
@@ -54,13 +55,13 @@ impl Consul {
 
     /// Ends all sessions at once, as Consul does when it removes their node, such as a dead server, from its catalog.
     pub fn deregister_node(&self) {
-        self.shared.state.lock().expect("the state").destroy_all();
+        self.shared.state.lock().destroy_all();
         self.shared.changed.notify_all();
     }
 
     /// From now on denies everything to requests without this token.
     pub fn require_token(&self, token: &str) {
-        self.shared.state.lock().expect("the state").token = Some(token.to_owned());
+        self.shared.state.lock().token = Some(token.to_owned());
     }
 
     fn address(&self) -> (std::net::Ipv4Addr, u16) {
@@ -84,13 +85,13 @@ impl KeyStore for Consul {
     }
 
     fn wipe(&mut self) {
-        self.shared.state.lock().expect("the state").wipe();
+        self.shared.state.lock().wipe();
     }
 
     fn restart(&mut self) {
         self.is_over = Arc::default();
         // With a new leader, the TTL of each session starts again.
-        self.shared.state.lock().expect("the state").renew_all();
+        self.shared.state.lock().renew_all();
         let address = self.address();
         let listener = self.host.in_network(move || TcpListener::bind(address)).expect("listen");
         let (shared, is_over) = (self.shared.clone(), self.is_over.clone());

@@ -2,10 +2,12 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::site::{PORT, Site, ensure, eventually};
 use super::truth::Service;
@@ -47,9 +49,9 @@ impl Load {
             while !shared.is_over.load(Relaxed) {
                 let start = Instant::now();
                 if let Err(error) = request() {
-                    shared.failures.lock().expect("not poisoned").push(format!("{name}: {error}"));
+                    shared.failures.lock().push(format!("{name}: {error}"));
                 }
-                let mut slowest = shared.slowest.lock().expect("not poisoned");
+                let mut slowest = shared.slowest.lock();
                 *slowest = start.elapsed().max(*slowest);
                 drop(slowest);
                 made.fetch_add(1, Relaxed);
@@ -91,7 +93,7 @@ impl Load {
     #[track_caller]
     pub(super) fn assert_clean(&self, step: &str) {
         let goals: Vec<usize> = self.counts().map(|count| count + 5).collect();
-        let failures = || self.shared.failures.lock().expect("not poisoned").clone();
+        let failures = || self.shared.failures.lock().clone();
         eventually(|| {
             let has_advanced = self.counts().zip(&goals).all(|(count, goal)| count >= *goal);
             ensure(has_advanced || !failures().is_empty(), || format!("{step}: a client is stuck"))
@@ -105,7 +107,7 @@ impl Load {
     #[track_caller]
     pub(super) fn finish(self, what: &str) {
         self.assert_clean(what);
-        let slowest = *self.shared.slowest.lock().expect("not poisoned");
+        let slowest = *self.shared.slowest.lock();
         let count: usize = self.counts().sum();
         println!("{what}: {count} requests, none failed, the slowest took {slowest:.0?}");
     }

@@ -1,9 +1,10 @@
 //! Changes of a service while clients use it.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use swarm_e2e::{can_run, spread};
 
 use super::load::{Load, PAUSE, Route};
@@ -64,7 +65,7 @@ fn one_udp_socket_follows_a_service() {
         // With stop-first the service has no task for a while, so only the latest result counts.
         load.add(route.name, move || {
             let answer = socket.ask(1).map(|answer| answer.host);
-            *host.lock().expect("not poisoned") = answer;
+            *host.lock() = answer;
             Ok(())
         });
     }
@@ -73,7 +74,7 @@ fn one_udp_socket_follows_a_service() {
         web = site.await_replaced(&web);
         for (name, host) in &latest {
             eventually(|| {
-                let host = host.lock().expect("not poisoned");
+                let host = host.lock();
                 let is_new = host.as_ref().is_ok_and(|host| web.tasks.contains_key(host));
                 ensure(is_new, || format!("{name} after {order}: {host:?}"))
             });

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
-use crate::plugin::lock;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
@@ -73,33 +73,33 @@ impl PluginVolumes {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Record> {
-        lock(&self.records).get(name).cloned()
+        self.records.lock().get(name).cloned()
     }
 
     pub(super) fn all(&self) -> Vec<Record> {
-        lock(&self.records).values().cloned().collect()
+        self.records.lock().values().cloned().collect()
     }
 
     pub(crate) fn has_driver(&self, driver: &str) -> bool {
-        lock(&self.records).values().any(|record| record.driver == driver)
+        self.records.lock().values().any(|record| record.driver == driver)
     }
 
     pub(crate) fn insert(&self, record: Record) -> Result<()> {
         write(&self.path(&record.name), &record, Durability::Synced)?;
-        lock(&self.records).insert(record.name.clone(), record);
+        self.records.lock().insert(record.name.clone(), record);
         Ok(())
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
         file::remove(&self.path(name)).map_err(io(format!("remove {name}")))?;
-        lock(&self.records).remove(name);
+        self.records.lock().remove(name);
         Ok(())
     }
 
     /// Waits until no other call about this volume is under way.
     pub(super) async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
         let turn = {
-            let mut turns = lock(&self.turns);
+            let mut turns = self.turns.lock();
             turns.retain(|_, turn| turn.strong_count() > 0);
             let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
             turns.insert(name.to_owned(), Arc::downgrade(&turn));
@@ -109,17 +109,17 @@ impl PluginVolumes {
     }
 
     pub(super) fn mounts(&self, container: &str) -> Mounts {
-        lock(&self.mounts).get(container).cloned().unwrap_or_default()
+        self.mounts.lock().get(container).cloned().unwrap_or_default()
     }
 
     /// Whether a plugin has mounted something for this container.
     pub(crate) fn has_mounts(&self, container: &str) -> bool {
-        lock(&self.mounts).contains_key(container)
+        self.mounts.lock().contains_key(container)
     }
 
     /// Where a container's volume is mounted, if it belongs to a plugin.
     pub(crate) fn folder(&self, name: &str, container: &str) -> Option<PathBuf> {
-        lock(&self.mounts).get(container)?.get(name)?.folder.clone()
+        self.mounts.lock().get(container)?.get(name)?.folder.clone()
     }
 
     /// Notes a mount, or its end. The caller holds the container's operation lock.
@@ -131,11 +131,11 @@ impl PluginVolumes {
         };
         let path = self.mounts_root.join(container);
         if mounts.is_empty() {
-            lock(&self.mounts).remove(container);
+            self.mounts.lock().remove(container);
             return file::remove(&path).map_err(io(path.display()));
         }
         let written = write(&path, &mounts, Durability::ProcessCrash);
-        lock(&self.mounts).insert(container.to_owned(), mounts);
+        self.mounts.lock().insert(container.to_owned(), mounts);
         written
     }
 

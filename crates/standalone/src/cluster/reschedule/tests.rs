@@ -1,7 +1,6 @@
 //! Users' commands and the watchdog, with engines that fail at the worst moment.
 
-use std::sync::{Mutex, MutexGuard};
-
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 
 use super::*;
@@ -28,7 +27,7 @@ struct Fake(Arc<Mutex<State>>);
 
 impl Fake {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("nobody panicked")
+        self.0.lock()
     }
 
     fn answer(&self, number: usize, path: &str) -> Answer {

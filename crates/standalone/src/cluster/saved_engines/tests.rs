@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 
 use super::*;
@@ -23,7 +23,7 @@ struct Shelf {
 
 impl Shelf {
     fn count(&self) -> usize {
-        self.values.lock().expect("nobody panicked").len()
+        self.values.lock().len()
     }
 
     fn open(&self) -> Result<MutexGuard<'_, BTreeMap<String, String>>, StoreError> {
@@ -31,7 +31,7 @@ impl Shelf {
             self.has_refused.store(true, Ordering::Relaxed);
             return Err(refused());
         }
-        Ok(self.values.lock().expect("nobody panicked"))
+        Ok(self.values.lock())
     }
 }
 
@@ -210,7 +210,7 @@ async fn no_copy_goes_before_the_store_knows_the_other() {
         let answer = move |path: &str| {
             if path.contains("force=1") {
                 let is_early = store.is_away.load(Ordering::Relaxed);
-                removed.lock().expect("nobody panicked").push((name, is_early));
+                removed.lock().push((name, is_early));
             }
             let labels = json!({"com.docker.swarm.id": "x",
                 "com.docker.swarm.reschedule-policies": "[\"on-node-failure\"]"});
@@ -236,7 +236,7 @@ async fn no_copy_goes_before_the_store_knows_the_other() {
     let has_refused = async || store.has_refused.load(Ordering::Relaxed).then_some(());
     wait_for("the store to be asked", has_refused).await;
     store.is_away.store(false, Ordering::Relaxed);
-    let first = async || removed.lock().expect("nobody panicked").first().copied();
+    let first = async || removed.lock().first().copied();
     assert_eq!(wait_for("the copy to be removed", first).await, ("new", false));
     watching.abort();
 }

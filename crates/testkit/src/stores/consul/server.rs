@@ -79,7 +79,7 @@ pub(super) fn run(listener: &TcpListener, shared: &Arc<Shared>, is_over: &Arc<At
     let (expiring, over) = (shared.clone(), is_over.clone());
     std::thread::spawn(move || {
         while !over.load(Ordering::SeqCst) {
-            if expiring.state.lock().expect("the state").expire() {
+            if expiring.state.lock().expire() {
                 expiring.changed.notify_all();
             }
             std::thread::sleep(TICK);
@@ -110,7 +110,7 @@ fn handle(mut stream: &TcpStream, shared: &Shared, is_over: &AtomicBool) {
 }
 
 fn answer(request: &Request, shared: &Shared, is_over: &AtomicBool) -> (u16, u64, String) {
-    let mut state = shared.state.lock().expect("the state");
+    let mut state = shared.state.lock();
     if state.token.is_some() && request.token != state.token {
         // A list is not refused. It only lacks the keys that may not be read.
         if request.query("recurse").is_some() {
@@ -128,7 +128,7 @@ fn answer(request: &Request, shared: &Shared, is_over: &AtomicBool) -> (u16, u64
             if is_over.load(Ordering::SeqCst) {
                 break;
             }
-            state = shared.changed.wait_timeout(state, TICK).expect("the state").0;
+            shared.changed.wait_for(&mut state, TICK);
         }
         let index = state.index;
         let found = found(&state, request);
