@@ -3,7 +3,10 @@
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
+use std::hash::Hasher as _;
 use std::time::Duration;
+
+use fnv::FnvHasher;
 
 /// Enough to see the cause of a failure without being too much to read.
 const LINES_KEPT: usize = 120;
@@ -20,15 +23,15 @@ pub(crate) struct Trace {
 impl Trace {
     pub(crate) fn new(is_verbose: bool) -> Self {
         // FNV-1a gives the same digest on every machine.
-        Self { lines: VecDeque::new(), digest: 0xcbf2_9ce4_8422_2325, is_verbose }
+        Self { lines: VecDeque::new(), digest: FnvHasher::default().finish(), is_verbose }
     }
 
     #[expect(clippy::print_stderr, reason = "replays are read by people")]
     pub(crate) fn note(&mut self, now: Duration, what: Arguments<'_>) {
         let line = format!("{:>10.4} {what}", now.as_secs_f64());
-        for byte in line.bytes() {
-            self.digest = (self.digest ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
+        let mut hasher = FnvHasher::with_key(self.digest);
+        hasher.write(line.as_bytes());
+        self.digest = hasher.finish();
         if self.is_verbose {
             eprintln!("{line}");
         }
