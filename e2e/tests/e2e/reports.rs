@@ -91,7 +91,8 @@ const CONTAINER_REPORTS: &[(&str, &str, &str)] = &[
     ),
     (
         "the last line is a single line, however fast the container prints",
-        "docker run -d --name fast --log-opt max-size=20m $I yes >/dev/null; \
+        "docker run -d --name fast --log-opt max-size=20m --log-opt max-file=2 $I yes >/dev/null; \
+         until docker logs --tail 1 fast | grep -q y; do sleep 0.1; done; \
          for i in 1 2 3 4 5 6 7 8; do docker logs --tail 1 fast | wc -l; done | sort -u; docker rm -f fast",
         "1\nfast",
     ),
