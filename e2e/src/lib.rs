@@ -1,6 +1,8 @@
 //! Helpers that the tests share: a swarm with an image on every node, and functions that read the output of the CLI and
 //! the API.
 
+mod services;
+
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -12,6 +14,8 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Output, busybox_image_tar, require_command, require_hosts,
     swarm_binary, wait_until,
 };
+
+pub use services::{create_idle_service, create_replicas, create_script_service, create_service};
 
 /// The tests' image: busybox, under the name that the documentation uses.
 pub const IMAGE: &str = "alpine:latest";
@@ -50,6 +54,11 @@ pub fn load_image(engine: &impl Engine) {
     let path = engine.host().folder().join("image.tar");
     std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
     engine.docker(&["load", "--input", &path.to_string_lossy()]).ok();
+}
+
+/// Runs a shell script in a new container of the image, with these flags of `docker run`, and removes the container.
+pub fn run_in_container(engine: &impl Engine, flags: &str, script: &str) -> Output {
+    engine.docker_line_with(&format!("run --rm {flags} {IMAGE} sh -c"), &[script])
 }
 
 /// Splits a table of the CLI into cells, header first, where the header's columns begin.
@@ -137,6 +146,19 @@ pub fn await_output(
     last
 }
 
+/// Waits until a task of a service has this text in its error.
+#[track_caller]
+pub fn await_task_error(manager: &impl Engine, service: &str, text: &str) {
+    let list = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", service];
+    await_output(manager, &list, |errors| errors.contains(text));
+}
+
+/// Returns the state of an engine's membership in a swarm, such as `active` or `locked`.
+#[track_caller]
+pub fn local_node_state(engine: &impl Engine) -> String {
+    engine.docker(&["info", "--format", "{{.Swarm.LocalNodeState}}"]).ok()
+}
+
 /// Returns an engine's `docker node ls` as `hostname: status manager-status`, sorted.
 pub fn nodes(engine: &impl Engine) -> Vec<String> {
     let format = "{{.Hostname}}: {{.Status}} {{.ManagerStatus}}";
@@ -188,7 +210,7 @@ pub fn services(engine: &impl Engine) -> Vec<String> {
 /// Returns the process ID of each of a daemon's running containers, by container ID.
 pub fn processes(daemon: &Daemon) -> BTreeMap<String, String> {
     let containers = daemon.docker(&["ps", "--quiet", "--no-trunc"]).ok();
-    let process = |id: &str| daemon.docker(&["inspect", "--format", "{{.State.Pid}}", id]).ok();
+    let process = |id: &str| daemon.inspect(id, "{{.State.Pid}}");
     containers.lines().map(|id| (id.to_owned(), process(id))).collect()
 }
 
@@ -225,6 +247,11 @@ pub fn request(engine: &impl Engine, method: &str, path: &str, body: &[u8]) -> (
     // The sizes of chunks may surround the JSON.
     let json = body.find(['{', '[']).zip(body.rfind(['}', ']'])).map(|(from, to)| &body[from..=to]);
     (status, json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or(Value::Null))
+}
+
+/// Like [`request`], with a body of JSON.
+pub fn send_json(engine: &impl Engine, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    request(engine, method, path, body.to_string().as_bytes())
 }
 
 /// Like [`request`], but the daemon may exit in the meantime. Returns the status, if there was an answer.

@@ -39,6 +39,28 @@ pub trait Engine {
         docker(self.host(), arguments)
     }
 
+    /// Runs `docker` with the [`words`] of a line.
+    fn docker_line(&self, line: &str) -> Output {
+        self.docker(&words(line))
+    }
+
+    /// Runs `docker` with the [`words`] of a line, followed by arguments that may contain spaces.
+    fn docker_line_with(&self, line: &str, arguments: &[&str]) -> Output {
+        self.docker(&[&words(line), arguments].concat())
+    }
+
+    /// Returns what `docker inspect` prints with this format; panics if it fails.
+    #[track_caller]
+    fn inspect(&self, name: &str, format: &str) -> String {
+        self.docker(&["inspect", "--format", format, name]).ok()
+    }
+
+    /// Like [`inspect`](Self::inspect), with the command for one kind of object, such as `network` or `service`.
+    #[track_caller]
+    fn inspect_object(&self, kind: &str, name: &str, format: &str) -> String {
+        self.docker(&[kind, "inspect", "--format", format, name]).ok()
+    }
+
     /// Runs `docker` against this daemon, with the given text on standard input.
     fn docker_given(&self, arguments: &[&str], input: &str) -> Output {
         let path = self.host().folder().join("stdin");
@@ -101,6 +123,11 @@ impl fmt::Display for Output {
         let Self { command, status, stdout, stderr } = self;
         write!(f, "{command}: exit status {status}\n{stdout}\n{stderr}")
     }
+}
+
+/// Splits a command line at spaces and line breaks. There is no quoting, but a tab stays within its argument.
+pub fn words(line: &str) -> Vec<&str> {
+    line.split([' ', '\n']).filter(|word| !word.is_empty()).collect()
 }
 
 /// Runs the stock docker CLI (`DOCKER_BIN`, or `docker`) against the engine on a host.

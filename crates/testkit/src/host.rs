@@ -93,6 +93,21 @@ impl Host {
         command
     }
 
+    /// Runs a program on the host, and waits for it.
+    pub fn run(&self, program: &str, arguments: &[&str]) -> Output {
+        Output::of(self.command(program).args(arguments))
+    }
+
+    /// Runs a shell script on the host. Its status is that of its last command.
+    pub fn shell(&self, script: &str) -> Output {
+        self.run("sh", &["-c", script])
+    }
+
+    /// Like [`Host::shell`], but the script ends at the first command that fails.
+    pub fn strict_shell(&self, script: &str) -> Output {
+        self.run("sh", &["-ec", script])
+    }
+
     /// The path where the network namespace is mounted, for threads that outlive a call of [`Host::in_network`].
     pub fn netns(&self) -> PathBuf {
         self.folder.join("netns")

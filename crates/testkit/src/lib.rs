@@ -26,7 +26,7 @@ mod wait;
 
 pub use cgroup::Cgroup;
 pub use cluster::Cluster;
-pub use docker::{BUILDKIT_CLIENT, Engine, Output, docker, require_buildkit_client};
+pub use docker::{BUILDKIT_CLIENT, Engine, Output, docker, require_buildkit_client, words};
 pub use host::Host;
 pub use image::{busybox_image_tar, program_image_tar, write_large_image};
 pub use lab::Lab;

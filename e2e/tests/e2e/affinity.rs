@@ -1,28 +1,20 @@
 //! Affinity and anti-affinity of services, requested with the stock CLI.
 
-use swarm_testkit::{Cluster, Daemon, Engine};
+use swarm_testkit::{Cluster, Engine};
 
 use swarm_e2e::{
-    IMAGE, await_output, await_running, await_spread, can_run, request, spread, swarm,
+    IMAGE, await_output, await_running, await_spread, await_task_error, can_run,
+    create_idle_service, request, spread, swarm,
 };
-
-/// Exits at once on SIGTERM.
-const EXIT_ON_SIGTERM: &str = "trap exit TERM; while :; do sleep 0.1; done";
-
-fn create(manager: &Daemon, name: &str, flags: &[&str]) {
-    let start = ["service", "create", "--detach", "--name", name, "--stop-grace-period", "2s"];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", EXIT_ON_SIGTERM]].concat()).ok();
-}
-
-fn await_reason(manager: &Daemon, service: &str, reason: &str) {
-    let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", service];
-    await_output(manager, &ps, |errors| errors.contains(reason));
-}
 
 /// Three nodes; the service `web` runs on node2.
 fn with_web() -> Cluster {
     let cluster = swarm(3);
-    create(&cluster[0], "web", &["--constraint", "node.hostname==node2", "--label", "tier=front"]);
+    create_idle_service(
+        &cluster[0],
+        "web",
+        &["--constraint", "node.hostname==node2", "--label", "tier=front"],
+    );
     await_running(&cluster[0], "web", 1);
     cluster
 }
@@ -35,9 +27,13 @@ fn anti_affinity_applies_in_both_directions() {
     let cluster = with_web();
     let manager = &cluster[0];
     let apart = ["--replicas", "4", "--constraint", "service.name!=web"];
-    create(manager, "cache", &apart);
+    create_idle_service(manager, "cache", &apart);
     await_spread(manager, "cache", &[("node1", 2), ("node3", 2)]);
-    create(manager, "rest", &["--replicas", "2", "--constraint", "service.labels.tier!=front"]);
+    create_idle_service(
+        manager,
+        "rest",
+        &["--replicas", "2", "--constraint", "service.labels.tier!=front"],
+    );
     await_spread(manager, "rest", &[("node1", 1), ("node3", 1)]);
     // The constraints of other services apply to `web` too, and its tasks report why they wait.
     manager
@@ -52,7 +48,7 @@ fn anti_affinity_applies_in_both_directions() {
             "web",
         ])
         .ok();
-    await_reason(
+    await_task_error(
         manager,
         "web",
         "no suitable node (scheduling constraints not satisfied on 2 nodes; \
@@ -86,9 +82,13 @@ fn anti_affinity_applies_in_both_directions() {
     // One task per node, and a start-first update of it that can't place two tasks on a node.
     let alone =
         ["--replicas", "4", "--constraint", "service.name!=alone", "--update-order", "start-first"];
-    create(manager, "alone", &alone);
+    create_idle_service(manager, "alone", &alone);
     await_spread(manager, "alone", &[("node1", 1), ("node2", 1), ("node3", 1)]);
-    await_reason(manager, "alone", "no suitable node (kept apart from its own service on 3 nodes)");
+    await_task_error(
+        manager,
+        "alone",
+        "no suitable node (kept apart from its own service on 3 nodes)",
+    );
     manager.docker(&["service", "scale", "--detach", "alone=3"]).ok();
     manager
         .docker(&[
@@ -118,30 +118,38 @@ fn affinity_is_followed_and_freed_nodes_are_used_quickly() {
     }
     let cluster = with_web();
     let manager = &cluster[0];
-    create(manager, "beside", &["--replicas", "3", "--constraint", "service.name==web"]);
+    create_idle_service(
+        manager,
+        "beside",
+        &["--replicas", "3", "--constraint", "service.name==web"],
+    );
     await_spread(manager, "beside", &[("node2", 3)]);
-    create(manager, "together", &["--replicas", "3", "--constraint", "service.name==together"]);
+    create_idle_service(
+        manager,
+        "together",
+        &["--replicas", "3", "--constraint", "service.name==together"],
+    );
     await_running(manager, "together", 3);
     assert_eq!(spread(manager, "together").len(), 1);
-    create(manager, "follows", &["--constraint", "service.name==later"]);
-    await_reason(manager, "follows", "no suitable node (not beside service later on 3 nodes)");
-    create(manager, "later", &["--constraint", "node.hostname==node3"]);
+    create_idle_service(manager, "follows", &["--constraint", "service.name==later"]);
+    await_task_error(manager, "follows", "no suitable node (not beside service later on 3 nodes)");
+    create_idle_service(manager, "later", &["--constraint", "node.hostname==node3"]);
     await_spread(manager, "follows", &[("node3", 1)]);
     for (name, preference, nodes) in [
         ("drawn", "spread=service.name==web", &[("node2", 2)][..]),
         ("rather-not", "spread=service.name!=web", &[("node1", 1), ("node3", 1)]),
     ] {
-        create(manager, name, &["--replicas", "2", "--placement-pref", preference]);
+        create_idle_service(manager, name, &["--replicas", "2", "--placement-pref", preference]);
         await_spread(manager, name, nodes);
     }
 
     // The task is placed within half a second after the last blocking container has gone.
-    create(
+    create_idle_service(
         manager,
         "shy",
         &["--constraint", "service.name!=web", "--constraint", "node.hostname==node2"],
     );
-    await_reason(manager, "shy", "kept apart from service web on 1 node");
+    await_task_error(manager, "shy", "kept apart from service web on 1 node");
     manager.docker(&["service", "scale", "--detach", "web=0"]).ok();
     let container = ["ps", "--quiet", "--filter", "name=web."];
     await_output(&cluster[1], &container, str::is_empty);

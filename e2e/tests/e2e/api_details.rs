@@ -3,15 +3,10 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
-use swarm_e2e::{IMAGE, await_output, can_run, request};
+use swarm_e2e::{IMAGE, await_output, can_run, request, run_in_container, send_json};
 use swarm_testkit::{Cluster, Daemon, Engine};
 
-use crate::container_changes::{run, script};
 use crate::verbs::daemon;
-
-fn post(daemon: &Daemon, path: &str, body: &Value) -> (u16, Value) {
-    request(daemon, "POST", path, body.to_string().as_bytes())
-}
 
 #[track_caller]
 fn get(daemon: &Daemon, path: &str) -> Value {
@@ -22,10 +17,11 @@ fn get(daemon: &Daemon, path: &str) -> Value {
 
 /// Creates a container of the test image that sleeps, unless `settings` has a command.
 #[track_caller]
-fn create(daemon: &Daemon, name: &str, mut settings: Value) {
+fn create_container(daemon: &Daemon, name: &str, mut settings: Value) {
     settings["Image"] = json!(IMAGE);
     settings["Cmd"] = settings.get("Cmd").cloned().unwrap_or(json!(["sleep", "600"]));
-    let (status, body) = post(daemon, &format!("/containers/create?name={name}"), &settings);
+    let (status, body) =
+        send_json(daemon, "POST", &format!("/containers/create?name={name}"), &settings);
     assert_eq!(status, 201, "{body}");
 }
 
@@ -38,12 +34,16 @@ fn inspect_and_lists_show_what_docker_shows() {
     let host =
         json!({ "PortBindings": { "80/tcp": [] }, "Annotations": { "a": "b" }, "PidsLimit": 9 });
     let mac = "02:42:0a:49:07:1b";
-    create(&daemon, "web", json!({ "MacAddress": mac, "WorkingDir": "/tmp/", "HostConfig": host }));
-    run(&daemon, "start web").ok();
-    run(&daemon, &format!("create --name app --link web:db {IMAGE} true")).ok();
+    create_container(
+        &daemon,
+        "web",
+        json!({ "MacAddress": mac, "WorkingDir": "/tmp/", "HostConfig": host }),
+    );
+    daemon.docker_line("start web").ok();
+    daemon.docker_line(&format!("create --name app --link web:db {IMAGE} true")).ok();
     let limit_after = |version, limit| {
         let path = format!("/v1.{version}/containers/web/update");
-        assert_eq!(post(&daemon, &path, &json!({ "PidsLimit": limit })).0, 200);
+        assert_eq!(send_json(&daemon, "POST", &path, &json!({ "PidsLimit": limit })).0, 200);
         get(&daemon, "/containers/web/json")["HostConfig"]["PidsLimit"].clone()
     };
     assert_eq!([limit_after(39, 0), limit_after(40, -1)], [9, 0]);
@@ -64,15 +64,15 @@ fn inspect_and_lists_show_what_docker_shows() {
     assert_eq!(get(&daemon, "/v1.40/images/json?filter=other"), json!([]));
     assert!(get(&daemon, "/networks/").is_array());
     for since in ["", "--since 0"] {
-        let events =
-            run(&daemon, &format!("events {since} --until=-1s -f event=create -f type=container"));
+        let events = daemon
+            .docker_line(&format!("events {since} --until=-1s -f event=create -f type=container"));
         assert_eq!(events.ok().lines().count(), 2, "{since}");
     }
 
     let version = get(&daemon, "/version");
     assert_eq!([&version["Version"], &get(&daemon, "/info")["ServerVersion"]], ["28.5.2"; 2]);
     for command in ["version", "info"] {
-        assert!(run(&daemon, command).ok().contains(env!("CARGO_PKG_VERSION")), "{command}");
+        assert!(daemon.docker_line(command).ok().contains(env!("CARGO_PKG_VERSION")), "{command}");
     }
 }
 
@@ -84,19 +84,19 @@ fn options_of_containers_have_their_effect() {
     let daemon = daemon();
     let command = ["sh", "-c", "stty size; sleep 600"];
     let host = json!({ "ConsoleSize": [31, 97] });
-    create(&daemon, "web", json!({ "Tty": true, "Cmd": command, "HostConfig": host }));
-    run(&daemon, "start web").ok();
+    create_container(&daemon, "web", json!({ "Tty": true, "Cmd": command, "HostConfig": host }));
+    daemon.docker_line("start web").ok();
     await_output(&daemon, &["logs", "web"], |text| text == "31 97");
     let command = ["sh", "-c", "stty size > /size"];
     let exec = json!({ "Tty": true, "Cmd": command, "ConsoleSize": [12, 34] });
-    let (_, exec) = post(&daemon, "/containers/web/exec", &exec);
+    let (_, exec) = send_json(&daemon, "POST", "/containers/web/exec", &exec);
     let path = format!("/exec/{}/start", exec["Id"].as_str().expect("an ID"));
-    assert_eq!(post(&daemon, &path, &json!({ "Detach": true })).0, 200);
+    assert_eq!(send_json(&daemon, "POST", &path, &json!({ "Detach": true })).0, 200);
     await_output(&daemon, &["exec", "web", "sh", "-c", "cat /size || true"], |text| {
         text == "12 34"
     });
     let unknown = json!({ "User": "nobody-here", "Cmd": ["id"] });
-    assert_eq!(post(&daemon, "/containers/web/exec", &unknown).0, 400);
+    assert_eq!(send_json(&daemon, "POST", "/containers/web/exec", &unknown).0, 400);
 
     let groups = "grep Groups /proc/self/status | tr -s '\\t ' ' '";
     for (flags, command, expect) in [
@@ -104,14 +104,15 @@ fn options_of_containers_have_their_effect() {
         ("--group-add 7 --group-add 7 --group-add 0", groups, "Groups: 0 7"),
         ("--volume data", "grep -c ' /data ' /proc/mounts", "1"),
     ] {
-        assert_eq!(script(&daemon, flags, command).ok(), expect);
+        assert_eq!(run_in_container(&daemon, flags, command).ok(), expect);
     }
     let nest = "cd /sys/fs/cgroup; [ ! -d pids ] || cd pids; mkdir own";
-    script(&daemon, "--security-opt writable-cgroups=true", nest).ok();
-    assert!(script(&daemon, "", nest).refused().contains("Read-only file system"));
+    run_in_container(&daemon, "--security-opt writable-cgroups=true", nest).ok();
+    assert!(run_in_container(&daemon, "", nest).refused().contains("Read-only file system"));
     let control = "/sys/fs/cgroup/memory/memory.oom_control";
     if Path::new(control).exists() {
-        let state = script(&daemon, "-m 50m --oom-kill-disable", &format!("cat {control}")).ok();
+        let state =
+            run_in_container(&daemon, "-m 50m --oom-kill-disable", &format!("cat {control}")).ok();
         assert!(state.contains("oom_kill_disable 1"), "{state}");
     }
 }
@@ -124,24 +125,30 @@ fn an_image_is_mounted_read_only_and_stays_while_it_is_used() {
     let mut daemon = daemon();
     let fill = "mkdir /data; echo text > /data/file; ln -s ../../../../../../../.. /data/out";
     daemon.docker(&["run", "--name", "source", IMAGE, "sh", "-c", fill]).ok();
-    run(&daemon, "commit source assets").ok();
+    daemon.docker_line("commit source assets").ok();
     let mount = |target, subpath| json!({ "Type": "image", "Source": "assets", "Target": target, "ImageOptions": { "Subpath": subpath } });
     let mounts = [mount("/all", ""), mount("/part", "data")];
-    create(&daemon, "web", json!({ "HostConfig": { "Mounts": mounts } }));
-    create(&daemon, "escape", json!({ "HostConfig": { "Mounts": [mount("/a", "data/out")] } }));
-    assert!(run(&daemon, "start escape").refused().contains("escapes the base directory"));
-    assert!(run(&daemon, "rmi assets").refused().contains("is using its referenced image"));
-    assert!(run(&daemon, "cp web:/part/file -").ok().contains("text"));
+    create_container(&daemon, "web", json!({ "HostConfig": { "Mounts": mounts } }));
+    create_container(
+        &daemon,
+        "escape",
+        json!({ "HostConfig": { "Mounts": [mount("/a", "data/out")] } }),
+    );
+    assert!(daemon.docker_line("start escape").refused().contains("escapes the base directory"));
+    assert!(daemon.docker_line("rmi assets").refused().contains("is using its referenced image"));
+    assert!(daemon.docker_line("cp web:/part/file -").ok().contains("text"));
     assert_eq!(get(&daemon, "/containers/web/json")["Mounts"][0]["Name"], "assets");
 
-    run(&daemon, "rmi --force assets").ok();
-    run(&daemon, "start web").ok();
+    daemon.docker_line("rmi --force assets").ok();
+    daemon.docker_line("start web").ok();
     daemon.kill();
     daemon.restart();
-    run(&daemon, "restart -t 0 web").ok();
-    assert_eq!(run(&daemon, "exec web cat /all/data/file /part/file").ok(), "text\ntext");
-    assert!(run(&daemon, "exec web touch /part/new").refused().contains("Read-only file system"));
-    run(&daemon, "rm --force web escape").ok();
+    daemon.docker_line("restart -t 0 web").ok();
+    assert_eq!(daemon.docker_line("exec web cat /all/data/file /part/file").ok(), "text\ntext");
+    assert!(
+        daemon.docker_line("exec web touch /part/new").refused().contains("Read-only file system")
+    );
+    daemon.docker_line("rm --force web escape").ok();
     let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", daemon.pid())).expect("mounts");
     let folder = daemon.host().folder().display().to_string();
     assert!(
@@ -165,12 +172,14 @@ fn a_swarm_takes_the_requests_that_ansible_sends() {
         let mut swarm = get(manager, "/swarm");
         swarm["Spec"]["Labels"] = labels;
         let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
-        assert_eq!(post(manager, &path, &swarm["Spec"]).0, 200);
+        assert_eq!(send_json(manager, "POST", &path, &swarm["Spec"]).0, 200);
         assert_eq!(get(manager, "/swarm")["Spec"]["Labels"], expect);
     }
-    run(manager, "swarm update --task-history-limit 3").ok();
+    manager.docker_line("swarm update --task-history-limit 3").ok();
     let force = "swarm init --force-new-cluster --task-history-limit";
-    assert!(run(manager, &format!("{force} 4")).refused().contains("keeps the swarm's settings"));
-    run(manager, &format!("{force} 3")).ok();
+    assert!(
+        manager.docker_line(&format!("{force} 4")).refused().contains("keeps the swarm's settings")
+    );
+    manager.docker_line(&format!("{force} 3")).ok();
     assert_eq!(request(manager, "GET", r#"/tasks?filters={"service":["none"]}"#, b"").0, 404);
 }

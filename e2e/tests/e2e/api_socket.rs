@@ -15,9 +15,8 @@ fn start(daemon: &Daemon, words: &str) {
     let link = daemon.host().folder().join("docker.sock");
     let _ = symlink(daemon.socket(), &link);
     let mount = format!("type=bind,source={},target=/api", link.display());
-    let words: Vec<&str> = words.split_whitespace().collect();
     let rest = ["--detach", "--init", "--mount", &mount, IMAGE, "sleep", "1000"];
-    daemon.docker(&[&words[..], &rest].concat()).ok();
+    daemon.docker_line_with(words, &rest).ok();
 }
 
 /// How many of the running containers get an answer through their mount.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, require_command, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, processes, spread};
+use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, create_replicas, processes, spread};
 
 /// The target is 5 s; the rest allows for other tests that run on the same machine.
 const ELSEWHERE_MAX: Duration = Duration::from_secs(12);
@@ -16,17 +16,9 @@ fn cluster(managers: usize, workers: usize, replicas: usize) -> Cluster {
     let cluster = Cluster::swarm_of(managers, workers);
     cluster.load(&busybox_image_tar(IMAGE));
     await_ready(&cluster[0], managers + workers);
-    create(&cluster[0], "web", replicas);
+    create_replicas(&cluster[0], "web", replicas, &[]);
+    await_running(&cluster[0], "web", replicas);
     cluster
-}
-
-fn create(daemon: &Daemon, name: &str, replicas: usize) {
-    let count = replicas.to_string();
-    let web = ["service", "create", "--detach", "--replicas", &count, "--name", name];
-    // A shell that handles SIGTERM. A container's first process ignores it by default.
-    let script = "trap 'exit 0' TERM; sleep 1000 & wait";
-    daemon.docker(&[&web[..], &[IMAGE, "sh", "-c", script]].concat()).ok();
-    await_running(daemon, name, replicas);
 }
 
 fn states(daemon: &Daemon) -> Vec<String> {

@@ -5,12 +5,9 @@ use std::time::{Duration, Instant};
 use swarm_testkit::{Cluster, Engine, busybox_image_tar, wait_until};
 
 use crate::managers::leader;
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, spread, swarm};
-
-fn create(manager: &impl Engine, name: &str, flags: &[&str], script: &str) {
-    let start = ["service", "create", "--detach", "--name", name];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", script]].concat()).ok();
-}
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_output, await_running, can_run, create_script_service, spread, swarm,
+};
 
 /// Lists the state and error of the tasks that wait for a restart.
 fn reasons(service: &str) -> [&str; 8] {
@@ -37,8 +34,8 @@ fn restart_delays_grow_and_survive_a_change_of_leader() {
     ]);
     let problem = "label swarm.restart.backoff=\"4s\": the longest delay must not be shorter";
     assert!(refused.stderr.contains(problem), "{}", refused.stderr);
-    create(&cluster[0], "loops", &backoff, "exit 3");
-    create(&cluster[0], "plain", &["--restart-delay", "20s"], "exit 4");
+    create_script_service(&cluster[0], "loops", &backoff, "exit 3").ok();
+    create_script_service(&cluster[0], "plain", &["--restart-delay", "20s"], "exit 4").ok();
     await_output(&cluster[0], &reasons("plain"), |output| {
         output.starts_with("Ready")
             && output.contains("|\"restarts at ")
@@ -74,7 +71,13 @@ fn an_update_does_not_wait_for_earlier_restart_delays() {
     let cluster = swarm(1);
     let backoff = ["--label", "swarm.restart.backoff=5m", "--restart-delay", "2m"];
     // The tasks fail while the update moves from one to the next.
-    create(&cluster[0], "web", &[&backoff[..], &["--replicas", "4"]].concat(), "sleep 4; exit 3");
+    create_script_service(
+        &cluster[0],
+        "web",
+        &[&backoff[..], &["--replicas", "4"]].concat(),
+        "sleep 4; exit 3",
+    )
+    .ok();
     await_running(&cluster[0], "web", 4);
     let update = ["service", "update", "--detach", "--update-monitor", "1s"];
     cluster[0].docker(&[&update[..], &["--args", "sleep 1000", "web"]].concat()).ok();
@@ -97,7 +100,9 @@ fn a_restart_loop_without_delay_leaves_few_containers() {
     assert!(refused.stderr.contains(problem), "{}", refused.stderr);
     let flags = ["--restart-delay", "0s", "--replicas", "2"];
     let loops = ["loop1", "loop2", "loop3"];
-    loops.iter().for_each(|name| create(manager, name, &flags, "exit 1"));
+    for name in &loops {
+        create_script_service(manager, name, &flags, "exit 1").ok();
+    }
     let containers = || manager.docker(&["ps", "--all", "--quiet"]).ok().lines().count();
     let newest = || manager.docker(&["service", "ps", "--quiet", "loop3"]).ok();
     // Each slot keeps its five finished tasks, plus those that are being created or removed.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use swarm_e2e::can_run;
 use swarm_testkit::{Daemon, Engine, Host, Lab};
 
-use crate::networks::{dig, docker, pid, shell};
+use crate::networks::{dig, pid};
 use crate::probe::{self, IMAGE, Place};
 
 const OPTION: &str = "--opt com.docker.network.bridge";
@@ -17,22 +17,22 @@ fn site(flags: &[&str]) -> (Daemon, Host) {
     let daemon = Daemon::start(lab.host("node"), flags);
     let archive = daemon.host().folder().join("probe.tar");
     std::fs::write(&archive, probe::image_tar()).expect("the image");
-    docker(&daemon, &format!("load --input {}", archive.display())).ok();
+    daemon.docker_line(&format!("load --input {}", archive.display())).ok();
     let neighbour = lab.host("neighbour");
-    shell(daemon.host(), "ip address add fd99::1/64 dev eth0 nodad").ok();
+    daemon.host().shell("ip address add fd99::1/64 dev eth0 nodad").ok();
     let routes = format!(
         "ip address add fd99::2/64 dev eth0 nodad && ip route add fd50::/16 via fd99::1 && \
          ip route add 10.50.0.0/16 via {}",
         daemon.host().address()
     );
-    shell(&neighbour, &routes).ok();
+    neighbour.shell(&routes).ok();
     (daemon, neighbour)
 }
 
 /// Starts a container that listens on the ports 80 and 81.
 fn serve(daemon: &Daemon, name: &str, flags: &str) {
     let command = "probe --tcp 80 --tcp 81 --udp 80";
-    docker(daemon, &format!("run -d --name {name} {flags} {IMAGE} {command}")).ok();
+    daemon.docker_line(&format!("run -d --name {name} {flags} {IMAGE} {command}")).ok();
 }
 
 fn at(address: &str, port: u16) -> SocketAddr {
@@ -45,7 +45,7 @@ fn is_closed(from: &Place, to: SocketAddr) -> bool {
 
 /// Runs a command in a container's network namespace.
 fn inside(daemon: &Daemon, container: &str, command: &str) -> String {
-    shell(daemon.host(), &format!("nsenter -n -t {} {command}", pid(daemon, container))).ok()
+    daemon.host().shell(&format!("nsenter -n -t {} {command}", pid(daemon, container))).ok()
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn the_gateway_mode_decides_what_a_neighbour_reaches() {
     ];
     for (number, (options, _)) in networks.iter().enumerate() {
         let subnets = format!("--subnet 10.50.{number}.0/24 --ipv6 --subnet fd50:{number}::/64");
-        docker(&daemon, &format!("network create {subnets} {options} net{number}")).ok();
+        daemon.docker_line(&format!("network create {subnets} {options} net{number}")).ok();
         serve(
             &daemon,
             &format!("web{number}"),
@@ -97,14 +97,14 @@ fn the_gateway_mode_decides_what_a_neighbour_reaches() {
             "{address}"
         );
     }
-    let ports = daemon.docker(&["inspect", "--format", "{{.NetworkSettings.Ports}}", "web0"]).ok();
+    let ports = daemon.inspect("web0", "{{.NetworkSettings.Ports}}");
     assert_eq!(ports, "map[80/tcp:[{0.0.0.0 } {:: }]]");
     assert!(is_closed(&neighbour, (daemon.host().address(), 8080).into()));
-    let rules = shell(daemon.host(), "nft list ruleset").ok();
+    let rules = daemon.host().shell("nft list ruleset").ok();
     assert!(
         !rules.contains("10.50.0.0/24 oifname !=") && rules.contains("10.50.1.0/24 oifname !=")
     );
-    docker(&daemon, "rm --force web0").ok();
+    daemon.docker_line("rm --force web0").ok();
     serve(&daemon, "closed", "--network net0");
     Place::host(daemon.host()).await_answer(at("10.50.0.2", 80));
     assert!(is_closed(&neighbour, at("10.50.0.2", 80)));
@@ -119,12 +119,14 @@ fn an_isolated_network_has_no_gateway_and_may_have_just_two_addresses() {
     let create = format!(
         "network create --subnet 10.50.0.0/31 {OPTION}.name=pair {OPTION}.gateway_mode_ipv4=isolated"
     );
-    assert!(docker(&daemon, &format!("{create} pair")).refused().contains("an internal network"));
-    docker(&daemon, &format!("{create} --internal pair")).ok();
+    assert!(
+        daemon.docker_line(&format!("{create} pair")).refused().contains("an internal network")
+    );
+    daemon.docker_line(&format!("{create} --internal pair")).ok();
     serve(&daemon, "one", "--network pair");
     serve(&daemon, "two", "--network pair");
     Place::container(&daemon, "two").await_answer(at("10.50.0.0", 80));
-    assert_eq!(shell(daemon.host(), "ip -4 address show dev pair").ok(), "");
+    assert_eq!(daemon.host().shell("ip -4 address show dev pair").ok(), "");
 }
 
 #[test]
@@ -134,15 +136,17 @@ fn a_container_may_have_only_ipv6_or_none_and_chooses_its_route() {
     }
     let (mut daemon, neighbour) = site(&[]);
     let only_v6 = "network create --opt com.docker.network.enable_ipv4=false";
-    assert!(docker(&daemon, &format!("{only_v6} none6")).refused().contains("IPv4 or IPv6"));
-    docker(&daemon, &format!("{only_v6} --ipv6 --subnet fd50:1::/64 six")).ok();
-    docker(&daemon, "network create --ipv6 --subnet fd50:2::/64 --subnet 10.50.2.0/24 both").ok();
+    assert!(daemon.docker_line(&format!("{only_v6} none6")).refused().contains("IPv4 or IPv6"));
+    daemon.docker_line(&format!("{only_v6} --ipv6 --subnet fd50:1::/64 six")).ok();
+    daemon
+        .docker_line("network create --ipv6 --subnet fd50:2::/64 --subnet 10.50.2.0/24 both")
+        .ok();
     serve(&daemon, "web", "--network six -p 8080:80 -p 8080:80/udp");
     daemon.kill();
     daemon.restart();
     assert_eq!(inside(&daemon, "web", "ip -4 address show dev eth0"), "");
     assert_eq!(dig(daemon.host(), &pid(&daemon, "web"), "web AAAA web A"), "fd50:1::2");
-    assert_eq!(docker(&daemon, "port web 80/tcp").ok(), "[::]:8080");
+    assert_eq!(daemon.docker_line("port web 80/tcp").ok(), "[::]:8080");
     let neighbour = Place::host(&neighbour);
     neighbour.await_answer(at("fd99::1", 8080));
     neighbour.udp(at("fd99::1", 8080)).and_then(|socket| socket.ask(1)).expect("an answer");
@@ -156,13 +160,13 @@ fn a_container_may_have_only_ipv6_or_none_and_chooses_its_route() {
     assert_eq!(swarm_e2e::request(&daemon, "POST", "/networks/both/connect", connect).0, 200);
     route("via fd50:1::1");
     neighbour.await_answer((daemon.host().address(), 8080));
-    docker(&daemon, "network disconnect six web").ok();
+    daemon.docker_line("network disconnect six web").ok();
     route("via fd50:2::1");
 
     serve(&daemon, "old", "--network both --sysctl net.ipv6.conf.all.disable_ipv6=1");
     assert_eq!(dig(daemon.host(), &pid(&daemon, "web"), "old AAAA old A"), "10.50.2.3");
-    let hosts = docker(&daemon, "inspect --format {{.HostsPath}} old").ok();
-    assert!(!shell(daemon.host(), &format!("cat {hosts}")).ok().contains("::"));
+    let hosts = daemon.docker_line("inspect --format {{.HostsPath}} old").ok();
+    assert!(!daemon.host().shell(&format!("cat {hosts}")).ok().contains("::"));
 }
 
 #[test]
@@ -171,11 +175,11 @@ fn without_packet_rules_the_proxy_serves_all_ports() {
         return;
     }
     let (mut daemon, neighbour) = site(&["--iptables=false"]);
-    docker(&daemon, "network create own").ok();
+    daemon.docker_line("network create own").ok();
     serve(&daemon, "web", "--network own -p 8080:80 -p 8080:80/udp -p 127.0.0.1:8081:81");
     daemon.kill();
     daemon.restart();
-    assert_eq!(shell(daemon.host(), "nft list ruleset").ok(), "");
+    assert_eq!(daemon.host().shell("nft list ruleset").ok(), "");
     let neighbour = Place::host(&neighbour);
     let host = IpAddr::from(daemon.host().address());
     Place::host(daemon.host()).await_answer(at("127.0.0.1", 8081));

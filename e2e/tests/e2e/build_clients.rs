@@ -19,7 +19,7 @@ const REGISTRY_PORT: u16 = 5000;
 #[test]
 fn the_buildkit_client_of_the_command_line_builds() {
     let Some((_lab, daemon)) = daemon() else { return };
-    run(&daemon, "buildkit.sh");
+    run_client_script(&daemon, "buildkit.sh");
     Output::of(script(&daemon, "stop.sh").env("DAEMON", daemon.pid().to_string())).ok();
 }
 
@@ -29,7 +29,7 @@ fn classic_clients_build() {
     if require(has_compose, "needs docker-compose")
         && let Some((_lab, daemon)) = daemon()
     {
-        run(&daemon, "classic.sh");
+        run_client_script(&daemon, "classic.sh");
     }
 }
 
@@ -38,13 +38,13 @@ fn the_buildx_plugin_builds() {
     let Some(buildx) = cli_plugins::buildx() else { return };
     let Some((_lab, daemon)) = daemon() else { return };
     install(&daemon, "buildx.sh", "docker-buildx", &buildx);
-    run(&daemon, "buildx.sh");
+    run_client_script(&daemon, "buildx.sh");
 }
 
 #[test]
 fn an_image_serves_as_a_cache() {
     let Some((_lab, daemon)) = daemon() else { return };
-    run(&daemon, "inline_cache.sh");
+    run_client_script(&daemon, "inline_cache.sh");
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn the_buildx_plugin_keeps_a_cache_in_a_registry() {
     let Some(buildx) = cli_plugins::buildx() else { return };
     let Some((_lab, daemon)) = daemon() else { return };
     install(&daemon, "registry_cache.sh", "docker-buildx", &buildx);
-    run(&daemon, "registry_cache.sh");
+    run_client_script(&daemon, "registry_cache.sh");
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn compose_v2_builds() {
     let Some((_lab, daemon)) = daemon() else { return };
     install(&daemon, "compose.sh", "docker-buildx", &buildx);
     install(&daemon, "compose.sh", "docker-compose", &compose);
-    run(&daemon, "compose.sh");
+    run_client_script(&daemon, "compose.sh");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn clients_build_through_standalone_swarm() {
     let lab = Lab::new();
     let (_daemons, manager) = crate::standalone_own::pool(&lab);
     load_image(&manager);
-    run(&manager, "standalone.sh");
+    run_client_script(&manager, "standalone.sh");
 }
 
 fn has_tools() -> bool {
@@ -99,7 +99,7 @@ fn install(engine: &impl Engine, script: &str, name: &str, plugin: &Path) {
     symlink(plugin, plugins.join(name)).expect("link");
 }
 
-fn run(engine: &impl Engine, name: &str) {
+fn run_client_script(engine: &impl Engine, name: &str) {
     Output::of(&mut script(engine, name)).ok();
 }
 

@@ -21,8 +21,7 @@ fn start(prepare: &str, config: &str) -> Option<Daemon> {
     }
     let host = Lab::new().host("node1");
     let (folder, file) = (host.folder().display().to_string(), host.folder().join("daemon.json"));
-    Output::of(host.command("sh").args(["-c", &format!("cd {folder}; mkdir context; {prepare}")]))
-        .ok();
+    host.shell(&format!("cd {folder}; mkdir context; {prepare}")).ok();
     fs::write(&file, config).expect("write the configuration");
     let daemon = Daemon::start(host, &["--config-file", &file.display().to_string()]);
     load_image(&daemon);
@@ -46,14 +45,9 @@ fn build(daemon: &Daemon, flags: &str, dockerfile: &str) -> Output {
     Output::of(&mut command(daemon, flags, dockerfile))
 }
 
-#[track_caller]
-fn docker(daemon: &Daemon, line: &str) -> String {
-    daemon.docker(&line.split(' ').collect::<Vec<_>>()).ok()
-}
-
-fn shell(daemon: &Daemon, script: &str) -> String {
+fn script_output(daemon: &Daemon, script: &str) -> String {
     let script = format!("cd {}; {script}", daemon.host().folder().display());
-    Output::of(daemon.host().command("sh").args(["-c", &script])).stdout
+    daemon.host().shell(&script).stdout
 }
 
 /// The number of entries in the cache, and the bytes of those that no image has.
@@ -66,7 +60,7 @@ fn cache(daemon: &Daemon) -> (usize, u64) {
 
 fn await_empty_cache(daemon: &Daemon) {
     wait_until(PATIENCE, "an empty cache", || {
-        docker(daemon, "builder prune --all --force");
+        daemon.docker_line("builder prune --all --force").ok();
         (cache(daemon).0 == 0).then_some(())
     });
 }
@@ -101,7 +95,7 @@ fn await_nothing_left(daemon: &Daemon) {
                   find data/builder/tmp exec/steps exec/netns -mindepth 1";
     let deadline = std::time::Instant::now() + PATIENCE;
     wait_until(PATIENCE * 2, "the build to be gone", || {
-        let left = shell(daemon, script);
+        let left = script_output(daemon, script);
         assert!(std::time::Instant::now() < deadline, "left behind: {left}");
         (left.is_empty() && hanging(daemon) == 0).then_some(())
     });
@@ -116,13 +110,17 @@ fn the_cache_outlives_daemons_and_images() {
         build(daemon, &format!("--quiet --tag app {flags}"), dockerfile).ok()
     };
     let first = built(&daemon, "");
-    assert_eq!(docker(&daemon, "run --rm app stat -c %h /random"), "1", "no copy shares its inode");
+    assert_eq!(
+        daemon.docker_line("run --rm app stat -c %h /random").ok(),
+        "1",
+        "no copy shares its inode"
+    );
     assert!(cache(&daemon).1 >= 100_000, "{:?}", cache(&daemon));
 
     daemon.kill();
     daemon.restart();
     assert_eq!(built(&daemon, ""), first);
-    docker(&daemon, "rmi app");
+    daemon.docker_line("rmi app").ok();
     assert!(cache(&daemon).1 >= 200_000, "the cache has the image's layers");
     daemon.stop();
     daemon.restart();
@@ -137,28 +135,30 @@ fn the_cache_outlives_daemons_and_images() {
         "FROM BASE\nRUN touch /other\nCOPY --link file /\nCOPY --link file /",
     )
     .ok();
-    assert_eq!(docker(&daemon, "run --rm other cat /file /other"), "one");
+    assert_eq!(daemon.docker_line("run --rm other cat /file /other").ok(), "one");
 
     // The image needs nothing of the cache, and its layers are what their digests say.
     await_empty_cache(&daemon);
     let archive = daemon.host().folder().join("app.tar").display().to_string();
-    docker(&daemon, &format!("save --output {archive} app"));
-    docker(&daemon, "image prune --all --force");
+    daemon.docker_line(&format!("save --output {archive} app")).ok();
+    daemon.docker_line("image prune --all --force").ok();
     let stored = "find data/image/layers data/builder/cache -mindepth 1";
-    wait_until(PATIENCE, "an empty store", || shell(&daemon, stored).is_empty().then_some(()));
-    docker(&daemon, &format!("load --input {archive}"));
-    assert_eq!(docker(&daemon, "inspect --format {{.Id}} app"), second);
-    assert_eq!(docker(&daemon, "run --rm app cat /file"), "one");
+    wait_until(PATIENCE, "an empty store", || {
+        script_output(&daemon, stored).is_empty().then_some(())
+    });
+    daemon.docker_line(&format!("load --input {archive}")).ok();
+    assert_eq!(daemon.docker_line("inspect --format {{.Id}} app").ok(), second);
+    assert_eq!(daemon.docker_line("run --rm app cat /file").ok(), "one");
 
     // A new content is noticed even if the size and the time are the same.
     load_image(&daemon);
     for digit in [1, 2] {
-        shell(
+        script_output(
             &daemon,
             &format!("yes {digit} | head -c 100000 > context/large; touch -d @1.5 context/large"),
         );
         build(&daemon, "--tag same", "FROM BASE\nCOPY large /").ok();
-        assert_eq!(docker(&daemon, "run --rm same head -1 /large"), digit.to_string());
+        assert_eq!(daemon.docker_line("run --rm same head -1 /large").ok(), digit.to_string());
     }
     let error = build(&daemon, "", "FROM BASE\nCOPY file large /both").refused();
     assert!(error.contains("the destination must be a directory"), "{error}");
@@ -167,12 +167,15 @@ fn the_cache_outlives_daemons_and_images() {
     // More layers than the options of a mount have room for as paths.
     let copies: String = (0..200).map(|layer| format!("COPY file /{layer}\n")).collect();
     build(&daemon, "--tag deep", &format!("FROM BASE\n{copies}RUN cat /0 /199 > /both")).ok();
-    assert_eq!(docker(&daemon, "run --rm deep cat /both"), "one\none");
+    assert_eq!(daemon.docker_line("run --rm deep cat /both").ok(), "one\none");
 
     // Damaged entries are dropped.
     let third = built(&daemon, "");
     daemon.stop();
-    shell(&daemon, "for record in data/builder/cache/*/record.json; do echo '{' > $record; done");
+    script_output(
+        &daemon,
+        "for record in data/builder/cache/*/record.json; do echo '{' > $record; done",
+    );
     daemon.restart();
     assert_ne!(built(&daemon, ""), third);
 }
@@ -185,9 +188,9 @@ fn entries_that_share_an_imported_layer_outlive_each_other() {
     let flags =
         "--tag app --build-arg BUILDKIT_INLINE_CACHE=1 --build-arg SOURCE_DATE_EPOCH=4000000000";
     build(&daemon, flags, dockerfile).ok();
-    let id = docker(&daemon, "run --rm app cat /id");
+    let id = daemon.docker_line("run --rm app cat /id").ok();
     build(&daemon, &format!("{flags} --cache-from app"), dockerfile).ok();
-    docker(&daemon, "rmi app");
+    daemon.docker_line("rmi app").ok();
     daemon.stop();
     daemon.restart();
     assert_eq!(cache(&daemon).0, 2);
@@ -196,10 +199,10 @@ fn entries_that_share_an_imported_layer_outlive_each_other() {
     let entries = usage["BuildCache"].as_array().expect("a list");
     let older = entries.iter().min_by_key(|entry| entry["CreatedAt"].as_str());
     let older = older.and_then(|entry| entry["ID"].as_str()).expect("an ID");
-    docker(&daemon, &format!("builder prune --all --force --filter id={older}"));
+    daemon.docker_line(&format!("builder prune --all --force --filter id={older}")).ok();
     assert_eq!(cache(&daemon).0, 1);
     build(&daemon, "--tag app", dockerfile).ok();
-    assert_eq!(docker(&daemon, "run --rm app cat /id"), id);
+    assert_eq!(daemon.docker_line("run --rm app cat /id").ok(), id);
 }
 
 #[test]
@@ -231,17 +234,17 @@ fn the_cache_keeps_its_limit_and_a_full_disk_fails_one_step() {
         await_nothing_left(&daemon);
         await_empty_cache(&daemon);
     }
-    assert_eq!(docker(&daemon, "images --quiet full"), "");
+    assert_eq!(daemon.docker_line("images --quiet full").ok(), "");
     build(&daemon, "--tag fits", "FROM BASE\nRUN echo fits > /file").ok();
-    assert_eq!(docker(&daemon, "run --rm fits cat /file"), "fits");
+    assert_eq!(daemon.docker_line("run --rm fits cat /file").ok(), "fits");
 }
 
 #[test]
 fn a_build_ends_with_its_client_or_its_daemon() {
     let Some(mut daemon) = start("", "{}") else { return };
     let mut client = start_hanging(&daemon);
-    assert_eq!(docker(&daemon, "ps --all --quiet"), "");
-    docker(&daemon, "builder prune --all --force");
+    assert_eq!(daemon.docker_line("ps --all --quiet").ok(), "");
+    daemon.docker_line("builder prune --all --force").ok();
     assert!(cache(&daemon).0 > 0, "the build's context and cache mount stay");
     client.kill().and_then(|()| client.wait()).expect("kill the client");
     await_nothing_left(&daemon);
@@ -290,10 +293,13 @@ fn stages_run_side_by_side_and_keep_secrets_and_privileges_out() {
     let output =
         build(&daemon, &format!("--tag app --secret id=s,src={folder}/secret"), dockerfile);
     assert!(output.success() && !output.stderr.contains(SECRET), "{output}");
-    assert_eq!(docker(&daemon, "run --rm app cat /length"), SECRET.len().to_string());
+    assert_eq!(daemon.docker_line("run --rm app cat /length").ok(), SECRET.len().to_string());
     await_nothing_left(&daemon);
-    assert_eq!(shell(&daemon, &format!("grep -rlD skip {SECRET} data exec/steps daemon.log")), "");
-    assert_eq!(shell(&daemon, "stat -c %a data/builder exec/steps"), "700\n700");
+    assert_eq!(
+        script_output(&daemon, &format!("grep -rlD skip {SECRET} data exec/steps daemon.log")),
+        ""
+    );
+    assert_eq!(script_output(&daemon, "stat -c %a data/builder exec/steps"), "700\n700");
 
     for (flags, run, expect) in [
         ("", "--security=insecure true", "security.insecure is not allowed"),
@@ -316,8 +322,8 @@ fn no_image_differs_from_what_it_was_built_of() {
     let Some(daemon) = start(prepare, "{}") else { return };
     for links in ["2", "1"] {
         build(&daemon, "--tag links", "FROM BASE\nCOPY links /").ok();
-        assert_eq!(docker(&daemon, "run --rm links stat -c %h /b"), links);
-        shell(&daemon, "cp --remove-destination context/links/a context/links/b");
+        assert_eq!(daemon.docker_line("run --rm links stat -c %h /b").ok(), links);
+        script_output(&daemon, "cp --remove-destination context/links/a context/links/b");
     }
     build(&daemon, "", "FROM BASE\nADD padded.tgz /").ok();
     for (step, expect) in

@@ -7,7 +7,7 @@ use serde_json::json;
 use swarm_e2e::{PATIENCE, await_output, can_run, load_image};
 use swarm_testkit::{
     Consul, Daemon, Engine, Etcd, KeyStore, Lab, Output, RealConsul, ZooKeeper, require,
-    require_command, wait_until,
+    require_command, wait_until, words,
 };
 
 use crate::standalone::Manager;
@@ -21,12 +21,8 @@ services:
   web: {image: alpine, command: sleep 999, stop_signal: SIGKILL, environment: ["constraint:node==node2"]}
 "#;
 
-fn docker(engine: &impl Engine, line: &str) -> Output {
-    engine.docker(&line.split_whitespace().collect::<Vec<_>>())
-}
-
-fn run(engine: &impl Engine, flags: &str) -> Output {
-    docker(engine, &format!("run --detach {flags} alpine sleep 999"))
+fn run_sleeper(engine: &impl Engine, flags: &str) -> Output {
+    engine.docker_line(&format!("run --detach {flags} alpine sleep 999"))
 }
 
 fn daemons(lab: &Lab, store: &dyn KeyStore, ttl: u32) -> [Daemon; 2] {
@@ -46,11 +42,11 @@ fn daemons(lab: &Lab, store: &dyn KeyStore, ttl: u32) -> [Daemon; 2] {
 /// Waits until a container reaches another one by this name.
 fn await_reach(engine: &impl Engine, from: &str, to: &str) {
     let ping = format!("exec {from} ping -c 1 -W 1 {to}");
-    wait_until(PATIENCE, &ping, || docker(engine, &ping).success().then_some(()));
+    wait_until(PATIENCE, &ping, || engine.docker_line(&ping).success().then_some(()));
 }
 
 fn resolves(engine: &impl Engine, from: &str, name: &str) -> bool {
-    let answer = docker(engine, &format!("exec {from} timeout 1 nslookup -type=a {name}."));
+    let answer = engine.docker_line(&format!("exec {from} timeout 1 nslookup -type=a {name}."));
     answer.success() && answer.ok().contains("Name:")
 }
 
@@ -67,7 +63,7 @@ fn await_members(engine: &impl Engine, expect: &[&str]) {
 fn at_once(daemons: &[Daemon; 2], line: &str) -> Vec<Output> {
     std::thread::scope(|scope| {
         let start = |n: usize| {
-            scope.spawn(move || docker(&daemons[n % 2], &line.replace('#', &n.to_string())))
+            scope.spawn(move || daemons[n % 2].docker_line(&line.replace('#', &n.to_string())))
         };
         [0, 1, 2, 3].map(start).into_iter().map(|thread| thread.join().expect("no panic")).collect()
     })
@@ -85,7 +81,7 @@ fn main_scenario(lab: &Lab, store: &dyn KeyStore) -> ([Daemon; 2], Manager) {
     let manager =
         Manager::start(lab.host("manager"), &["--discovery-opt", "kv.path=docker/nodes"], &url);
     manager.await_status(&["Healthy"; 2]);
-    let info = docker(one, "info").ok();
+    let info = one.docker_line("info").ok();
     assert!(info.contains(&format!("Cluster Store: {url}")), "{info}");
     let (_, info) = swarm_e2e::request(one, "GET", "/info", b"");
     assert_eq!(info["ClusterAdvertise"], format!("{}:2375", one.host().address()));
@@ -100,23 +96,23 @@ fn main_scenario(lab: &Lab, store: &dyn KeyStore) -> ([Daemon; 2], Manager) {
         distinct(&two.docker(&["network", "inspect", "-f", format, "n0", "n1", "n2", "n3"]).ok()),
         8
     );
-    assert_eq!(docker(one, "network prune --force").ok().lines().count(), 6);
+    assert_eq!(one.docker_line("network prune --force").ok().lines().count(), 6);
 
-    docker(&manager, "network create -d overlay net").ok();
+    manager.docker_line("network create -d overlay net").ok();
     assert_eq!(
-        docker(two, "network ls -f driver=overlay --format {{.Name}},{{.Scope}}").ok(),
+        two.docker_line("network ls -f driver=overlay --format {{.Name}},{{.Scope}}").ok(),
         "net,global"
     );
     let started = at_once(&daemons, "run -d --name c# --net net alpine sleep 999");
     started.into_iter().for_each(|output| drop(output.ok()));
     await_members(&manager, &["c0", "c1", "c2", "c3"]);
     let format = "{{range .Containers}}{{.IPv4Address}} {{end}}";
-    assert_eq!(distinct(&one.docker(&["network", "inspect", "-f", format, "net"]).ok()), 4);
+    assert_eq!(distinct(&one.inspect_object("network", "net", format)), 4);
     await_reach(&manager, "c0", "c1");
     await_reach(&manager, "c3", "c2");
-    docker(&manager, "rm -f c0 c1 c2 c3").ok();
-    docker(&manager, "network rm net").ok();
-    assert_eq!(docker(one, "network ls -q -f driver=overlay").ok(), "");
+    manager.docker_line("rm -f c0 c1 c2 c3").ok();
+    manager.docker_line("network rm net").ok();
+    assert_eq!(one.docker_line("network ls -q -f driver=overlay").ok(), "");
     (daemons, manager)
 }
 
@@ -139,7 +135,7 @@ fn networks_and_compose_work_with_consul() {
     compose("up -d");
     await_reach(&daemons[1], "shop_web_1", "db");
     compose("down");
-    assert_eq!(docker(&manager, "network ls -q -f driver=overlay").ok(), "");
+    assert_eq!(manager.docker_line("network ls -q -f driver=overlay").ok(), "");
 }
 
 #[test]
@@ -160,10 +156,10 @@ fn networks_and_their_options_work_with_etcd() {
     let ([one, two], _manager) = main_scenario(&lab, &store);
     let options = "--subnet 10.9.0.0/24 --gateway 10.9.0.254 --ip-range 10.9.0.128/25 \
                    --aux-address a=10.9.0.128 --internal --ipv6 --opt encrypted";
-    docker(&one, &format!("network create -d overlay {options} net")).ok();
-    run(&one, "--name ann --net net").ok();
-    run(&two, "--name bob").ok();
-    docker(&two, "network connect --ip 10.9.0.7 --alias bee net bob").ok();
+    one.docker_line(&format!("network create -d overlay {options} net")).ok();
+    run_sleeper(&one, "--name ann --net net").ok();
+    run_sleeper(&two, "--name bob").ok();
+    two.docker_line("network connect --ip 10.9.0.7 --alias bee net bob").ok();
     for (engine, from, to) in [
         (&one, "ann", "bee"),
         (&one, "ann", "10.9.0.7"),
@@ -172,7 +168,7 @@ fn networks_and_their_options_work_with_etcd() {
     ] {
         await_reach(engine, from, to);
     }
-    assert!(!docker(&one, "exec ann ip route").ok().contains("default"));
+    assert!(!one.docker_line("exec ann ip route").ok().contains("default"));
     for (line, expect) in [
         ("swarm init", "daemon configurations are incompatible with swarm mode"),
         ("network create net", "network with name net already exists"),
@@ -182,14 +178,14 @@ fn networks_and_their_options_work_with_etcd() {
         ("network disconnect --force net nobody", "endpoint nobody not found"),
         ("run --rm --net net --name bob alpine true", "endpoint with name bob already exists"),
     ] {
-        let said = docker(&one, line).refused();
+        let said = one.docker_line(line).refused();
         assert!(said.contains(expect), "{line}: {said}");
     }
-    docker(&two, "rename bob cid").ok();
+    two.docker_line("rename bob cid").ok();
     await_reach(&one, "ann", "cid");
     assert!(!resolves(&one, "ann", "bob"));
-    docker(&two, "network disconnect net cid").ok();
-    assert!(docker(&two, "network rm net").refused().contains("has active endpoints (ann)"));
+    two.docker_line("network disconnect net cid").ok();
+    assert!(two.docker_line("network rm net").refused().contains("has active endpoints (ann)"));
     assert!(!resolves(&one, "ann", "cid"));
 }
 
@@ -201,26 +197,26 @@ fn an_outage_of_the_store_drops_no_name_and_leaks_no_address() {
     let lab = Lab::new();
     let mut store = Etcd::start(vec![lab.host("store")]);
     let [one, mut two] = daemons(&lab, &store, 20);
-    docker(&one, "network create -d overlay net").ok();
-    run(&one, "--name ann --net net").ok();
+    one.docker_line("network create -d overlay net").ok();
+    run_sleeper(&one, "--name ann --net net").ok();
     for flags in ["--name bob --restart always", "--name stops", "--name dies"] {
-        run(&two, &format!("{flags} --net net")).ok();
+        run_sleeper(&two, &format!("{flags} --net net")).ok();
     }
     await_reach(&two, "bob", "ann");
 
     store.kill();
-    docker(&two, "kill stops").ok();
+    two.docker_line("kill stops").ok();
     two.kill();
     assert!(resolves(&one, "ann", "bob"));
     two.restart();
-    docker(&two, "exec bob ping -c 1 ann").ok();
-    docker(&one, "exec ann ping -c 1 bob").ok();
-    assert_eq!(docker(&two, "network inspect --format {{.Scope}} net").ok(), "global");
+    two.docker_line("exec bob ping -c 1 ann").ok();
+    one.docker_line("exec ann ping -c 1 bob").ok();
+    assert_eq!(two.docker_line("network inspect --format {{.Scope}} net").ok(), "global");
     // The first start of `bob` after the reboot fails too.
     two.kill_machine();
     two.restart();
     let start = Instant::now();
-    let said = docker(&two, "start stops").refused();
+    let said = two.docker_line("start stops").refused();
     assert!(said.contains("Could not attach to network net: cluster store"), "{said}");
     assert!(start.elapsed() < Duration::from_secs(15));
     store.restart();
@@ -232,14 +228,14 @@ fn an_outage_of_the_store_drops_no_name_and_leaks_no_address() {
 fn engines_fill_an_empty_store(lab: &Lab, store: &mut dyn KeyStore) {
     let [mut one, mut two] = daemons(lab, store, 20);
     for words in ["--subnet 10.9.0.0/24 net", "unused", "removed"] {
-        docker(&one, &format!("network create -d overlay {words}")).ok();
+        one.docker_line(&format!("network create -d overlay {words}")).ok();
     }
-    docker(&two, "network rm removed").ok();
-    run(&two, "--name bob --net net").ok();
-    run(&one, "--name ann --net net").ok();
+    two.docker_line("network rm removed").ok();
+    run_sleeper(&two, "--name bob --net net").ok();
+    run_sleeper(&one, "--name ann --net net").ok();
     await_reach(&one, "ann", "bob");
     let list = "network ls --no-trunc -f driver=overlay --format {{.Name}},{{.ID}}";
-    let networks = docker(&one, list).ok();
+    let networks = one.docker_line(list).ok();
     let mut replace_store = || {
         store.kill();
         store.wipe();
@@ -249,13 +245,13 @@ fn engines_fill_an_empty_store(lab: &Lab, store: &mut dyn KeyStore) {
     // One daemon remembers everything, including the address of a container whose own daemon is down.
     two.kill();
     replace_store();
-    docker(&one, "create --name cid --net net alpine sleep 999").ok();
+    one.docker_line("create --name cid --net net alpine sleep 999").ok();
     // ZooKeeper's client first waits for its old session to end.
-    wait_until(PATIENCE, "a start", || docker(&one, "start cid").success().then_some(()));
+    wait_until(PATIENCE, "a start", || one.docker_line("start cid").success().then_some(()));
     await_members(&one, &["ann", "bob", "cid"]);
     await_reach(&one, "ann", "10.9.0.2");
     two.restart();
-    await_output(&two, &list.split(' ').collect::<Vec<_>>(), |listed| listed == networks);
+    await_output(&two, &words(list), |listed| listed == networks);
     await_reach(&two, "bob", "cid");
 
     // No daemon remembers anything but the networks of its containers.
@@ -266,19 +262,19 @@ fn engines_fill_an_empty_store(lab: &Lab, store: &mut dyn KeyStore) {
     two.restart();
     await_members(&one, &["ann", "bob", "cid"]);
     let used = networks.lines().find(|line| line.starts_with("net,")).expect("the network");
-    assert_eq!(docker(&two, list).ok(), used);
-    docker(&two, "restart --time 0 bob").ok();
+    assert_eq!(two.docker_line(list).ok(), used);
+    two.docker_line("restart --time 0 bob").ok();
     await_reach(&two, "bob", "ann");
 
     // A network that is removed while an engine is away stays removed, although that engine's container uses it.
     two.kill();
-    docker(&one, "rm --force ann cid").ok();
-    docker(&one, "network disconnect --force net bob").ok();
-    docker(&one, "network rm net").ok();
+    one.docker_line("rm --force ann cid").ok();
+    one.docker_line("network disconnect --force net bob").ok();
+    one.docker_line("network rm net").ok();
     two.restart();
-    docker(&two, "network create -d overlay new").ok();
-    run(&two, "--name dan --net new").ok();
-    assert_eq!(docker(&one, "network ls -f driver=overlay --format {{.Name}}").ok(), "new");
+    two.docker_line("network create -d overlay new").ok();
+    run_sleeper(&two, "--name dan --net new").ok();
+    assert_eq!(one.docker_line("network ls -f driver=overlay --format {{.Name}}").ok(), "new");
 }
 
 #[test]
@@ -339,14 +335,14 @@ fn a_lost_engine_gives_up_its_names() {
     let list = daemons.each_ref().map(|daemon| format!("{}:2375", daemon.host().address()));
     let manager = Manager::start(lab.host("manager"), &[], &list.join(","));
     manager.await_status(&["Healthy"; 2]);
-    docker(&manager, "network create -d overlay --subnet 10.9.0.0/24 net").ok();
-    run(one, "--name ann --net net").ok();
+    manager.docker_line("network create -d overlay --subnet 10.9.0.0/24 net").ok();
+    run_sleeper(one, "--name ann --net net").ok();
     for flags in [
         "--name stays",
         "--name forced",
         "--name moves --ip 10.9.0.77 -e reschedule:on-node-failure",
     ] {
-        run(&manager, &format!("{flags} --net net -e constraint:node==~node2")).ok();
+        run_sleeper(&manager, &format!("{flags} --net net -e constraint:node==~node2")).ok();
     }
     await_reach(one, "ann", "moves");
 
@@ -356,7 +352,7 @@ fn a_lost_engine_gives_up_its_names() {
         names == "moves"
     });
     await_reach(one, "ann", "moves");
-    docker(&manager, "network disconnect --force net forced").ok();
+    manager.docker_line("network disconnect --force net forced").ok();
 
     two.host().reconnect();
     await_reach(one, "ann", "stays");

@@ -10,17 +10,13 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_output, await_running, await_spread, can_run, file, request, swarm,
-    table,
+    IMAGE, PATIENCE, await_output, await_running, await_spread, await_task_error, can_run, file,
+    request, send_json, swarm, table,
 };
 use swarm_testkit::{Cluster, Daemon, Engine, Host, optional, wait_until};
 
 use plugin::Plugin;
 use storage::{Fault, Storage};
-
-fn send(daemon: &Daemon, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    request(daemon, method, path, body.to_string().as_bytes())
-}
 
 /// The request for a volume with a file system, as the CLI sends it.
 fn volume(name: &str, driver: &str, scope: &str, sharing: &str) -> Value {
@@ -35,12 +31,12 @@ fn disk(name: &str) -> Value {
 }
 
 #[track_caller]
-fn create(manager: &Daemon, volume: &Value) {
-    let (status, answer) = send(manager, "POST", "/volumes/create", volume);
+fn create_volume(manager: &Daemon, volume: &Value) {
+    let (status, answer) = send_json(manager, "POST", "/volumes/create", volume);
     assert_eq!(status, 201, "{answer}");
 }
 
-fn inspect(manager: &Daemon, name: &str) -> Value {
+fn volume_json(manager: &Daemon, name: &str) -> Value {
     request(manager, "GET", &format!("/volumes/{name}"), b"").1
 }
 
@@ -48,15 +44,15 @@ fn inspect(manager: &Daemon, name: &str) -> Value {
 #[track_caller]
 fn await_volume(manager: &Daemon, name: &str, text: &str) {
     wait_until(PATIENCE, &format!("{text} in the volume {name}"), || {
-        inspect(manager, name).to_string().contains(text).then_some(())
+        volume_json(manager, name).to_string().contains(text).then_some(())
     });
 }
 
 fn set_availability(manager: &Daemon, name: &str, availability: &str) {
     wait_until(PATIENCE, "an update of the volume", || {
-        let version = &inspect(manager, name)["ClusterVolume"]["Version"]["Index"];
+        let version = &volume_json(manager, name)["ClusterVolume"]["Version"]["Index"];
         let body = json!({ "Spec": { "Availability": availability } });
-        (send(manager, "PUT", &format!("/volumes/{name}?version={version}"), &body).0 == 200)
+        (send_json(manager, "PUT", &format!("/volumes/{name}?version={version}"), &body).0 == 200)
             .then_some(())
     });
 }
@@ -76,12 +72,6 @@ fn service(manager: &Daemon, name: &str, source: &str, flags: &[&str]) {
         ["--env", "NODE={{.Node.Hostname}}", "--restart-delay", "100ms", "--no-resolve-image"];
     let command = [IMAGE, "sh", "-c", "echo $NODE >> /data/log; exec sleep 3600"];
     manager.docker(&[&start[..], &more, flags, &command].concat()).ok();
-}
-
-#[track_caller]
-fn await_reason(manager: &Daemon, service: &str, reason: &str) {
-    let arguments = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", service];
-    await_output(manager, &arguments, |errors| errors.contains(reason));
 }
 
 #[track_caller]
@@ -131,13 +121,13 @@ fn volumes_are_created_used_moved_and_removed() {
     db["Labels"] = json!({ "tier": "gold" });
     db["ClusterVolumeSpec"]["Secrets"] = json!([{ "Key": "key", "Secret": "token" }]);
     db["ClusterVolumeSpec"]["CapacityRange"] = json!({ "RequiredBytes": 1024 });
-    create(manager, &db);
+    create_volume(manager, &db);
     service(manager, "db", "db", &["--constraint", "node.hostname==node2"]);
-    await_reason(manager, "db", "db: volume is not created: CSI plugin disk not found");
+    await_task_error(manager, "db", "db: volume is not created: CSI plugin disk not found");
     let mut plugins = start_plugins(&cluster, &storage, "disk");
     await_log(&storage, "db", &["node2"]);
     assert_eq!(storage.state().volumes["db"].secrets["key"], "sesame");
-    let shown = inspect(manager, "db");
+    let shown = volume_json(manager, "db");
     assert_eq!((&shown["Scope"], &shown["Status"]), (&json!("global"), &Value::Null));
     assert_eq!(shown["ClusterVolume"]["Info"], json!({ "CapacityBytes": 1024, "VolumeID": "db" }));
     assert_eq!(shown["ClusterVolume"]["PublishStatus"][0]["State"], "published");
@@ -181,7 +171,7 @@ fn volumes_are_created_used_moved_and_removed() {
         await_volume(manager, "db", &error);
         storage.repair(method, "db");
     }
-    await_reason(manager, "db", "waiting for cluster volume db: NodeStageVolume: rpc error");
+    await_task_error(manager, "db", "waiting for cluster volume db: NodeStageVolume: rpc error");
     storage.repair("NodeStageVolume", "db");
     await_log(&storage, "db", &["node2", "node2", "node1"]);
     await_on(&storage, "db", &["node1"]);
@@ -189,10 +179,10 @@ fn volumes_are_created_used_moved_and_removed() {
     // A paused volume keeps its task, and a drained one loses it.
     set_availability(manager, "db", "pause");
     service(manager, "second", "db", &[]);
-    await_reason(manager, "second", "db: volume is paused");
+    await_task_error(manager, "second", "db: volume is paused");
     await_spread(manager, "db", &[("node1", 1)]);
     set_availability(manager, "db", "drain");
-    await_reason(manager, "db", "attached to volume which is being drained");
+    await_task_error(manager, "db", "attached to volume which is being drained");
     await_on(&storage, "db", &[]);
     remove(manager, "db");
     assert!(storage.state().volumes.is_empty());
@@ -219,7 +209,7 @@ fn check_lists_and_refusals(cluster: &Cluster) {
         (manager, "PUT", "/volumes/db?version=1", json!({}), "update out of sequence"),
         (manager, "DELETE", "/volumes/db", json!({}), "volume is still in use"),
     ] {
-        let (status, answer) = send(daemon, method, path, &body);
+        let (status, answer) = send_json(daemon, method, path, &body);
         assert!(status >= 400 && answer.to_string().contains(expect), "{status} {answer}");
     }
     assert!(
@@ -228,23 +218,23 @@ fn check_lists_and_refusals(cluster: &Cluster) {
 }
 
 fn check_command_line(manager: &Daemon, storage: &Storage) {
-    let docker = |line: &str| manager.docker(&line.split(' ').collect::<Vec<_>>());
-    let has_flags = docker("volume create --help").ok().contains("--sharing");
+    let has_flags = manager.docker_line("volume create --help").ok().contains("--sharing");
     if !optional(has_flags, "needs a command line with flags for cluster volumes") {
         return;
     }
-    docker(
-        "volume create --driver disk --type mount --scope multi --sharing onewriter --group g \
+    manager
+        .docker_line(
+            "volume create --driver disk --type mount --scope multi --sharing onewriter --group g \
         --required-bytes 1k --limit-bytes 2k --topology-required zone=node1 --opt a=b cli",
-    )
-    .ok();
+        )
+        .ok();
     let list = ["volume", "ls", "--cluster"];
     await_output(manager, &list, |text| text.lines().count() == 2 && text.ends_with("created"));
-    let info = docker("volume inspect --format {{.ClusterVolume.Info}} cli").ok();
+    let info = manager.docker_line("volume inspect --format {{.ClusterVolume.Info}} cli").ok();
     assert_eq!(info, "{1024 map[a:b] cli [{map[zone:node1]}]}");
-    docker("volume update --availability drain cli").ok();
+    manager.docker_line("volume update --availability drain cli").ok();
     assert_eq!(table(&manager.docker(&list).ok())[1], ["cli", "g", "disk", "drain", "created"]);
-    docker("volume rm cli").ok();
+    manager.docker_line("volume rm cli").ok();
     await_output(manager, &list, |text| text.lines().count() == 1);
     assert!(storage.state().volumes.is_empty());
 }
@@ -255,9 +245,9 @@ fn check_groups_and_stacks(cluster: &Cluster, storage: &Storage) {
     storage.fault("CreateVolume", "hangs", Fault::Hang);
     storage.fault("CreateVolume", "fails", Fault::Fail);
     storage.fault("NodePublishVolume", "stuck", Fault::Hang);
-    ["hangs", "fails", "stuck"].into_iter().for_each(|name| create(manager, &disk(name)));
+    ["hangs", "fails", "stuck"].into_iter().for_each(|name| create_volume(manager, &disk(name)));
     service(manager, "stuck", "stuck", &[]);
-    await_reason(manager, "stuck", "waiting for cluster volume stuck: it is not mounted yet");
+    await_task_error(manager, "stuck", "waiting for cluster volume stuck: it is not mounted yet");
     remove(manager, "fails");
 
     for name in ["one", "two"] {
@@ -265,16 +255,16 @@ fn check_groups_and_stacks(cluster: &Cluster, storage: &Storage) {
         let zones = json!({ "Requisite": [{ "Segments": { "zone": "node2" } }] });
         member["ClusterVolumeSpec"]["Group"] = json!("pool");
         member["ClusterVolumeSpec"]["AccessibilityRequirements"] = zones;
-        create(manager, &member);
+        create_volume(manager, &member);
     }
     service(manager, "pool", "group:pool", &["--replicas", "3"]);
     await_spread(manager, "pool", &[("node2", 2)]);
-    await_reason(manager, "pool", "group:pool: volume is in use");
+    await_task_error(manager, "pool", "group:pool: volume is in use");
 
     let mut raw = disk("raw");
     raw["ClusterVolumeSpec"]["AccessMode"] = json!({ "BlockVolume": {} });
-    create(manager, &raw);
-    create(manager, &volume("app_files", "disk", "multi", "all"));
+    create_volume(manager, &raw);
+    create_volume(manager, &volume("app_files", "disk", "multi", "all"));
     let stack = format!(
         r#"version: "3.8"
 services:
@@ -309,7 +299,7 @@ volumes:
 
     // A forced removal stops the tasks and unmounts the volume, but does not call the controller.
     assert_eq!(request(manager, "DELETE", "/volumes/one?force=1", b"").0, 204);
-    await_reason(manager, "pool", "attached to volume which was removed");
+    await_task_error(manager, "pool", "attached to volume which was removed");
     wait_until(PATIENCE, "the unmount", || {
         storage.state().volumes["one"].staged.is_empty().then_some(())
     });
@@ -346,7 +336,7 @@ fn a_managed_plugin_publishes_through_its_propagated_mount() {
         Plugin::start_managed(&storage, manager.host(), &pid)
     });
     for (name, driver) in [("short", "disk"), ("long", "disk:latest")] {
-        create(manager, &volume(name, driver, "single", "none"));
+        create_volume(manager, &volume(name, driver, "single", "none"));
         service(manager, name, name, &[]);
         await_log(&storage, name, &["node1"]);
     }

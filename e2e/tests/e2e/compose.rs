@@ -134,13 +134,15 @@ fn projects_join_an_attachable_overlay_network() {
     }
     let cluster = swarm(3);
     let (manager, observer) = (&cluster[0], &cluster[2]);
-    let docker = |daemon: &Daemon, line: &str| daemon.docker(&line.split(' ').collect::<Vec<_>>());
-    let id =
-        docker(manager, "network create -d overlay --attachable --subnet 10.6.0.0/24 shared").ok();
+    let id = manager
+        .docker_line("network create -d overlay --attachable --subnet 10.6.0.0/24 shared")
+        .ok();
     let flags = "--name server --network shared --constraint node.hostname==node3 --init";
-    docker(manager, &format!("service create -d {flags} {IMAGE} nc -ll -p 80 -e echo server")).ok();
+    manager
+        .docker_line(&format!("service create -d {flags} {IMAGE} nc -ll -p 80 -e echo server"))
+        .ok();
     await_running(manager, "server", 1);
-    let server = docker(observer, "ps -q").ok();
+    let server = observer.docker_line("ps -q").ok();
     let await_addresses = |name: &str, count: usize| {
         let lookup = ["exec", &server, "nslookup", "-type=a", name];
         await_output(observer, &lookup, |text| text.matches("10.6.0.").count() == count);
@@ -155,7 +157,7 @@ fn projects_join_an_attachable_overlay_network() {
         for name in ["app.", "other-name.", "shop_app_1."] {
             await_addresses(name, 1);
         }
-        assert_eq!(docker(observer, &format!("exec {server} nc other-name 80")).ok(), "app");
+        assert_eq!(observer.docker_line(&format!("exec {server} nc other-name 80")).ok(), "app");
         compose("scale app=3");
         await_addresses("other-name.", 3);
         let containers = compose("ps -q");
@@ -174,9 +176,9 @@ fn projects_join_an_attachable_overlay_network() {
         assert_eq!(output, "server\nserver\nlate");
     }
     // The network can only be removed when no attachment is left.
-    docker(manager, "service rm server").ok();
+    manager.docker_line("service rm server").ok();
     wait_until(PATIENCE, "the network's removal", || {
-        docker(manager, "network rm shared").success().then_some(())
+        manager.docker_line("network rm shared").success().then_some(())
     });
 }
 

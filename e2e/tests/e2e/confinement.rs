@@ -115,7 +115,7 @@ fn expected_differences(options: &str) -> Vec<Excuse> {
 }
 
 /// Returns the facts that a container with these options reports, without what differs between any two containers.
-fn inspect(engine: &impl Engine, options: &str) -> Vec<String> {
+fn facts_of_container(engine: &impl Engine, options: &str) -> Vec<String> {
     let folder = engine.host().folder().join("shared");
     std::fs::create_dir_all(&folder).expect("a folder to share");
     let options = options.replace('@', folder.to_str().expect("plain"));
@@ -175,8 +175,11 @@ fn options_change_isolation_as_in_docker() {
     let mut differences = Vec::new();
     for options in OPTIONS {
         let expected = expected_differences(options);
-        let complaints =
-            excuses::compare(&inspect(&stock, options), &inspect(&ours, options), &expected);
+        let complaints = excuses::compare(
+            &facts_of_container(&stock, options),
+            &facts_of_container(&ours, options),
+            &expected,
+        );
         differences.extend(complaints.iter().map(|complaint| format!("{options:40} {complaint}")));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));

@@ -3,22 +3,11 @@
 use std::fs;
 use std::process::Stdio;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image, run_in_container};
 use swarm_testkit::{Daemon, Engine, Lab, Output, wait_until};
 
 /// Prints the limit of processes, with both versions of cgroups.
 const PIDS_MAX: &str = "cat /sys/fs/cgroup/pids.max /sys/fs/cgroup/pids/pids.max 2>/dev/null; true";
-
-/// Runs a command whose arguments have no spaces.
-pub(crate) fn run(engine: &impl Engine, line: &str) -> Output {
-    engine.docker(&line.split_whitespace().collect::<Vec<_>>())
-}
-
-/// Runs a script in a new container.
-pub(crate) fn script(engine: &impl Engine, flags: &str, script: &str) -> Output {
-    let line = format!("run --rm {flags} {IMAGE} sh -c");
-    engine.docker(&[line.split_whitespace().collect(), vec![script]].concat())
-}
 
 #[test]
 fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
@@ -28,27 +17,25 @@ fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
     let host = Lab::new().host("node");
     let data = host.folder().join("data");
     let mount = format!("mkdir {0} && mount -t tmpfs -o size=24m tmpfs {0}", data.display());
-    Output::of(host.command("sh").args(["-c", &mount])).ok();
+    host.shell(&mount).ok();
     let mut daemon = Daemon::start(host, &[]);
     load_image(&daemon);
-    let id = run(
-        &daemon,
-        &format!(
+    let id = daemon
+        .docker_line(&format!(
             "run -d --init --name web --health-cmd true --health-interval 50ms {IMAGE} sleep 600"
-        ),
-    )
-    .ok();
+        ))
+        .ok();
     let state = ["inspect", "--format", "{{.State.Status}} {{.State.Health.Status}}", "web"];
     await_output(&daemon, &state, |text| text == "running healthy");
-    run(&daemon, "update --pids-limit 50 --restart always web").ok();
-    run(&daemon, "pause web").ok();
+    daemon.docker_line("update --pids-limit 50 --restart always web").ok();
+    daemon.docker_line("pause web").ok();
     for (line, expect) in [
         ("pause web", "already paused"),
         ("exec web true", "unpause the container before exec"),
         ("start web", "try unpause instead"),
         ("rm web", "must be unpaused first"),
     ] {
-        assert!(run(&daemon, line).refused().contains(expect), "{line}");
+        assert!(daemon.docker_line(line).refused().contains(expect), "{line}");
     }
 
     // The daemon is killed between the record and the cgroup of an update.
@@ -59,29 +46,30 @@ fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
     );
     let interrupt =
         format!("sed -i 's/\"PidsLimit\":50/\"PidsLimit\":60/' {}/config.json", record.display());
-    Output::of(daemon.host().command("sh").args(["-c", &interrupt])).ok();
+    daemon.host().shell(&interrupt).ok();
     fs::write(bundle.join("limits-pending"), "").expect("the marker");
     daemon.restart();
     assert_eq!(daemon.docker(&state).ok(), "paused healthy");
-    assert!(run(&daemon, "ps --filter status=paused").ok().contains("(Paused)"));
+    assert!(daemon.docker_line("ps --filter status=paused").ok().contains("(Paused)"));
 
     let _ = Output::of(daemon.host().command("cp").arg("/dev/zero").arg(data.join("filler")));
-    run(&daemon, "unpause web").ok();
-    let limit = if run(&daemon, "update --pids-limit 70 web").success() { "70" } else { "60" };
+    daemon.docker_line("unpause web").ok();
+    let limit =
+        if daemon.docker_line("update --pids-limit 70 web").success() { "70" } else { "60" };
     Output::of(daemon.host().command("rm").arg(data.join("filler"))).ok();
     // The kernel refuses this quota, and so the whole update is undone.
-    run(&daemon, "update --pids-limit 80 --cpu-quota 9000000000000000000 web").refused();
+    daemon.docker_line("update --pids-limit 80 --cpu-quota 9000000000000000000 web").refused();
     assert_eq!(daemon.docker(&["exec", "web", "sh", "-c", PIDS_MAX]).ok(), limit);
-    assert_eq!(run(&daemon, "inspect --format {{.HostConfig.PidsLimit}} web").ok(), limit);
+    assert_eq!(daemon.docker_line("inspect --format {{.HostConfig.PidsLimit}} web").ok(), limit);
 
     for (end, code) in [("stop -t 60 web", "143"), ("kill web", "137")] {
         for line in ["start web", "pause web", end] {
-            run(&daemon, line).ok();
+            daemon.docker_line(line).ok();
         }
-        assert_eq!(run(&daemon, "inspect --format {{.State.ExitCode}} web").ok(), code);
+        assert_eq!(daemon.docker_line("inspect --format {{.State.ExitCode}} web").ok(), code);
     }
     for line in ["start web", "pause web", "rm -f web"] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
 }
 
@@ -104,32 +92,34 @@ fn containers_get_volumes_of_others_and_devices() {
     let daemon = Daemon::start(host, &["--cdi-spec-dir", &cdi, "--allow-service-devices=gpus"]);
     load_image(&daemon);
     assert!(
-        script(&daemon, "--gpus all", "true").refused().contains("could not select device driver")
+        run_in_container(&daemon, "--gpus all", "true")
+            .refused()
+            .contains("could not select device driver")
     );
     fs::write(folder.join("gpu.yaml"), specification).expect("a file");
     fs::write(folder.join("broken.json"), "{").expect("a file");
-    let seen = script(
+    let seen = run_in_container(
         &daemon,
         "--gpus all",
         "echo $GPU $(id -G) $(head -c3 /dev/gpu0 | wc -c); ls /usr/lib/gpu/created; ! touch /usr/lib/gpu/x",
     );
     assert_eq!(seen.ok(), "yes 0 44 3\n/usr/lib/gpu/created");
     assert!(folder.join("stopped").exists());
-    let missing = script(&daemon, "--gpus device=7", "true").refused();
+    let missing = run_in_container(&daemon, "--gpus device=7", "true").refused();
     assert!(
         missing.contains("unresolvable CDI devices example.org/gpu=7")
             && missing.contains("broken.json"),
         "{missing}"
     );
 
-    run(&daemon, "swarm init --advertise-addr eth0").ok();
+    daemon.docker_line("swarm init --advertise-addr eth0").ok();
     let service = "--no-resolve-image --name s --label swarm.gpus=all --restart-condition none";
-    run(&daemon, &format!("service create -d {service} {IMAGE} ls /dev/gpu0")).ok();
+    daemon.docker_line(&format!("service create -d {service} {IMAGE} ls /dev/gpu0")).ok();
     await_output(&daemon, &["service", "logs", "--raw", "s"], |text| text == "/dev/gpu0");
 
     // No driver has this number. So the error tells whether the cgroup or the missing driver has refused.
     let open = "mknod /dev/x c 4000 0; cat /dev/x";
-    assert!(script(&daemon, "", open).refused().contains("not permitted"));
+    assert!(run_in_container(&daemon, "", open).refused().contains("not permitted"));
     let allowed = daemon.docker(&[
         "run",
         "--rm",
@@ -143,42 +133,44 @@ fn containers_get_volumes_of_others_and_devices() {
     assert!(allowed.refused().contains("No such device"));
 
     let read = "--read-only -u 7 --device /dev/zero:/new/zeros:r";
-    run(&daemon, &format!("create --name reader {read} {IMAGE} od -An -N1 /new/zeros")).ok();
+    daemon.docker_line(&format!("create --name reader {read} {IMAGE} od -An -N1 /new/zeros")).ok();
     for _ in 0..2 {
-        assert_eq!(run(&daemon, "start -a reader").ok().trim(), "000000");
+        assert_eq!(daemon.docker_line("start -a reader").ok().trim(), "000000");
     }
     for (flags, why) in [
         ("--device /dev/zero:/bin/busybox", "file exists"),
         ("--device /dev/zero:/x/y --tmpfs /x", "the mount /x hides it"),
     ] {
-        let refusal = script(&daemon, flags, "true").refused();
+        let refusal = run_in_container(&daemon, flags, "true").refused();
         assert!(refusal.to_lowercase().contains(why), "{refusal}");
     }
 
-    run(
-        &daemon,
-        &format!(
+    daemon
+        .docker_line(&format!(
             "run --name donor -v named:/named -v /anonymous {IMAGE} touch /named/a /anonymous/b"
-        ),
-    )
-    .ok();
-    run(
-        &daemon,
-        &format!("create --name heir --volumes-from donor {IMAGE} ls /named/a /anonymous/b"),
-    )
-    .ok();
+        ))
+        .ok();
+    daemon
+        .docker_line(&format!(
+            "create --name heir --volumes-from donor {IMAGE} ls /named/a /anonymous/b"
+        ))
+        .ok();
     for line in ["rm -v donor", "start -a heir", "rm -v heir"] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
-    assert_eq!(run(&daemon, "volume ls -q").ok(), "named");
+    assert_eq!(daemon.docker_line("volume ls -q").ok(), "named");
 
-    run(&daemon, &format!("run -d --name private {IMAGE} sleep 600")).ok();
+    daemon.docker_line(&format!("run -d --name private {IMAGE} sleep 600")).ok();
     assert!(
-        script(&daemon, "--ipc container:private", "true").refused().contains("non-shareable IPC")
+        run_in_container(&daemon, "--ipc container:private", "true")
+            .refused()
+            .contains("non-shareable IPC")
     );
-    run(&daemon, "kill private").ok();
+    daemon.docker_line("kill private").ok();
     assert!(
-        script(&daemon, "--pid container:private", "true").refused().contains("is not running")
+        run_in_container(&daemon, "--pid container:private", "true")
+            .refused()
+            .contains("is not running")
     );
 }
 
@@ -189,7 +181,7 @@ fn containers_share_the_daemons_time_for_real_time_scheduling() {
     }
     let mut daemon = Daemon::start(Lab::new().host("node"), &[]);
     load_image(&daemon);
-    let refusal = script(&daemon, "--cpu-rt-runtime 100", "true").refused();
+    let refusal = run_in_container(&daemon, "--cpu-rt-runtime 100", "true").refused();
     if !std::path::Path::new("/sys/fs/cgroup/cpu/cpu.rt_runtime_us").exists() {
         return assert!(refusal.contains("does not support CPU real-time scheduler"), "{refusal}");
     }
@@ -197,17 +189,17 @@ fn containers_share_the_daemons_time_for_real_time_scheduling() {
     daemon.stop();
     let daemon = Daemon::start(Lab::new().host("node"), &["--cpu-rt-runtime", "100"]);
     load_image(&daemon);
-    run(&daemon, &format!("run -d --name all --cpu-rt-runtime 100 {IMAGE} sleep 600")).ok();
-    script(&daemon, "--cpu-rt-runtime 50", "true").refused();
+    daemon.docker_line(&format!("run -d --name all --cpu-rt-runtime 100 {IMAGE} sleep 600")).ok();
+    run_in_container(&daemon, "--cpu-rt-runtime 50", "true").refused();
     for line in ["restart -t 0 all", "update --cpu-rt-runtime 50 all"] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
-    run(&daemon, "update --cpu-rt-runtime 200 all").refused();
+    daemon.docker_line("update --cpu-rt-runtime 200 all").refused();
     let show = "cd /sys/fs/cgroup/cpu; cat cpu.rt_runtime_us cpu.rt_period_us";
     assert_eq!(daemon.docker(&["exec", "all", "sh", "-c", show]).ok(), "50\n1000000");
-    let half = script(&daemon, "--cpu-rt-runtime 20 --cpu-rt-period 500000", show).ok();
+    let half = run_in_container(&daemon, "--cpu-rt-runtime 20 --cpu-rt-period 500000", show).ok();
     assert_eq!(half, "20\n500000");
-    run(&daemon, "rm -f all").ok();
+    daemon.docker_line("rm -f all").ok();
 }
 
 #[test]
@@ -217,7 +209,7 @@ fn a_killed_client_of_a_silent_container_leaves_nothing_open() {
     }
     let cluster = swarm_e2e::single();
     let daemon = &cluster[0];
-    let id = run(daemon, &format!("run -d -i --network none {IMAGE} sleep 600")).ok();
+    let id = daemon.docker_line(&format!("run -d -i --network none {IMAGE} sleep 600")).ok();
     let sockets = || {
         let open = fs::read_dir(format!("/proc/{}/fd", daemon.pid())).expect("descriptors");
         let targets = open.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());

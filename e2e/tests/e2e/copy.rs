@@ -51,7 +51,7 @@ fn rest(mut stream: UnixStream) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn shell(daemon: &Daemon, script: &str) -> String {
+fn shell_in_web(daemon: &Daemon, script: &str) -> String {
     daemon.docker(&["exec", "web", "sh", "-c", script]).ok()
 }
 
@@ -90,10 +90,13 @@ fn names_and_links_stay_in_the_container() {
 
     put(daemon, "/tmp", &archive(&[(Link, "hard", &up)])).expect_err("no such file");
     put(daemon, "/etc", &archive(&[(Regular, &up, "below")])).expect("unpacked");
-    assert_eq!(shell(daemon, &format!("mkdir -p {folder}; cat /etc{folder}/outside")), "below");
+    assert_eq!(
+        shell_in_web(daemon, &format!("mkdir -p {folder}; cat /etc{folder}/outside")),
+        "below"
+    );
     let through = |target| archive(&[(Symlink, "link", target), (Regular, "link/outside", "own")]);
     put(daemon, "/tmp", &through(&folder)).expect("unpacked");
-    assert_eq!(shell(daemon, &format!("cat {folder}/outside")), "own");
+    assert_eq!(shell_in_web(daemon, &format!("cat {folder}/outside")), "own");
     let refused = put(daemon, "/tmp", &through("/ro"));
     assert_eq!(refused, Err("/tmp/link/outside: read-only file system".to_owned()));
     put(daemon, "/tmp", &through("link")).expect_err("a loop");
@@ -138,7 +141,7 @@ fn a_copy_that_fails_damages_and_leaks_nothing() {
             "run", "-d", "--name", "web", "-u", "0:8", "--mount", small, IMAGE, "sleep", "1000",
         ])
         .ok();
-    shell(daemon, "truncate -s 100G /large; echo old >/tmp/file");
+    shell_in_web(daemon, "truncate -s 100G /large; echo old >/tmp/file");
     put(daemon, "/small&copyUIDGID=1", &archive(&[(Regular, "file", "old")])).expect("unpacked");
     let large = archive(&[(Regular, "file", &"x".repeat(2 << 20))]);
     for (sent, error) in
@@ -146,7 +149,7 @@ fn a_copy_that_fails_damages_and_leaks_nothing() {
     {
         assert_eq!(put(daemon, "/small", sent), Err(format!("/small/file: {error}")));
     }
-    assert_eq!(shell(daemon, "cd /small; ls -A; stat -c %g file; cat file"), "file\n8\nold");
+    assert_eq!(shell_in_web(daemon, "cd /small; ls -A; stat -c %g file; cat file"), "file\n8\nold");
 
     // Stalled clients keep the files mounted, and hold up nothing else.
     let stalled = stall(daemon);

@@ -3,15 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
+use swarm_testkit::{Cluster, Engine, wait_until};
 
 use crate::managers::leader;
-use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, swarm};
-
-fn create(manager: &Daemon, name: &str, flags: &[&str], script: &str) -> swarm_testkit::Output {
-    let start = ["service", "create", "--detach", "--name", name];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", script]].concat())
-}
+use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, create_script_service, swarm};
 
 type Tick = Option<String>;
 
@@ -66,9 +61,15 @@ fn a_job_runs_at_each_tick_and_shows_its_ticks() {
     let often = ["--label", "swarm.cron=*/2 * * * * *"];
     let rarely =
         ["--label", "swarm.cron=30 2 * * *", "--label", "swarm.cron.timezone=Europe/Berlin"];
-    create(manager, "often", &[&job[..], &often].concat(), "echo ran").ok();
-    create(manager, "rarely", &[&job[..], &rarely].concat(), "true").ok();
-    create(manager, "busy", &[&["--mode", "global-job"], &often[..]].concat(), "sleep 600").ok();
+    create_script_service(manager, "often", &[&job[..], &often].concat(), "echo ran").ok();
+    create_script_service(manager, "rarely", &[&job[..], &rarely].concat(), "true").ok();
+    create_script_service(
+        manager,
+        "busy",
+        &[&["--mode", "global-job"], &often[..]].concat(),
+        "sleep 600",
+    )
+    .ok();
 
     // The first run is at the first tick. The logs contain the output of every run.
     await_iteration(manager, "often", 2);
@@ -124,7 +125,7 @@ fn invalid_schedules_are_refused() {
             "no such time zone",
         ),
     ] {
-        let refused = create(&cluster[0], "job", flags, "true").refused();
+        let refused = create_script_service(&cluster[0], "job", flags, "true").refused();
         assert!(refused.contains(expect), "{refused}");
     }
     assert_eq!(cluster[0].docker(&["service", "ls", "--quiet"]).ok(), "");
@@ -140,7 +141,7 @@ fn no_tick_runs_twice_when_leaders_are_killed() {
     cluster.load(&swarm_testkit::busybox_image_tar(IMAGE));
     let flags = ["--mode", "replicated-job", "--label", "swarm.cron=* * * * * *"];
     let first = leader(&cluster, 0);
-    create(&cluster[first], "job", &flags, "date +%s").ok();
+    create_script_service(&cluster[first], "job", &flags, "date +%s").ok();
     let mut runs = BTreeMap::new();
     let mut lead = first;
     for _ in 0..2 {

@@ -6,10 +6,8 @@ use std::net::TcpListener;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
-use swarm_e2e::{PATIENCE, await_output, can_run, load_image};
+use swarm_e2e::{PATIENCE, await_output, can_run, load_image, run_in_container};
 use swarm_testkit::{Daemon, Engine, Lab, Output, wait_until};
-
-use crate::container_changes::{run, script};
 
 #[test]
 fn dockerds_keys_take_effect_and_some_are_reloaded() {
@@ -56,7 +54,7 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
         "warning"
     );
     let report = "echo init=$PPID files=$(ulimit -n); cat /proc/self/status /proc/mounts /etc/hosts /etc/resolv.conf; ip address";
-    let seen = script(&daemon, "--add-host gate:host-gateway", report).ok();
+    let seen = run_in_container(&daemon, "--add-host gate:host-gateway", report).ok();
     for expect in [
         "init=1 files=500",
         "NoNewPrivs:\t1",
@@ -68,8 +66,8 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
     ] {
         assert!(seen.contains(expect), "{expect}: {seen}");
     }
-    run(&daemon, "network create own").ok();
-    let seen = script(
+    daemon.docker_line("network create own").ok();
+    let seen = run_in_container(
         &daemon,
         "--network own --init=false --ulimit nofile=550 --security-opt no-new-privileges=false",
         report,
@@ -78,10 +76,10 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
     for expect in ["init=0 files=550", "NoNewPrivs:\t0", "10.200.1.2/24", "mtu 1400"] {
         assert!(seen.contains(expect), "{expect}: {seen}");
     }
-    script(&daemon, "-d --name web -p 8080:80", "sleep 600").ok();
-    assert_eq!(run(&daemon, "port web 80").ok(), "127.0.0.1:8080");
+    run_in_container(&daemon, "-d --name web -p 8080:80", "sleep 600").ok();
+    assert_eq!(daemon.docker_line("port web 80").ok(), "127.0.0.1:8080");
 
-    run(&daemon, "swarm init --advertise-addr eth0").ok();
+    daemon.docker_line("swarm init --advertise-addr eth0").ok();
     let hang_up = |message: &str| {
         Output::of(daemon.host().command("busybox").args([
             "kill",
@@ -103,7 +101,7 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
     save(&file);
     hang_up("Reloaded configuration");
     assert_eq!(daemon.docker(&info).ok(), "[a=2] true [http://127.0.0.1:5000/]");
-    assert!(script(&daemon, "", "cat /proc/mounts").ok().contains("size=16384k"));
+    assert!(run_in_container(&daemon, "", "cat /proc/mounts").ok().contains("size=16384k"));
     let format = "{{.HTTPSProxy}} {{.NoProxy}} {{json .RegistryConfig.InsecureRegistryCIDRs}}";
     assert_eq!(
         daemon.docker(&["info", "--format", format]).ok(),

@@ -3,17 +3,12 @@
 
 use std::path::Path;
 
-use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
+use swarm_testkit::{Cluster, Engine, wait_until};
 
 use swarm_e2e::{IMAGE, PATIENCE, can_run, file, swarm};
 
 /// Enough for several segments of the Raft log.
 const DISK: &str = "size=40m";
-
-fn run(daemon: &Daemon, words: &[&str]) {
-    let done = daemon.host().command(words[0]).args(&words[1..]).output().expect("run a command");
-    assert!(done.status.success(), "{words:?}: {done:?}");
-}
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("a plain path")
@@ -27,8 +22,8 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
     let mut cluster = Cluster::start(1);
     let manager = &cluster[0];
     let folder = manager.data_root().join("swarm");
-    run(manager, &["mkdir", "-p", text(&folder)]);
-    run(manager, &["mount", "-t", "tmpfs", "-o", DISK, "tmpfs", text(&folder)]);
+    manager.host().run("mkdir", &["-p", text(&folder)]).ok();
+    manager.host().run("mount", &["-t", "tmpfs", "-o", DISK, "tmpfs", text(&folder)]).ok();
     manager.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
     let filler = folder.join("filler");
     // Fills the remaining space. The last write is supposed to fail.
@@ -69,7 +64,7 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
         assert!(why.contains(part), "{why}");
     }
 
-    run(manager, &["rm", text(&filler)]);
+    manager.host().run("rm", &[text(&filler)]).ok();
     let mut listed = wait_until(PATIENCE, "the manager to be back", || {
         let output = manager.docker(&["config", "ls", "--format", "{{.Name}}"]);
         output.success().then(|| output.stdout.lines().map(str::to_owned).collect::<Vec<_>>())
@@ -88,7 +83,7 @@ fn a_service_that_filled_the_disk_can_be_removed() {
     let cluster = swarm(1);
     let manager = &cluster[0];
     let folder = manager.data_root().join("containers");
-    run(manager, &["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", text(&folder)]);
+    manager.host().run("mount", &["-t", "tmpfs", "-o", "size=4m", "tmpfs", text(&folder)]).ok();
     let create = ["service", "create", "--detach", "--name", "talker", IMAGE];
     manager.docker(&[&create[..], &["sh", "-c", "yes $(seq 1000)"]].concat()).ok();
     let holds = |condition: &str| {

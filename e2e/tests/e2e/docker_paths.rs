@@ -30,36 +30,39 @@ fn containers_can_mount_both_paths() {
     let Some(mut daemon) = start() else { return };
     daemon.kill();
     restart(&mut daemon);
-    assert_eq!(sh(daemon.host(), "stat -c '%g %a' /var/run/docker.sock"), "4242 660");
+    assert_eq!(
+        shell_in_c_locale(daemon.host(), "stat -c '%g %a' /var/run/docker.sock"),
+        "4242 660"
+    );
     let image = file_on(&daemon, "image.tar", &busybox_image_tar(IMAGE));
-    sh(daemon.host(), &format!("{DOCKER} load --input {}", image.display()));
+    shell_in_c_locale(daemon.host(), &format!("{DOCKER} load --input {}", image.display()));
     let run = format!(
         "{DOCKER} run --rm -v data:/data -v /var/run/docker.sock:/api \
          --mount type=bind,source=/var/lib/docker/volumes,target=/volumes {IMAGE} \
          sh -c 'echo hello > /data/file; test -S /api && cat /volumes/data/_data/file'"
     );
-    assert_eq!(sh(daemon.host(), &run), "hello");
+    assert_eq!(shell_in_c_locale(daemon.host(), &run), "hello");
     daemon.stop();
-    assert_eq!(sh(daemon.host(), TYPES), "");
+    assert_eq!(shell_in_c_locale(daemon.host(), TYPES), "");
 }
 
 #[test]
 fn an_installed_dockerd_and_its_data_are_left_alone() {
     let Some(mut daemon) = start() else { return };
-    sh(daemon.host(), "touch /usr/bin/dockerd");
+    shell_in_c_locale(daemon.host(), "touch /usr/bin/dockerd");
     wait_until(PATIENCE, "both paths to be free", || {
-        sh(daemon.host(), TYPES).is_empty().then_some(())
+        shell_in_c_locale(daemon.host(), TYPES).is_empty().then_some(())
     });
     daemon.stop();
     restart(&mut daemon);
-    assert_eq!(sh(daemon.host(), TYPES), "");
+    assert_eq!(shell_in_c_locale(daemon.host(), TYPES), "");
 
     daemon.stop();
-    sh(daemon.host(), "rm /usr/bin/dockerd; mkdir -p /var/lib/docker/volumes/old");
+    shell_in_c_locale(daemon.host(), "rm /usr/bin/dockerd; mkdir -p /var/lib/docker/volumes/old");
     restart(&mut daemon);
-    assert_eq!(sh(daemon.host(), TYPES), "socket\ndirectory");
+    assert_eq!(shell_in_c_locale(daemon.host(), TYPES), "socket\ndirectory");
     daemon.stop();
-    assert_eq!(sh(daemon.host(), "ls /var/lib/docker/volumes"), "old");
+    assert_eq!(shell_in_c_locale(daemon.host(), "ls /var/lib/docker/volumes"), "old");
 }
 
 #[test]
@@ -71,25 +74,28 @@ fn a_dockerd_that_starts_later_gets_both_paths() {
     daemon.docker(&["volume", "create", "ours"]).ok();
     // On a busy machine dockerd may give up waiting for its containerd.
     let dockerd = "/run/elsewhere --bridge none --iptables=false --storage-driver vfs --pidfile /run/other.pid";
-    sh(daemon.host(), &format!("until {dockerd}; do sleep 1; done > /run/log 2>&1 &"));
+    shell_in_c_locale(
+        daemon.host(),
+        &format!("until {dockerd}; do sleep 1; done > /run/log 2>&1 &"),
+    );
     let root = format!("{DOCKER} info --format '{{{{.DockerRootDir}}}}' || true");
     wait_until(PATIENCE, "dockerd", || {
-        (sh(daemon.host(), &root) == "/var/lib/docker").then_some(())
+        (shell_in_c_locale(daemon.host(), &root) == "/var/lib/docker").then_some(())
     });
     daemon.stop();
     restart(&mut daemon);
-    assert_eq!(sh(daemon.host(), &format!("{DOCKER} volume ls --quiet")), "");
-    assert_eq!(sh(daemon.host(), TYPES), "socket\ndirectory");
+    assert_eq!(shell_in_c_locale(daemon.host(), &format!("{DOCKER} volume ls --quiet")), "");
+    assert_eq!(shell_in_c_locale(daemon.host(), TYPES), "socket\ndirectory");
     assert_eq!(daemon.docker(&["volume", "ls", "--quiet"]).ok(), "ours");
 }
 
 fn start() -> Option<Daemon> {
     can_run().then(|| {
         let host = Lab::new().host("host");
-        sh(&host, WITHOUT_DOCKER);
+        shell_in_c_locale(&host, WITHOUT_DOCKER);
         let daemon = Daemon::start(host, &["--docker-paths"]);
         daemon.docker(&["version"]).ok();
-        assert_eq!(sh(daemon.host(), TYPES), "socket\nsymbolic link");
+        assert_eq!(shell_in_c_locale(daemon.host(), TYPES), "socket\nsymbolic link");
         daemon
     })
 }
@@ -100,6 +106,6 @@ fn restart(daemon: &mut Daemon) {
     daemon.docker(&["version"]).ok();
 }
 
-fn sh(host: &Host, script: &str) -> String {
+fn shell_in_c_locale(host: &Host, script: &str) -> String {
     Output::of(host.command("sh").args(["-ec", script]).env("LC_ALL", "C")).ok()
 }

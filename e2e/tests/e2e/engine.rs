@@ -17,7 +17,7 @@ fn images_are_loaded_tagged_imported_and_removed() {
     let again = file(&cluster, "again.tar", &busybox_image_tar("again:1"));
     let output = engine.docker(&["load", "--input", again.to_str().expect("a path")]).ok();
     assert_eq!(output, "Loaded image: again:1");
-    let id = |name: &str| engine.docker(&["inspect", "--format", "{{.Id}}", name]).ok();
+    let id = |name: &str| engine.inspect(name, "{{.Id}}");
     assert!(id(IMAGE).starts_with("sha256:") && id(IMAGE).len() == 71);
     assert_eq!(id("again:1"), id("alpine"), "the same content is the same image");
     engine.docker(&["tag", "alpine", "registry.example/team/app:v1"]).ok();
@@ -105,7 +105,7 @@ fn containers_run_log_fail_and_conflict_as_with_docker() {
     await_output(engine, &["logs", "one"], |text| text.matches("hello world").count() == 2);
 
     let long = engine.docker(&["run", "--detach", "--name", "long", IMAGE, "sleep", "1000"]).ok();
-    assert_eq!(engine.docker(&["inspect", "--format", "{{.Name}}", &long[..6]]).ok(), "/long");
+    assert_eq!(engine.inspect(&long[..6], "{{.Name}}"), "/long");
     let output = engine.docker(&["rm", "long"]).refused();
     assert!(
         output.contains("container is running: stop the container before removing or force remove"),

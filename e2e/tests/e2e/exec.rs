@@ -90,7 +90,7 @@ fn detach_keys_leave_the_terminal_and_not_the_process() {
     }
     attached.write_all(b"\x18y").expect("sent");
     attached.read_to_string(&mut output).expect("the connection ends");
-    assert_eq!(daemon.docker(&["inspect", "-f", "{{.State.Running}}", "shell"]).ok(), "true");
+    assert_eq!(daemon.inspect("shell", "{{.State.Running}}"), "true");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn bad_requests_and_stalled_clients_do_no_harm() {
         let (status, error) = request(daemon, "POST", "/containers/web/exec", body.as_bytes());
         assert_eq!((status, error["message"].as_str()), (400, Some(expect)));
     }
-    assert_eq!(daemon.docker(&["inspect", "-f", "{{len .ExecIDs}}", "web"]).ok(), "0");
+    assert_eq!(daemon.inspect("web", "{{len .ExecIDs}}"), "0");
 
     // Only a privileged exec has more capabilities than its container.
     daemon.docker(&["exec", "web", "ip", "link", "set", "lo", "down"]).refused();

@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 use swarm_e2e::{IMAGE, PATIENCE, can_run, load_image};
 use swarm_testkit::{Daemon, Engine, Host, Lab, optional, require_command, wait_until};
 
-use crate::networks::{docker, shell};
-
 /// A lost SYN is sent again only after a second, so a new connection notices a repair sooner.
 const ATTEMPT: Duration = Duration::from_millis(250);
 /// Several polls of the daemon.
@@ -32,17 +30,17 @@ impl Site {
         let lab = Lab::new();
         let (host, outside) = (lab.host("ours"), lab.host("outside"));
         // On a host that forwards already, the daemon sets no policy of its own.
-        shell(&host, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1").ok();
-        shell(&host, &format!("set -e; cd {}; {prepare}", host.folder().display())).ok();
+        host.shell("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1").ok();
+        host.shell(&format!("set -e; cd {}; {prepare}", host.folder().display())).ok();
         for (host, number) in [(&host, 1), (&outside, 2)] {
-            shell(host, &format!("ip address add fd77::{number}/64 dev eth0 nodad")).ok();
+            host.shell(&format!("ip address add fd77::{number}/64 dev eth0 nodad")).ok();
         }
         let listener = outside.in_network(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, 80)));
         let listener = listener.expect("listen");
         std::thread::spawn(move || listener.incoming().for_each(drop));
         let site = Self { daemon: Daemon::start(host, &[]), outside, _lab: lab };
         load_image(&site.daemon);
-        docker(&site.daemon, "network create --ipv6 --subnet fd00:1::/64 dual").ok();
+        site.daemon.docker_line("network create --ipv6 --subnet fd00:1::/64 dual").ok();
         site.serve("plain", "-p 8080:80");
         site.serve("dual", "-p 8081:80 --network dual");
         site.await_traffic("the start");
@@ -51,11 +49,11 @@ impl Site {
 
     fn serve(&self, name: &str, flags: &str) {
         let line = format!("run -d --name {name} -h {name} {flags} {IMAGE} httpd -f -h /etc");
-        docker(&self.daemon, &line).ok();
+        self.daemon.docker_line(&line).ok();
     }
 
     fn sh(&self, script: &str) -> String {
-        shell(self.daemon.host(), script).ok()
+        self.daemon.host().shell(script).ok()
     }
 
     /// Whether a container answers the other host on a published port.
@@ -77,7 +75,7 @@ impl Site {
         for (from, to) in [("plain", ipv4.as_str()), ("dual", &ipv4), ("dual", "fd77::2")] {
             wait_until(PATIENCE, &format!("{from} to reach {to} after {after}"), || {
                 let connect = format!("exec {from} nc -w 1 {to} 80");
-                docker(&self.daemon, &connect).success().then_some(())
+                self.daemon.docker_line(&connect).success().then_some(())
             });
         }
     }
@@ -138,7 +136,7 @@ fn our_tables_return_after_nftables_reloads() {
     site.survives("nft flush table ip bridge-swarm0");
     let format = "{{.NetworkSettings.Networks.dual.IPAddress}}";
     let dual = site.daemon.docker(&["inspect", "--type=container", "-f", format, "dual"]).ok();
-    docker(&site.daemon, &format!("exec plain nc -w 1 {dual} 80")).refused();
+    site.daemon.docker_line(&format!("exec plain nc -w 1 {dual} 80")).refused();
 
     // A saved ruleset holds our tables with the ports of that time.
     let saved = site.daemon.host().folder().join("nftables.conf").display().to_string();
@@ -147,8 +145,8 @@ fn our_tables_return_after_nftables_reloads() {
     site.survives(&format!("nft -f {saved}"));
     wait_until(PATIENCE, "the newer port", || site.answers(8082, "late").then_some(()));
 
-    docker(&site.daemon, "rm -f dual").ok();
-    docker(&site.daemon, "network rm dual").ok();
+    site.daemon.docker_line("rm -f dual").ok();
+    site.daemon.docker_line("network rm dual").ok();
     site.assert_at_rest();
     assert_eq!(site.sh("nft list tables"), "table ip bridge-swarm0");
 }
@@ -174,8 +172,8 @@ fn containers_pass_iptables_of_both_kinds() {
         let rules = forward();
         assert_eq!(rules.matches("-j ACCEPT").count(), 2 + 2 * 3, "{rules}");
 
-        docker(&site.daemon, "rm -f dual").ok();
-        docker(&site.daemon, "network rm dual").ok();
+        site.daemon.docker_line("rm -f dual").ok();
+        site.daemon.docker_line("network rm dual").ok();
         let rules = forward();
         assert_eq!(rules.matches("-j ACCEPT").count(), 2 + 2, "{rules}");
         assert_eq!(rules.matches("-i theirs").count(), 2, "{rules}");
@@ -215,7 +213,7 @@ fn rules_in_docker_user_filter_the_traffic_of_containers() {
         let users = site.sh(&iptables("-S DOCKER-USER"));
         site.daemon.kill();
         site.daemon.restart();
-        docker(&site.daemon, &format!("network create {kind}")).ok();
+        site.daemon.docker_line(&format!("network create {kind}")).ok();
         assert!(!site.answers(8080, "plain"));
         assert_eq!(site.sh(&iptables("-S DOCKER-USER")), users);
         let rules = site.sh(&iptables("-S FORWARD"));
@@ -224,11 +222,12 @@ fn rules_in_docker_user_filter_the_traffic_of_containers() {
     }
 
     site.sh("ip6tables -A DOCKER-USER -d fd77::2 -j REJECT");
-    docker(&site.daemon, "exec dual nc -w 1 fd77::2 80").refused();
-    docker(&site.daemon, &format!("swarm init --advertise-addr {}", site.daemon.host().address()))
+    site.daemon.docker_line("exec dual nc -w 1 fd77::2 80").refused();
+    site.daemon
+        .docker_line(&format!("swarm init --advertise-addr {}", site.daemon.host().address()))
         .ok();
     let service = format!("service create -d --hostname task -p 8083:80 {IMAGE} httpd -f -h /etc");
-    docker(&site.daemon, &service).ok();
+    site.daemon.docker_line(&service).ok();
     wait_until(PATIENCE, "the ingress port", || site.answers(8083, "task").then_some(()));
     site.sh(&format!("iptables -A {}", closing(8083)));
     site.await_closed(8083, "task", "a rule for an ingress port");
@@ -276,7 +275,7 @@ fn containers_pass_firewalld() {
         site.sh("firewalld --nofork --nopid --log-target console > /run/firewalld/log 2>&1 &
                  echo $! > /run/firewalld/pid");
         wait_until(PATIENCE, "firewalld", || {
-            shell(site.daemon.host(), "firewall-cmd --state").success().then_some(())
+            site.daemon.host().shell("firewall-cmd --state").success().then_some(())
         });
         site.await_traffic("firewalld's start");
     };
@@ -292,10 +291,10 @@ fn containers_pass_firewalld() {
     site.assert_at_rest();
 
     site.sh("firewall-cmd --zone public --add-port 1234/tcp");
-    docker(&site.daemon, "rm -f dual").ok();
-    docker(&site.daemon, "network rm dual").ok();
+    site.daemon.docker_line("rm -f dual").ok();
+    site.daemon.docker_line("network rm dual").ok();
     assert_eq!(site.sh("firewall-cmd --zone trusted --list-interfaces"), "swarm0");
-    docker(&site.daemon, "network create other").ok();
+    site.daemon.docker_line("network create other").ok();
     assert_eq!(site.sh("firewall-cmd --zone trusted --list-interfaces | wc -w"), "2");
     assert_eq!(
         site.sh("firewall-cmd --zone public --list-ports"),
@@ -319,7 +318,7 @@ fn a_dockerd_that_starts_later_and_our_daemon_both_work() {
          until dockerd {address} {roots}; do sleep 1; done > {folder}/stock.log 2>&1 &"
     ));
     wait_until(PATIENCE, "dockerd", || {
-        shell(site.daemon.host(), &format!("docker {address} info")).success().then_some(())
+        site.daemon.host().shell(&format!("docker {address} info")).success().then_some(())
     });
     assert!(site.sh("iptables -S FORWARD").starts_with("-P FORWARD DROP"));
     site.sh(&format!(
@@ -330,8 +329,8 @@ fn a_dockerd_that_starts_later_and_our_daemon_both_work() {
 
     site.daemon.stop();
     site.daemon.restart();
-    docker(&site.daemon, "network create other").ok();
-    docker(&site.daemon, "network rm other").ok();
+    site.daemon.docker_line("network create other").ok();
+    site.daemon.docker_line("network rm other").ok();
     site.await_traffic("our restart");
     wait_until(PATIENCE, "dockerd's port", || site.answers(9090, "theirs").then_some(()));
     site.sh(&format!("docker {address} exec theirs nc -w 5 {} 80", site.outside.address()));
@@ -348,14 +347,14 @@ fn a_crowded_host_gets_the_same_rules() {
     let site = Site::new("iptables -P FORWARD DROP");
     let rules = || {
         let flags = "--ipv6 --subnet 10.66.0.0/24 --subnet fd00:66::/64 -o com.docker.network.bridge.name=late";
-        docker(&site.daemon, &format!("network create {flags} late")).ok();
+        site.daemon.docker_line(&format!("network create {flags} late")).ok();
         site.serve("late", "--network late -p 8082:80 -p 127.0.0.1:8083:80/udp");
         let rules = site.sh(
             "nft list table ip bridge-late; nft list table ip6 bridge-late; iptables -S FORWARD",
         );
-        docker(&site.daemon, "rm -f late").ok();
+        site.daemon.docker_line("rm -f late").ok();
         assert!(!site.sh("nft list table ip bridge-late").contains("8082"));
-        docker(&site.daemon, "network rm late").ok();
+        site.daemon.docker_line("network rm late").ok();
         rules
     };
     let usual = rules();

@@ -16,8 +16,6 @@ use serde_json::json;
 use swarm_e2e::{IMAGE, can_run, load_image, request};
 use swarm_testkit::{Daemon, Engine, Host, Lab, Output};
 
-use crate::networks::{docker, shell};
-
 /// A daemon, and a folder of its host that nothing may change.
 struct Site {
     daemon: Daemon,
@@ -36,9 +34,9 @@ impl Site {
         load_image(&daemon);
         let outside = daemon.host().folder().join("outside");
         let mut site = Self { daemon, outside, listing: String::new() };
-        site.docker(&format!("create --name base {IMAGE}")).ok();
+        site.docker_line(&format!("create --name base {IMAGE}")).ok();
         let export = site.daemon.host().folder().join("base.tar");
-        site.docker(&format!("export --output {} base", export.display())).ok();
+        site.docker_line(&format!("export --output {} base", export.display())).ok();
         site.sh("mkdir -p outside/b; echo secret > outside/marker; echo keep > outside/ptmx; : > outside/b/marker");
         site.listing = site.list_outside();
         site
@@ -69,15 +67,15 @@ impl Site {
     }
 
     /// Runs `docker` with the words of a line.
-    fn docker(&self, line: &str) -> Output {
-        docker(&self.daemon, line)
+    fn docker_line(&self, line: &str) -> Output {
+        self.daemon.docker_line(line)
     }
 
     /// Runs a script on the host, in its folder. `$OUTSIDE` is the folder that nothing may change.
     #[track_caller]
     fn sh(&self, script: &str) -> String {
         let (host, outside) = (self.daemon.host(), self.outside.display());
-        shell(host, &format!("set -e; cd {}; OUTSIDE={outside}\n{script}", host.folder().display()))
+        host.shell(&format!("set -e; cd {}; OUTSIDE={outside}\n{script}", host.folder().display()))
             .ok()
     }
 

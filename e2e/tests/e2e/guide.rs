@@ -76,7 +76,8 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
         return Ok(());
     }
     for (command, cue) in commands.iter().zip(matched) {
-        run(&mut site, command, cue).map_err(|error| format!("line {}: {error}", command.line))?;
+        check_command(&mut site, command, cue)
+            .map_err(|error| format!("line {}: {error}", command.line))?;
     }
     site.interrupt()
 }
@@ -85,10 +86,14 @@ fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> 
 fn prepare<'a>(site: &mut Site, host: usize, cue: &'a Cue) -> Result<Option<&'a str>, String> {
     for step in &cue.steps {
         match step {
-            Step::Needs(script) if !site.run(host, script)?.succeeded => return Ok(Some(script)),
+            Step::Needs(script) if !site.run_scene_line(host, script)?.succeeded => {
+                return Ok(Some(script));
+            }
             Step::Needs(_) => {}
-            Step::Do(script) => site.run(host, script)?.check(true, &[])?,
-            Step::Until(script) => shell::retry(|| site.run(host, script)?.check(true, &[]))?,
+            Step::Do(script) => site.run_scene_line(host, script)?.check(true, &[])?,
+            Step::Until(script) => {
+                shell::retry(|| site.run_scene_line(host, script)?.check(true, &[]))?;
+            }
             Step::Interrupt => site.interrupt()?,
             Step::CsiPlugin => site.start_csi_plugins(),
         }
@@ -96,7 +101,7 @@ fn prepare<'a>(site: &mut Site, host: usize, cue: &'a Cue) -> Result<Option<&'a 
     Ok(None)
 }
 
-fn run(site: &mut Site, command: &Command, cue: &Cue) -> Result<(), String> {
+fn check_command(site: &mut Site, command: &Command, cue: &Cue) -> Result<(), String> {
     let title = command.text.lines().next().unwrap_or_default();
     if let Some(reason) = &cue.skip {
         println!("skipped: {title}: {reason}");
@@ -117,9 +122,9 @@ fn run(site: &mut Site, command: &Command, cue: &Cue) -> Result<(), String> {
     }
     let shown = page::patterns(&command.output, &cue.varying);
     let then = |site: &mut Site| {
-        cue.then
-            .iter()
-            .try_for_each(|script| shell::retry(|| site.run(host, script)?.check(true, &[])))
+        cue.then.iter().try_for_each(|script| {
+            shell::retry(|| site.run_scene_line(host, script)?.check(true, &[]))
+        })
     };
     if cue.stays {
         let job = site.start(host, &script);

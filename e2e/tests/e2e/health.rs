@@ -143,6 +143,6 @@ fn container(engine: &Daemon, service: &str) -> String {
 
 /// Removes the file that the check looks for, through the container's root in `/proc`.
 fn remove_file(engine: &Daemon, container: &str) {
-    let pid = engine.docker(&["inspect", "--format", "{{.State.Pid}}", container]).ok();
+    let pid = engine.inspect(container, "{{.State.Pid}}");
     std::fs::remove_file(format!("/proc/{pid}/root/ok")).expect("remove the file");
 }

@@ -4,14 +4,13 @@ use std::time::{Duration, Instant};
 
 use swarm_testkit::{Cluster, Engine, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_nodes, await_running, can_run, swarm};
+use swarm_e2e::{IMAGE, PATIENCE, await_nodes, await_running, can_run, create_service, swarm};
 
-/// Creates a service with four sleeping tasks on three nodes.
-fn create(cluster: &Cluster, name: &str, labels: &[&str]) {
-    let start = ["service", "create", "--detach", "--name", name, "--replicas", "4"];
-    let labels: Vec<&str> = labels.iter().flat_map(|label| ["--label", *label]).collect();
-    let arguments = [&start[..], &labels, &[IMAGE, "sleep", "3600"]].concat();
-    cluster[0].docker(&arguments).ok();
+/// Starts a service with four sleeping tasks on three nodes, and waits for them.
+fn start_four_sleepers(cluster: &Cluster, name: &str, labels: &[&str]) {
+    let mut flags = vec!["--replicas", "4"];
+    flags.extend(labels.iter().flat_map(|label| ["--label", *label]));
+    create_service(&cluster[0], name, &flags, &["sleep", "3600"]).ok();
     await_running(&cluster[0], name, 4);
 }
 
@@ -44,9 +43,9 @@ fn no_task_is_restarted_through_a_partition() {
         return;
     }
     let cluster = swarm(3);
-    create(&cluster, "held", &["swarm.hold=1h"]);
-    create(&cluster, "short", &["swarm.hold=3s"]);
-    create(&cluster, "plain", &[]);
+    start_four_sleepers(&cluster, "held", &["swarm.hold=1h"]);
+    start_four_sleepers(&cluster, "short", &["swarm.hold=3s"]);
+    start_four_sleepers(&cluster, "plain", &[]);
     let (held, short) = (tasks(&cluster[0], "held"), tasks(&cluster[0], "short"));
     let on_third = containers(&cluster[2]);
     cluster[2].host().cut_off();
@@ -87,8 +86,8 @@ fn original_tasks_come_back_if_preferred() {
         return;
     }
     let cluster = swarm(3);
-    create(&cluster, "home", &["swarm.return=original"]);
-    create(&cluster, "docker", &[]);
+    start_four_sleepers(&cluster, "home", &["swarm.return=original"]);
+    start_four_sleepers(&cluster, "docker", &[]);
     let (home, docker) = (tasks(&cluster[0], "home"), tasks(&cluster[0], "docker"));
     cluster[2].host().cut_off();
     await_nodes(&cluster[0], &CUT);

@@ -20,7 +20,7 @@ fn the_default_bridge_gets_the_servers_behind_systemd_resolved() {
     }
     let lab = Lab::new();
     let host = lab.host("ubuntu");
-    Output::of(host.command("sh").args(["-ec", RESOLVED])).ok();
+    host.strict_shell(RESOLVED).ok();
     let daemon = Daemon::start(host, &["--resolv-conf", "/run/systemd/resolve/stub-resolv.conf"]);
     load_image(&daemon);
     for (network, server) in [("bridge", "10.77.0.254"), ("host", "127.0.0.53")] {

@@ -11,7 +11,7 @@ use swarm_testkit::{
 const LARGE: &str = "127.0.0.1:5000/large:1";
 
 /// Runs a script in the folder of the daemon's images, as the daemon sees it.
-fn shell(daemon: &Daemon, script: &str) -> Output {
+fn shell_in_image_store(daemon: &Daemon, script: &str) -> Output {
     let script = format!("mkdir -p $0 && cd $0 && {script}");
     Output::of(
         daemon.host().command("sh").args(["-c", &script]).arg(daemon.data_root().join("image")),
@@ -19,11 +19,11 @@ fn shell(daemon: &Daemon, script: &str) -> Output {
 }
 
 fn content(daemon: &Daemon) -> String {
-    shell(daemon, "ls blobs/sha256 layers tmp").ok()
+    shell_in_image_store(daemon, "ls blobs/sha256 layers tmp").ok()
 }
 
 fn status(daemon: &Daemon) -> String {
-    daemon.docker(&["inspect", "--format", "{{.State.Status}}", "source"]).ok()
+    daemon.inspect("source", "{{.State.Status}}")
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn an_image_arrives_whole_or_not_at_all() {
     let lab = Lab::new();
     let mut daemon = Daemon::start(lab.host("node1"), &[]);
     daemon.stop();
-    shell(&daemon, "mount -t tmpfs -o size=200m tmpfs $0").ok();
+    shell_in_image_store(&daemon, "mount -t tmpfs -o size=200m tmpfs $0").ok();
     daemon.restart();
     start_registry(daemon.host(), 5000, None);
     load_image(&daemon);
@@ -48,13 +48,13 @@ fn an_image_arrives_whole_or_not_at_all() {
     daemon.docker(&load).ok();
 
     // Nothing needs space to leave.
-    shell(&daemon, "cat /dev/zero > filler").refused();
+    shell_in_image_store(&daemon, "cat /dev/zero > filler").refused();
     daemon.docker(&["push", LARGE]).ok();
     Output::of(daemon.docker_command(&["save", LARGE]).stdout(Stdio::null())).ok();
     abandon_save(&daemon, &empty);
 
     let arrivals = [load, ["pull", "--quiet", LARGE], ["commit", "source", LARGE]];
-    shell(&daemon, "cat /dev/zero >> filler; truncate -s -3M filler").ok();
+    shell_in_image_store(&daemon, "cat /dev/zero >> filler; truncate -s -3M filler").ok();
     for arrival in &arrivals {
         let refusal = daemon.docker(arrival).refused();
         assert!(refusal.to_lowercase().contains("no space left on device"), "{refusal}");
@@ -63,7 +63,7 @@ fn an_image_arrives_whole_or_not_at_all() {
         });
     }
     assert_eq!(status(&daemon), "running");
-    shell(&daemon, "rm filler").ok();
+    shell_in_image_store(&daemon, "rm filler").ok();
     for arrival in &arrivals {
         kill_during(&mut daemon, arrival, &empty);
     }

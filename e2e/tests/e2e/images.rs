@@ -44,10 +44,6 @@ fn repository(engine: &impl Engine) -> String {
     format!("{REGISTRY}/{}", engine.host().name())
 }
 
-fn inspect(engine: &impl Engine, format: &str, name: &str) -> String {
-    engine.docker(&["inspect", "--format", format, name]).ok()
-}
-
 fn archive(engine: &impl Engine) -> String {
     engine.host().folder().join("saved.tar").display().to_string()
 }
@@ -84,24 +80,21 @@ fn commit(engine: &impl Engine, name: &str) {
     let changes = ["--change=ENV A=1", "--change=ENV B=$A:2", "--change=WORKDIR /tmp"];
     let commit = [&["commit", "--author=Ann", "--message=why"], &changes[..], &["source", name]];
     let id = engine.docker(&commit.concat()).ok();
-    let details = inspect(
-        engine,
-        "{{.Id}} {{.Author}} {{.Comment}} {{.Config.Cmd}} {{len .RootFS.Layers}}",
-        name,
-    );
+    let details = engine
+        .inspect(name, "{{.Id}} {{.Author}} {{.Comment}} {{.Config.Cmd}} {{len .RootFS.Layers}}");
     assert_eq!(details, format!("{id} Ann why [sleep 1000] 2"));
     let history = engine.docker(&["history", "--format", "{{.CreatedBy}}/{{.Comment}}", name]).ok();
     assert_eq!(history, "sleep 1000/why\nbusybox/");
-    assert_eq!(inspect(engine, "{{.State.Status}}", "source"), "running");
+    assert_eq!(engine.inspect("source", "{{.State.Status}}"), "running");
     engine.docker(&["pause", "source"]).ok();
     engine.docker(&["commit", "source"]).ok();
-    assert_eq!(inspect(engine, "{{.State.Status}}", "source"), "paused");
+    assert_eq!(engine.inspect("source", "{{.State.Status}}"), "paused");
     engine.docker(&["unpause", "source"]).ok();
     engine.docker(&["rm", "--force", "source"]).ok();
 
     engine.docker(&["create", "--name=unchanged", IMAGE]).ok();
     let id = engine.docker(&["commit", "unchanged"]).ok();
-    assert_eq!(inspect(engine, "{{len .RootFS.Layers}}", &id), "1");
+    assert_eq!(engine.inspect(&id, "{{len .RootFS.Layers}}"), "1");
 }
 
 fn push(engine: &impl Engine, name: &str) {
@@ -128,7 +121,7 @@ fn take(engine: &impl Engine, other: &impl Engine) {
     let identity = "{{.Id}} {{.RootFS.Layers}}";
     for arrival in [["load", "--input", &archive(other)], ["pull", "--quiet", &name]] {
         engine.docker(&arrival).ok();
-        assert_eq!(inspect(engine, identity, &name), inspect(other, identity, &name));
+        assert_eq!(engine.inspect(&name, identity), other.inspect(&name, identity));
         assert_eq!(
             engine.docker(&["run", "--rm", "--network=none", &name, "sh", "-c", LOOK]).ok(),
             SEEN

@@ -4,7 +4,7 @@ use swarm_testkit::{Daemon, Engine};
 
 use swarm_e2e::{IMAGE, await_output, can_run, swarm};
 
-fn create(manager: &Daemon, mode: &str, name: &str, flags: &[&str], script: &str) -> String {
+fn run_job(manager: &Daemon, mode: &str, name: &str, flags: &[&str], script: &str) -> String {
     let start = ["service", "create", "--name", name, "--mode", mode];
     manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", script]].concat()).ok()
 }
@@ -23,10 +23,10 @@ fn jobs_complete_and_are_run_again() {
     let cluster = swarm(2);
     let manager = &cluster[0];
     let flags = ["--replicas", "5", "--max-concurrent", "2"];
-    let output = create(manager, "replicated-job", "job", &flags, "sleep 0.3");
+    let output = run_job(manager, "replicated-job", "job", &flags, "sleep 0.3");
     assert!(output.contains("job complete"), "{output}");
     assert_eq!(replicas(manager, "job"), "replicated job 0/2 (5/5 completed)");
-    let output = create(manager, "global-job", "each", &[], "true");
+    let output = run_job(manager, "global-job", "each", &[], "true");
     assert!(output.contains("job complete"), "{output}");
     assert_eq!(replicas(manager, "each"), "global job 0/0 (2/2 completed)");
 
@@ -52,7 +52,7 @@ fn a_job_follows_its_restart_policy() {
     {
         let policy = ["--restart-condition", condition, "--restart-max-attempts", attempts];
         let flags = ["--detach", "--replicas", "1", "--restart-delay", "100ms"];
-        create(manager, "replicated-job", name, &[&flags[..], &policy].concat(), "exit 3");
+        run_job(manager, "replicated-job", name, &[&flags[..], &policy].concat(), "exit 3");
         let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", name];
         let failed = "\"task: non-zero exit (3)\"";
         await_output(manager, &ps, |errors| {

@@ -10,7 +10,8 @@ use swarm_testkit::{
 };
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, processes,
+    IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, local_node_state,
+    processes,
 };
 
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. \
@@ -25,10 +26,6 @@ fn unlock_key(manager: &impl Engine) -> String {
 /// Runs `docker swarm unlock` with this key on standard input.
 fn unlock(daemon: &Daemon, key: &str) -> Output {
     daemon.docker_given(&["swarm", "unlock"], &format!("{key}\n"))
-}
-
-fn state(daemon: &Daemon) -> String {
-    daemon.docker(&["info", "--format", "{{.Swarm.LocalNodeState}}"]).ok()
 }
 
 fn restart(daemon: &mut Daemon) {
@@ -90,7 +87,7 @@ fn a_locked_manager_waits_for_its_key_while_containers_run() {
     allow_slow_restarts(&cluster[0]);
     restart(&mut cluster[1]);
     let locked = &cluster[1];
-    assert_eq!(state(locked), "locked");
+    assert_eq!(local_node_state(locked), "locked");
     assert_eq!(locked.docker(&["ps", "--quiet"]).ok().lines().count(), 1);
     for command in [
         &["node", "ls"][..],
@@ -112,12 +109,12 @@ fn a_locked_manager_waits_for_its_key_while_containers_run() {
         ),
     ] {
         assert!(unlock(locked, wrong).refused().contains(expect), "{wrong:?}");
-        assert_eq!(state(locked), "locked");
+        assert_eq!(local_node_state(locked), "locked");
     }
     let start = Instant::now();
     unlock(locked, &key).ok();
     println!("unlocked in {:?}", start.elapsed());
-    assert_eq!(state(locked), "active");
+    assert_eq!(local_node_state(locked), "active");
     let own = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Reachability}}"];
     await_output(locked, &own, |text| text == "reachable");
     assert!(unlock(locked, &key).refused().contains("swarm is not locked"));
@@ -126,9 +123,9 @@ fn a_locked_manager_waits_for_its_key_while_containers_run() {
     // A manager that was killed is locked as well.
     cluster[1].kill();
     cluster[1].restart();
-    assert_eq!(state(&cluster[1]), "locked");
+    assert_eq!(local_node_state(&cluster[1]), "locked");
     unlock(&cluster[1], &key).ok();
-    assert_eq!(state(&cluster[1]), "active");
+    assert_eq!(local_node_state(&cluster[1]), "active");
 }
 
 #[test]
@@ -161,7 +158,7 @@ fn managers_apply_key_rotation_and_disabled_autolock() {
     cluster.daemons().iter().for_each(|daemon| await_lock(daemon, false));
     assert_eq!(cluster[0].docker(&["swarm", "unlock-key"]).refused(), "no unlock key is set");
     restart(&mut cluster[1]);
-    assert_eq!(state(&cluster[1]), "active");
+    assert_eq!(local_node_state(&cluster[1]), "active");
     cluster[0].docker(&["swarm", "update", "--autolock=true"]).ok();
     cluster.daemons().iter().for_each(|daemon| await_lock(daemon, true));
     let third = unlock_key(&cluster[0]);
@@ -174,14 +171,14 @@ fn managers_apply_key_rotation_and_disabled_autolock() {
         (!cluster[2].data_root().join("swarm/raft").exists()).then_some(())
     });
     restart(&mut cluster[2]);
-    assert_eq!(state(&cluster[2]), "active");
+    assert_eq!(local_node_state(&cluster[2]), "active");
     await_output(&cluster[0], &["node", "promote", "node3"], |output| output.contains("promoted"));
     await_lock(&cluster[2], true);
     let third_manager = ["node", "inspect", "node3", "--format", "{{.ManagerStatus.Reachability}}"];
     await_output(&cluster[0], &third_manager, |text| text == "reachable");
     restart(&mut cluster[2]);
     unlock(&cluster[2], &third).ok();
-    assert_eq!(state(&cluster[2]), "active");
+    assert_eq!(local_node_state(&cluster[2]), "active");
 }
 
 #[test]
@@ -201,7 +198,7 @@ fn the_key_is_rotated_while_leaders_are_killed() {
             cluster[2].docker(&["node", "ls"]).success().then_some(())
         });
         cluster[killed].restart();
-        assert_eq!(state(&cluster[killed]), "locked");
+        assert_eq!(local_node_state(&cluster[killed]), "locked");
         let mut known = keys.iter().rev();
         assert!(
             known.any(|key| unlock(&cluster[killed], key).success()),
@@ -263,7 +260,7 @@ fn no_secret_is_readable_on_a_managers_disk() {
     }
     for number in 0..2 {
         cluster[number].restart();
-        assert_eq!(state(&cluster[number]), "locked");
+        assert_eq!(local_node_state(&cluster[number]), "locked");
         unlock(&cluster[number], &key).ok();
     }
     await_output(&cluster[1], &["secret", "ls", "--format", "{{.Name}}"], |text| {

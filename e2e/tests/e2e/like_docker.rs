@@ -63,14 +63,14 @@ fn answers_are_the_same_as_dockers() {
     if !require(version.starts_with("20.10."), "the cases are written for Docker 20.10") {
         return;
     }
-    run(&stock, "image", IMAGE_SCRIPT).ok();
-    run(&ours, "image", IMAGE_SCRIPT).ok();
+    run_commands(&stock, "image", IMAGE_SCRIPT).ok();
+    run_commands(&ours, "image", IMAGE_SCRIPT).ok();
     let mut differences = compare(&stock, &ours, "engine");
     differences.extend(compare(&stock, &ours, "alone"));
     differences.extend(compare(&stock, &ours, "networks"));
     for engine in [&stock as &dyn Engine, &ours] {
         let address = engine.host().address().to_string();
-        run(engine, "init", &format!("docker swarm init --advertise-addr {address}")).ok();
+        run_commands(engine, "init", &format!("docker swarm init --advertise-addr {address}")).ok();
     }
     differences.extend(compare(&stock, &ours, "swarm"));
     assert!(
@@ -138,7 +138,7 @@ fn read_excuse(line: &str) -> Option<Excuse> {
 }
 
 /// Runs shell commands on an engine's host, in their own directory.
-fn run(engine: &dyn Engine, name: &str, commands: &str) -> Output {
+fn run_commands(engine: &dyn Engine, name: &str, commands: &str) -> Output {
     let letters = name.chars().filter(char::is_ascii_alphanumeric);
     let name: String = std::iter::once('c').chain(letters).collect::<String>().to_lowercase();
     let docker = engine.docker_command(&[]);
@@ -165,7 +165,7 @@ fn run(engine: &dyn Engine, name: &str, commands: &str) -> Output {
 
 /// Returns everything that a case prints, without what differs from run to run.
 fn answer(engine: &dyn Engine, case: &Case) -> String {
-    let Output { status, stdout, stderr, .. } = run(engine, &case.name, &case.commands);
+    let Output { status, stdout, stderr, .. } = run_commands(engine, &case.name, &case.commands);
     let output = format!("{}\n--- stderr\n{}\n--- exit {status}", flat(&stdout), flat(&stderr));
     let output = output.replace(&engine.host().folder().display().to_string(), "ROOT");
     let output = IDENTIFIER.replace_all(&output, |found: &Captures<'_>| {

@@ -3,13 +3,11 @@
 use swarm_e2e::{IMAGE, await_output, can_run, single};
 use swarm_testkit::Engine;
 
-use crate::networks::docker;
-
 /// Checks a column. This also leaves an entry that the next change has to replace.
 #[track_caller]
 fn check(engine: &impl Engine, column: &str, expect: &str) {
     let shown =
-        docker(engine, &format!("ps -a --no-trunc -f label=Status --format {{{{.{column}}}}}"));
+        engine.docker_line(&format!("ps -a --no-trunc -f label=Status --format {{{{.{column}}}}}"));
     assert_eq!(shown.ok(), expect);
 }
 
@@ -25,34 +23,34 @@ fn the_list_follows_every_change() {
     }
     let cluster = single();
     let engine = &cluster[0];
-    docker(engine, &format!("tag {IMAGE} app:1")).ok();
-    docker(engine, "create --name one -l Status= -p 127.0.0.1:8080:80 app:1 sleep 1000").ok();
+    engine.docker_line(&format!("tag {IMAGE} app:1")).ok();
+    engine.docker_line("create --name one -l Status= -p 127.0.0.1:8080:80 app:1 sleep 1000").ok();
     check(engine, "Status", "Created");
-    docker(engine, "start one").ok();
+    engine.docker_line("start one").ok();
     check(engine, "Ports", "127.0.0.1:8080->80/tcp");
     check(engine, "Labels", "Status=");
     await_status(engine, |status| status.starts_with("Up ") && status.trim().ends_with("seconds"));
-    docker(engine, "rename one two").ok();
+    engine.docker_line("rename one two").ok();
     check(engine, "Names", "two");
 
-    docker(engine, "rmi app:1").ok();
-    check(engine, "Image", &docker(engine, "inspect -f {{.Image}} two").ok());
-    docker(engine, &format!("tag {IMAGE} app:1")).ok();
+    engine.docker_line("rmi app:1").ok();
+    check(engine, "Image", &engine.docker_line("inspect -f {{.Image}} two").ok());
+    engine.docker_line(&format!("tag {IMAGE} app:1")).ok();
     check(engine, "Image", "app:1");
 
-    docker(engine, &format!("run -d --name parent --link two:db {IMAGE} sleep 1000")).ok();
+    engine.docker_line(&format!("run -d --name parent --link two:db {IMAGE} sleep 1000")).ok();
     check(engine, "Names", "two,parent/db");
-    docker(engine, "rename parent other").ok();
+    engine.docker_line("rename parent other").ok();
     check(engine, "Names", "two,other/db");
-    docker(engine, "rm -f other").ok();
+    engine.docker_line("rm -f other").ok();
     check(engine, "Names", "two");
 
-    let network = docker(engine, "network create back").ok();
-    docker(engine, "network disconnect bridge two").ok();
+    let network = engine.docker_line("network create back").ok();
+    engine.docker_line("network disconnect bridge two").ok();
     check(engine, "Networks", "");
-    docker(engine, "network connect back two").ok();
+    engine.docker_line("network connect back two").ok();
     check(engine, "Networks", "back");
-    docker(engine, "kill two").ok();
+    engine.docker_line("kill two").ok();
     await_status(engine, |status| status.starts_with("Exited (137) "));
 
     // A stopped container names its network, whose ID can change.
@@ -61,16 +59,16 @@ fn the_list_follows_every_change() {
         entries[0]["NetworkSettings"]["Networks"]["back"]["NetworkID"].clone()
     };
     assert_eq!(list(), network);
-    docker(engine, "network rm back").ok();
-    let network = docker(engine, "network create back").ok();
+    engine.docker_line("network rm back").ok();
+    let network = engine.docker_line("network create back").ok();
     assert_eq!(list(), network);
-    docker(engine, "rm two").ok();
+    engine.docker_line("rm two").ok();
     check(engine, "Names", "");
 
     let health = ["--health-cmd", "test -e /well", "--health-interval", "100ms"];
     let run = ["run", "-d", "--name", "checked", "-l", "Status="];
     engine.docker(&[&run[..], &health, &[IMAGE, "sleep", "1000"]].concat()).ok();
     await_status(engine, |status| status.contains("(unhealthy)"));
-    docker(engine, "exec checked touch /well").ok();
+    engine.docker_line("exec checked touch /well").ok();
     await_status(engine, |status| status.contains("(healthy)"));
 }

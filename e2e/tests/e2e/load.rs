@@ -85,7 +85,7 @@ fn write(
         }
         let name = format!("{prefix}-{number}");
         let started = Instant::now();
-        if create(&sockets[(client + number) % sockets.len()], &name) == Some(201) {
+        if post_empty_service(&sockets[(client + number) % sockets.len()], &name) == Some(201) {
             let mut newest = newest.lock();
             *newest = started.max(*newest);
             written.acknowledged.push(Write { name, started, accepted: Instant::now() });
@@ -97,7 +97,7 @@ fn write(
 }
 
 /// Creates a service without replicas. Returns the status, if there was an answer.
-fn create(socket: &Path, name: &str) -> Option<u16> {
+fn post_empty_service(socket: &Path, name: &str) -> Option<u16> {
     let body = format!(
         r#"{{"Name":"{name}","Mode":{{"Replicated":{{"Replicas":0}}}},"TaskTemplate":{{"ContainerSpec":{{"Image":"x"}}}}}}"#
     );

@@ -7,8 +7,6 @@ use std::process::Command;
 use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
 use swarm_testkit::{Daemon, Engine, Host, Lab, Output, StockEngine, require, require_command};
 
-use crate::container_changes::run;
-
 /// The interpreter that sees the distribution's packages.
 const PYTHON: &str = "/usr/bin/python3";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/runtime_options.py");
@@ -69,7 +67,7 @@ fn a_slow_receiver_loses_nothing_and_needs_no_daemon() {
         format!("yes $(printf %01000d 0) | head -n {LINES}; touch /done; echo last; sleep 600");
     let start = |daemon: &Daemon, flags: &str| {
         let line = format!("run -d --network none {driver} {flags} {IMAGE} sh -c");
-        daemon.docker(&[line.split_whitespace().collect(), vec![script.as_str()]].concat()).ok();
+        daemon.docker_line_with(&line, &[&script]).ok();
         let (connection, _) = listener.accept().expect("a connection");
         connection.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         BufReader::new(connection).lines().map(|line| line.expect("a line"))
@@ -79,19 +77,19 @@ fn a_slow_receiver_loses_nothing_and_needs_no_daemon() {
     let _dropping =
         start(&daemon, "--name dropping --log-opt mode=non-blocking --log-opt max-buffer-size=64k");
     await_output(&daemon, &["logs", "--tail=1", "dropping"], |text| text == "last");
-    run(&daemon, "exec blocking ls /done").refused();
-    run(&daemon, "rm -f stuck dropping").ok();
+    daemon.docker_line("exec blocking ls /done").refused();
+    daemon.docker_line("rm -f stuck dropping").ok();
 
     daemon.kill();
     assert_eq!(blocking.take_while(|line| !line.ends_with(": last")).count(), LINES);
     daemon.restart();
-    assert_eq!(run(&daemon, "logs --tail=1 blocking").ok(), "last");
+    assert_eq!(daemon.docker_line("logs --tail=1 blocking").ok(), "last");
 
     // A service, with a receiver that is absent at first.
-    run(&daemon, "swarm init --advertise-addr eth0").ok();
+    daemon.docker_line("swarm init --advertise-addr eth0").ok();
     let fluentd =
         "--log-driver fluentd --log-opt fluentd-async=true --log-opt fluentd-retry-wait=10ms";
-    run(&daemon, &format!("service create -d --no-resolve-image --name s {fluentd} --log-opt tag={{{{.ImageName}}}} {IMAGE} tail -f /etc/hostname")).ok();
+    daemon.docker_line(&format!("service create -d --no-resolve-image --name s {fluentd} --log-opt tag={{{{.ImageName}}}} {IMAGE} tail -f /etc/hostname")).ok();
     await_output(&daemon, &["service", "logs", "s"], |text| text.starts_with("s.1."));
     let late = daemon.host().in_network(|| TcpListener::bind("127.0.0.1:24224")).expect("a port");
     let (connection, _) = late.accept().expect("a connection");

@@ -99,7 +99,7 @@ impl Site {
     /// Checks that nothing is left of the launch, and that the container can start.
     fn check_recovery(&self, launch: &Launch) {
         let id = launch.container.as_str();
-        assert_eq!(self.daemon.docker(&["inspect", "-f", "{{.State.Status}}", id]).ok(), "created");
+        assert_eq!(self.daemon.inspect(id, "{{.State.Status}}"), "created");
         assert_eq!(self.processes(launch, &["--list-full"]).stdout, "");
         let cgroup = Cgroup::new(self.daemon.host().cgroup().path().join(id));
         assert_eq!(cgroup.directories(), [] as [PathBuf; 0]);

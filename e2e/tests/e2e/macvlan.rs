@@ -1,9 +1,9 @@
 //! Networks that put containers on the LAN of their hosts.
 
-use swarm_e2e::{IMAGE, await_output, await_running, await_spread, can_run, load_image};
+use swarm_e2e::{
+    IMAGE, await_output, await_running, await_spread, can_run, load_image, run_in_container,
+};
 use swarm_testkit::{Daemon, Engine, Lab, Output};
-
-use crate::container_changes::{run, script};
 
 #[test]
 fn containers_and_tasks_are_on_the_lan() {
@@ -18,21 +18,24 @@ fn containers_and_tasks_are_on_the_lan() {
     };
     let settings =
         "-o parent=eth0 --subnet 10.77.0.0/24 --ip-range 10.77.0.128/28 --gateway 10.77.0.2";
-    run(&daemon, &format!("network create -d macvlan {settings} lan")).ok();
-    run(&daemon, &format!("run -d --name web --network lan -p 80 {IMAGE} sleep 600")).ok();
+    daemon.docker_line(&format!("network create -d macvlan {settings} lan")).ok();
+    daemon.docker_line(&format!("run -d --name web --network lan -p 80 {IMAGE} sleep 600")).ok();
     assert!(is_reached("10.77.0.128"));
     daemon.kill();
     daemon.restart();
-    let seen =
-        script(&daemon, "--network lan", "ping -c1 -w10 web >/dev/null && hostname -i && ip route")
-            .ok();
+    let seen = run_in_container(
+        &daemon,
+        "--network lan",
+        "ping -c1 -w10 web >/dev/null && hostname -i && ip route",
+    )
+    .ok();
     assert!(seen.starts_with("10.77.0.129\ndefault via 10.77.0.2 "), "{seen}");
     assert!(
-        script(&daemon, "--network lan --ip 10.77.0.128", "true")
+        run_in_container(&daemon, "--network lan --ip 10.77.0.128", "true")
             .refused()
             .contains("already in use")
     );
-    assert!(run(&daemon, "network rm lan").refused().contains("active endpoints"));
+    assert!(daemon.docker_line("network rm lan").refused().contains("active endpoints"));
 
     // The default route moves between the drivers.
     for (line, route) in [
@@ -41,21 +44,21 @@ fn containers_and_tasks_are_on_the_lan() {
         ("network connect lan web", "via 172."),
         ("network disconnect bridge web", "via 10.77.0.2"),
     ] {
-        run(&daemon, line).ok();
-        assert!(run(&daemon, "exec web ip route").ok().contains(route), "{line}");
+        daemon.docker_line(line).ok();
+        assert!(daemon.docker_line("exec web ip route").ok().contains(route), "{line}");
     }
 
     // Without a parent, containers only reach each other.
-    run(&daemon, "network create -d macvlan --ipv6 closed").ok();
-    run(&daemon, "network connect closed web").ok();
-    script(
+    daemon.docker_line("network create -d macvlan --ipv6 closed").ok();
+    daemon.docker_line("network connect closed web").ok();
+    run_in_container(
         &daemon,
         "--network closed",
         "ping -4 -c1 -w10 web && ping -6 -c1 -w10 web && ! ip route | grep default",
     )
     .ok();
     for line in ["rm -f web", "network rm lan closed"] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
 
     for (flags, expect) in [
@@ -66,7 +69,7 @@ fn containers_and_tasks_are_on_the_lan() {
         ("-d macvlan --config-from nope", "configuration network \"nope\" does not exist"),
     ] {
         assert!(
-            run(&daemon, &format!("network create {flags} x")).refused().contains(expect),
+            daemon.docker_line(&format!("network create {flags} x")).refused().contains(expect),
             "{flags}"
         );
     }
@@ -75,10 +78,10 @@ fn containers_and_tasks_are_on_the_lan() {
         ("-d ipvlan -o parent=eth0", "support ipvlan links"),
         ("-d macvlan -o parent=eth0.10", "support VLAN"),
     ] {
-        let created = run(&daemon, &format!("network create {flags} x"));
+        let created = daemon.docker_line(&format!("network create {flags} x"));
         if created.success() {
-            script(&daemon, "--network x", "ip address show eth0").ok();
-            run(&daemon, "network rm x").ok();
+            run_in_container(&daemon, "--network x", "ip address show eth0").ok();
+            daemon.docker_line("network rm x").ok();
         } else {
             assert!(created.stderr.contains(lack), "{created}");
         }
@@ -86,16 +89,21 @@ fn containers_and_tasks_are_on_the_lan() {
     let links = Output::of(daemon.host().command("busybox").args(["ip", "link"])).ok();
     assert!(!links.contains("dm-") && !links.contains("eth0.10"), "{links}");
 
-    run(&daemon, &format!("network create --config-only {settings} here")).ok();
-    assert!(script(&daemon, "--network here", "true").refused().contains("configuration-only"));
-    run(&daemon, "swarm init --advertise-addr eth0").ok();
-    run(&daemon, "network create -d macvlan --scope swarm --attachable --config-from here lan")
+    daemon.docker_line(&format!("network create --config-only {settings} here")).ok();
+    assert!(
+        run_in_container(&daemon, "--network here", "true")
+            .refused()
+            .contains("configuration-only")
+    );
+    daemon.docker_line("swarm init --advertise-addr eth0").ok();
+    daemon
+        .docker_line("network create -d macvlan --scope swarm --attachable --config-from here lan")
         .ok();
-    assert_eq!(script(&daemon, "--network lan", "hostname -i").ok(), "10.77.0.128");
-    run(&daemon, &format!("service create -d --no-resolve-image --name s --replicas 2 --network lan {IMAGE} sleep 600")).ok();
+    assert_eq!(run_in_container(&daemon, "--network lan", "hostname -i").ok(), "10.77.0.128");
+    daemon.docker_line(&format!("service create -d --no-resolve-image --name s --replicas 2 --network lan {IMAGE} sleep 600")).ok();
     await_running(&daemon, "s", 2);
     assert!(is_reached("10.77.0.128") && is_reached("10.77.0.129"));
-    assert!(run(&daemon, "network rm here").refused().contains("is in use"));
+    assert!(daemon.docker_line("network rm here").refused().contains("is in use"));
 }
 
 #[test]
@@ -107,14 +115,19 @@ fn a_network_of_the_swarm_has_the_settings_of_each_node() {
     let (manager, worker) = (&cluster[0], &cluster[1]);
     let configure = |node: &Daemon, range: &str| {
         let settings = format!("-o parent=eth0 --subnet 10.77.0.0/24 --ip-range {range}/28");
-        run(node, &format!("network create --config-only {settings} --gateway 10.77.0.254 here"))
-            .ok();
+        node.docker_line(&format!(
+            "network create --config-only {settings} --gateway 10.77.0.254 here"
+        ))
+        .ok();
     };
     configure(manager, "10.77.0.128");
-    run(manager, "network create -d macvlan --scope swarm --attachable --config-from here lan")
+    manager
+        .docker_line("network create -d macvlan --scope swarm --attachable --config-from here lan")
         .ok();
     let flags = "-d --no-resolve-image --mode global --restart-delay 100ms --stop-signal KILL";
-    run(manager, &format!("service create {flags} --name s --network lan {IMAGE} sleep 600")).ok();
+    manager
+        .docker_line(&format!("service create {flags} --name s --network lan {IMAGE} sleep 600"))
+        .ok();
     await_output(manager, &["service", "ps", "--no-trunc", "s"], |tasks| {
         tasks.contains("configuration network") && tasks.contains("does not exist")
     });
@@ -123,12 +136,16 @@ fn a_network_of_the_swarm_has_the_settings_of_each_node() {
     for (node, own, other) in
         [(manager, "10.77.0.128", "10.77.0.160"), (worker, "10.77.0.160", "10.77.0.128")]
     {
-        let task = run(node, "ps -q").ok();
-        assert_eq!(run(node, &format!("exec {task} hostname -i")).ok(), own);
-        run(node, &format!("exec {task} ping -c1 -w10 {other}")).ok();
+        let task = node.docker_line("ps -q").ok();
+        assert_eq!(node.docker_line(&format!("exec {task} hostname -i")).ok(), own);
+        node.docker_line(&format!("exec {task} ping -c1 -w10 {other}")).ok();
     }
-    run(manager, "service rm s").ok();
+    manager.docker_line("service rm s").ok();
     await_output(worker, &["network", "rm", "here"], |said| said == "here");
-    assert!(script(worker, "--network lan", "true").refused().contains("configuration network"));
-    run(manager, "network rm lan").ok();
+    assert!(
+        run_in_container(worker, "--network lan", "true")
+            .refused()
+            .contains("configuration network")
+    );
+    manager.docker_line("network rm lan").ok();
 }

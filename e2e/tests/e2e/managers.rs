@@ -9,7 +9,7 @@ use swarm_testkit::{Cluster, Engine, StockEngine, busybox_image_tar, require_com
 use crate::load::Load;
 use swarm_e2e::{
     IMAGE, PATIENCE, allow_slow_restarts, await_nodes, await_nodes_as, await_output, await_running,
-    can_run, file, nodes, processes, services,
+    can_run, create_service, file, nodes, processes, services,
 };
 
 /// The target for the first write after the leader's failure is 1 s; the rest allows for other tests that run on the
@@ -19,9 +19,8 @@ const FAILOVER_MAX: Duration = Duration::from_secs(5);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// Creates a service without tasks. Returns whether that succeeded.
-pub(crate) fn create(daemon: &impl Engine, name: &str) -> bool {
-    let arguments = ["service", "create", "--detach", "--replicas", "0", "--name", name, IMAGE];
-    daemon.docker(&[&arguments[..], &["true"]].concat()).success()
+pub(crate) fn try_create_empty_service(daemon: &impl Engine, name: &str) -> bool {
+    create_service(daemon, name, &["--replicas", "0"], &["true"]).success()
 }
 
 /// Returns the index of the leader, as one of the daemons reports it.
@@ -54,7 +53,7 @@ fn a_lost_leader_is_replaced_and_comes_back() {
     }
     cluster[3].docker(&["node", "ls"]).refused();
     // Write through one manager, read through another.
-    assert!(create(&cluster[2], "through3"));
+    assert!(try_create_empty_service(&cluster[2], "through3"));
     assert_eq!(services(&cluster[1]), ["through3"]);
     let web = ["service", "create", "--detach", "--replicas", "4", "--name", "web"];
     let prints = [IMAGE, "sh", "-c", "echo hello; exec sleep 1000"];
@@ -70,7 +69,7 @@ fn a_lost_leader_is_replaced_and_comes_back() {
     cluster[0].kill();
     let start = Instant::now();
     wait_until(PATIENCE, "a write without the old leader", || {
-        create(&cluster[1], "after").then_some(())
+        try_create_empty_service(&cluster[1], "after").then_some(())
     });
     let failover = start.elapsed();
     println!("first write {failover:?} after the leader's death");
@@ -117,7 +116,7 @@ fn a_manager_completes_its_join_without_the_answer_to_its_request() {
     await_nodes_as(&cluster[1], &["node1: Ready", "node2: Ready"], |line| {
         line.trim_end_matches(" Leader").trim_end_matches(" Reachable").to_owned()
     });
-    assert!(create(&cluster[1], "after"));
+    assert!(try_create_empty_service(&cluster[1], "after"));
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn a_stopped_leader_hands_over() {
     );
     assert_eq!(cluster[0].stop(), 0);
     let start = Instant::now();
-    assert!(create(&cluster[1], "at-once"), "there must be a leader at once");
+    assert!(try_create_empty_service(&cluster[1], "at-once"), "there must be a leader at once");
     println!("first write {:?} after the leader's end", start.elapsed());
     assert!(cluster[0].log().contains("leadership handed over"));
 }
@@ -189,7 +188,7 @@ fn roles_change_on_running_nodes() {
     assert!(output.contains("leaves 1 managers out of 2"), "{output}");
     cluster[2].docker(&["swarm", "leave", "--force"]).ok();
     wait_until(PATIENCE, "the other manager to be the only one", || {
-        create(&cluster[1], "alone").then_some(())
+        try_create_empty_service(&cluster[1], "alone").then_some(())
     });
     let info = cluster[1].docker(&["info", "--format", "{{.Swarm.Managers}}"]).ok();
     assert_eq!(info, "1");
@@ -242,7 +241,9 @@ fn a_lost_quorum_is_reported_and_recovers() {
         }
     }
     cluster[1].restart();
-    wait_until(PATIENCE, "writes to succeed again", || create(&cluster[0], "again").then_some(()));
+    wait_until(PATIENCE, "writes to succeed again", || {
+        try_create_empty_service(&cluster[0], "again").then_some(())
+    });
     assert_eq!(services(&cluster[1]), ["again"]);
 }
 
@@ -269,7 +270,7 @@ fn acknowledged_writes_survive_their_leaders() {
         kills.push(Instant::now());
         let other = (lost + 1) % 3;
         wait_until(PATIENCE, "a write without the old leader", || {
-            create(&cluster[other], &format!("kill{}", kills.len())).then_some(())
+            try_create_empty_service(&cluster[other], &format!("kill{}", kills.len())).then_some(())
         });
         cluster[lost].restart();
         all(&cluster, other);
@@ -292,11 +293,13 @@ fn five_managers_survive_the_loss_of_two() {
         let named = nodes(&cluster[4]);
         (named.len() == 5 && !named.concat().contains("Unreachable")).then_some(())
     });
-    assert!(create(&cluster[1], "before"));
+    assert!(try_create_empty_service(&cluster[1], "before"));
     cluster[0].kill();
     cluster[3].kill();
     let start = Instant::now();
-    wait_until(PATIENCE, "a write without the two", || create(&cluster[1], "after").then_some(()));
+    wait_until(PATIENCE, "a write without the two", || {
+        try_create_empty_service(&cluster[1], "after").then_some(())
+    });
     let failover = start.elapsed();
     println!("first write {failover:?} after two of five died, the leader among them");
     assert!(failover < FAILOVER_MAX, "{failover:?}");
@@ -335,7 +338,7 @@ fn an_unreachable_leader_is_replaced_and_its_calls_end() {
     cluster[0].host().cut_off();
     let start = Instant::now();
     wait_until(PATIENCE, "a write without the old leader", || {
-        create(&cluster[1], "after").then_some(())
+        try_create_empty_service(&cluster[1], "after").then_some(())
     });
     println!("first write {:?} after the leader's cable was pulled", start.elapsed());
     // The isolated manager reports the missing leader instead of answering from stale state.
@@ -406,15 +409,15 @@ fn a_stock_engine_can_be_a_manager_with_ours() {
     let all = ["node1: Ready Leader", "node2: Ready Reachable", "stock: Ready Reachable"];
     await_nodes(&cluster[1], &all);
     await_nodes(&stock, &all);
-    assert!(create(&stock, "theirs"));
-    assert!(create(&cluster[1], "ours"));
+    assert!(try_create_empty_service(&stock, "theirs"));
+    assert!(try_create_empty_service(&cluster[1], "ours"));
     assert_eq!(services(&stock), ["ours", "theirs"]);
 
     // The stock engine votes too. It trusts a lost leader for its own election timeout of ten seconds.
     cluster[0].kill();
     let start = Instant::now();
     wait_until(PATIENCE * 2, "a write without the old leader", || {
-        create(&cluster[1], "after").then_some(())
+        try_create_empty_service(&cluster[1], "after").then_some(())
     });
     println!("first write {:?} after the leader's death, with a stock voter", start.elapsed());
     cluster[0].restart();
@@ -449,7 +452,7 @@ fn a_large_config_reaches_stock_managers() {
     await_nodes(&cluster[0], &all);
     let path = file(&cluster, "large", &vec![b'x'; BYTES]);
     cluster[0].docker(&["config", "create", "large", path.to_str().expect("a plain path")]).ok();
-    assert!(create(&cluster[0], "after"));
+    assert!(try_create_empty_service(&cluster[0], "after"));
     // Each stock manager must have the config: they need each other's vote to elect a leader.
     cluster[0].kill();
     let inspect = ["config", "inspect", "large", "--format", "{{len .Spec.Data}}"];

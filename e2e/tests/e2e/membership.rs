@@ -2,7 +2,7 @@
 
 use swarm_testkit::{Cluster, Daemon, Engine};
 
-use swarm_e2e::{await_output, can_run};
+use swarm_e2e::{await_output, can_run, local_node_state};
 
 const IN_A_SWARM: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave \
                           this swarm and join another one.";
@@ -101,7 +101,7 @@ fn wrong_tokens(manager: &Daemon, other: &Daemon, token: &str) {
     ] {
         let output = join(other, token).refused();
         assert!(output.contains(reason), "{token}: {output}");
-        assert_eq!(state(other), "inactive", "a failed join must leave no state behind");
+        assert_eq!(local_node_state(other), "inactive", "a failed join must leave no state behind");
     }
     let rotated = self::token(manager, &["--rotate"]);
     assert_ne!(rotated, token);
@@ -109,7 +109,7 @@ fn wrong_tokens(manager: &Daemon, other: &Daemon, token: &str) {
     let output = join(other, token).refused();
     assert!(output.contains("A valid join token is necessary"), "{output}");
     assert_eq!(join(other, &rotated).ok(), "This node joined a swarm as a worker.");
-    assert_eq!(state(other), "active");
+    assert_eq!(local_node_state(other), "active");
     other.docker(&["swarm", "leave"]).ok();
     await_output(manager, &["node", "rm", "node3"], |output| output == "node3");
 }
@@ -120,10 +120,6 @@ fn token(manager: &Daemon, flags: &[&str]) -> String {
 
 fn join(daemon: &Daemon, token: &str) -> swarm_testkit::Output {
     daemon.docker(&["swarm", "join", "--token", token, "10.77.0.1:2377"])
-}
-
-fn state(daemon: &Daemon) -> String {
-    daemon.docker(&["info", "--format", "{{.Swarm.LocalNodeState}}"]).ok()
 }
 
 #[track_caller]

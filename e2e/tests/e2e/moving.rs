@@ -4,8 +4,7 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Lab, StockEngine, busybox_image_tar, require_command, wait_until,
 };
 
-use crate::managers::create;
-use crate::networks::shell;
+use crate::managers::try_create_empty_service;
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, processes};
 
 /// Changes the address of the machine's only interface.
@@ -93,10 +92,13 @@ fn a_manager_that_moved_under_a_stock_leader_still_votes() {
     change_address(&ours[1], "10.77.0.3/24", "10.77.0.33/24");
     ours[1].restart();
     await_address(&stock, "node2", "10.77.0.33:2377", 3);
-    assert!(create(&ours[0], "before"), "the moved manager must have this log entry");
+    assert!(
+        try_create_empty_service(&ours[0], "before"),
+        "the moved manager must have this log entry"
+    );
     stock.kill_machine();
     wait_until(PATIENCE, "a write by the two that are left", || {
-        create(&ours[0], "after").then_some(())
+        try_create_empty_service(&ours[0], "after").then_some(())
     });
 }
 
@@ -165,16 +167,16 @@ fn a_manager_stays_with_an_interface_that_is_late() {
     let mut cluster = Cluster::start(2);
     for (node, listen) in [(0, "10.78.0.1"), (1, "0.0.0.0")] {
         let node = &mut cluster[node];
-        shell(node.host(), vpn).ok();
+        node.host().shell(vpn).ok();
         node.docker(&["swarm", "init", "--advertise-addr", "10.78.0.1", "--listen-addr", listen])
             .ok();
         node.kill_machine();
-        shell(node.host(), "ip link delete vpn").ok();
+        node.host().shell("ip link delete vpn").ok();
         node.restart();
-        let listeners = || shell(node.host(), "ss -Hltn sport = :2377").ok();
+        let listeners = || node.host().shell("ss -Hltn sport = :2377").ok();
         node.docker(&["info"]).ok();
         assert!(!listeners().contains("10.77."), "{}", listeners());
-        shell(node.host(), vpn).ok();
+        node.host().shell(vpn).ok();
         await_address(&*node, node.host().name(), "10.78.0.1:2377", 1);
         assert!(!listeners().contains("10.77."), "{}", listeners());
     }

@@ -116,11 +116,11 @@ fn changes_in_flight_are_no_differences() {
     }
     let cluster = swarm(2);
     let manager = &cluster[0];
-    docker(manager, "network create -d overlay plain");
+    manager.docker_line("network create -d overlay plain").ok();
     let flags = "--replicas 4 --network plain -p 8080:80 --restart-delay 100ms";
-    docker(manager, &format!("service create -d --name brief {flags} {IMAGE} sleep 1"));
+    manager.docker_line(&format!("service create -d --name brief {flags} {IMAGE} sleep 1")).ok();
     for replicas in [1, 6, 0, 3, 5, 2] {
-        docker(manager, &format!("service scale -d brief={replicas}"));
+        manager.docker_line(&format!("service scale -d brief={replicas}")).ok();
         assert_networks_agree(manager);
         assert_networks_agree(manager);
     }
@@ -148,21 +148,25 @@ fn any_manager_checks_and_names_nodes_that_are_down() {
 
 /// Runs `web` and `rr` on every node. Each task answers on port 80 with the name of its node.
 fn deploy(manager: &Daemon) {
-    docker(
-        manager,
-        "network create -d overlay --subnet 10.1.0.0/24 --ipv6 --subnet fd00:1::/64 plain",
-    );
-    docker(manager, "network create -d overlay --subnet 10.2.0.0/24 --opt encrypted secret");
+    manager
+        .docker_line(
+            "network create -d overlay --subnet 10.1.0.0/24 --ipv6 --subnet fd00:1::/64 plain",
+        )
+        .ok();
+    manager
+        .docker_line("network create -d overlay --subnet 10.2.0.0/24 --opt encrypted secret")
+        .ok();
     for (name, flags) in [("web", "-p 8080:80 -p 8080:80/udp"), ("rr", "--endpoint-mode dnsrr")] {
         let flags = format!("{flags} --mode global --hostname {{{{.Node.Hostname}}}}");
         let networks = format!(
             "--network name=plain,alias={name}-plain --network name=secret,alias={name}-secret"
         );
         let server = "nc -ll -p 80 -e hostname";
-        docker(
-            manager,
-            &format!("service create -d --name {name} {flags} {networks} {IMAGE} {server}"),
-        );
+        manager
+            .docker_line(&format!(
+                "service create -d --name {name} {flags} {networks} {IMAGE} {server}"
+            ))
+            .ok();
         await_running(manager, name, 3);
     }
 }
@@ -171,7 +175,7 @@ fn deploy(manager: &Daemon) {
 fn assert_traffic_flows(cluster: &Cluster) {
     for daemon in cluster.daemons() {
         // The random ID in the name of another task may contain "rr".
-        let client = docker(daemon, "ps -q -f name=^rr\\.");
+        let client = daemon.docker_line("ps -q -f name=^rr\\.").ok();
         let published = || {
             let address = (daemon.host().address(), 8080).into();
             let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(5)).ok()?;
@@ -200,14 +204,9 @@ fn await_all_nodes(what: &str, ask: impl Fn() -> String) {
 fn run_in(daemon: &Daemon, network: &str, line: &str) {
     let mut command = daemon.host().command("nsenter");
     if !network.is_empty() {
-        let id = docker(daemon, &format!("network inspect -f {{{{.Id}}}} {network}"));
+        let id = daemon.docker_line(&format!("network inspect -f {{{{.Id}}}} {network}")).ok();
         let path = daemon.host().folder().join("exec/routers").join(id).join("netns");
         command.arg(format!("--net={}", path.display()));
     }
     Output::of(command.args(["sh", "-c", line])).ok();
-}
-
-#[track_caller]
-fn docker(daemon: &Daemon, line: &str) -> String {
-    daemon.docker(&line.split(' ').collect::<Vec<_>>()).ok()
 }

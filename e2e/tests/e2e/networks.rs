@@ -6,20 +6,12 @@ use std::collections::BTreeSet;
 use swarm_e2e::{
     IMAGE, PATIENCE, await_output, await_running, can_run, load_image, request, single, swarm,
 };
-use swarm_testkit::{Daemon, Engine, Host, Lab, Output, StockEngine, require_command, wait_until};
-
-/// Runs `docker` with the words of a line.
-pub(crate) fn docker(engine: &impl Engine, line: &str) -> Output {
-    engine.docker(&line.split_whitespace().collect::<Vec<_>>())
-}
-
-pub(crate) fn shell(host: &Host, script: &str) -> Output {
-    Output::of(host.command("sh").args(["-c", script]))
-}
+use swarm_testkit::{Daemon, Engine, Host, Lab, StockEngine, require_command, wait_until};
 
 /// Starts a container whose web server shows its name at `/hostname`.
 fn serve(engine: &impl Engine, name: &str, flags: &str) {
-    docker(engine, &format!("run -d --name {name} -h h-{name} {flags} {IMAGE} httpd -f -h /etc"))
+    engine
+        .docker_line(&format!("run -d --name {name} -h h-{name} {flags} {IMAGE} httpd -f -h /etc"))
         .ok();
     await_page(engine, name, "127.0.0.1", name);
 }
@@ -33,16 +25,16 @@ fn await_page(engine: &impl Engine, from: &str, address: &str, of: &str) {
 }
 
 pub(crate) fn pings(engine: &impl Engine, from: &str, address: &str) -> bool {
-    docker(engine, &format!("exec {from} ping -c 1 -W 1 {address}")).success()
+    engine.docker_line(&format!("exec {from} ping -c 1 -W 1 {address}")).success()
 }
 
 pub(crate) fn pid(engine: &impl Engine, container: &str) -> String {
-    engine.docker(&["inspect", "-f", "{{.State.Pid}}", container]).ok()
+    engine.inspect(container, "{{.State.Pid}}")
 }
 
 /// The sorted records that the embedded server gives the process's namespace.
 pub(crate) fn dig(host: &Host, pid: &str, query: &str) -> String {
-    shell(host, &format!("nsenter -n -t {pid} dig +short @127.0.0.11 {query} | sort | xargs")).ok()
+    host.shell(&format!("nsenter -n -t {pid} dig +short @127.0.0.11 {query} | sort | xargs")).ok()
 }
 
 fn daemon(lab: &Lab) -> Daemon {
@@ -67,9 +59,8 @@ fn containers_find_each_other_as_on_docker() {
 fn serve_upstream(host: &Host) {
     let file = host.folder().join("resolv.conf");
     std::fs::write(&file, "nameserver 127.0.0.53\n").expect("write");
-    shell(host, &format!("mount --bind {} /etc/resolv.conf", file.display())).ok();
-    shell(
-        host,
+    host.shell(&format!("mount --bind {} /etc/resolv.conf", file.display())).ok();
+    host.shell(
         "dnsmasq -C /dev/null --pid-file -R -h -z -a 127.0.0.53 -A /outside.test/10.9.9.9 -A '/#/'",
     )
     .ok();
@@ -77,15 +68,17 @@ fn serve_upstream(host: &Host) {
 
 fn find_each_other(engine: &impl Engine) {
     serve_upstream(engine.host());
-    docker(engine, "network create --ipv6 --subnet 10.1.0.0/24 --subnet fd00:1::/64 front").ok();
-    docker(engine, "network create --subnet 10.2.0.0/24 back").ok();
+    engine
+        .docker_line("network create --ipv6 --subnet 10.1.0.0/24 --subnet fd00:1::/64 front")
+        .ok();
+    engine.docker_line("network create --subnet 10.2.0.0/24 back").ok();
     serve(engine, "web", "--network front --network-alias pool --link app:linked");
     serve(engine, "app", "--network front --network-alias pool");
     serve(engine, "db", "--network back");
-    docker(engine, "network connect back app").ok();
+    engine.docker_line("network connect back app").ok();
     let web = pid(engine, "web");
     let ask = |query: &str| dig(engine.host(), &web, query);
-    let id = docker(engine, "ps -q -f name=app").ok();
+    let id = engine.docker_line("ps -q -f name=app").ok();
     for query in ["app", "APP", "h-app", "app.front", "linked", "+tcp app", &id] {
         assert_eq!(ask(query), "10.1.0.3", "{query}");
     }
@@ -103,10 +96,10 @@ fn find_each_other(engine: &impl Engine) {
     await_page(engine, "app", "db", "db");
     assert!(!pings(engine, "web", "10.2.0.2"), "networks are isolated");
     // Port 53 is free for the container.
-    docker(engine, "exec web httpd -p 53").ok();
-    docker(engine, "rename app renamed").ok();
+    engine.docker_line("exec web httpd -p 53").ok();
+    engine.docker_line("rename app renamed").ok();
     assert_eq!([ask("app"), ask("+tcp renamed")], ["", "10.1.0.3"]);
-    docker(engine, "network disconnect front renamed").ok();
+    engine.docker_line("network disconnect front renamed").ok();
     assert_eq!(ask("pool"), "10.1.0.2");
 }
 
@@ -120,51 +113,53 @@ fn only_published_ports_lead_in_and_nothing_leaves_an_internal_network() {
     let (host, address) = (engine.host(), engine.host().address());
     serve_upstream(host);
     for (number, flags) in [(1, "a"), (2, "b"), (3, "--internal closed")] {
-        docker(engine, &format!("network create --ipv6 --subnet 10.{number}.0.0/24 --subnet fd00:{number}::/64 {flags}")).ok();
-        shell(&outside, &format!("ip route add 10.{number}.0.0/24 via {address}")).ok();
+        engine.docker_line(&format!("network create --ipv6 --subnet 10.{number}.0.0/24 --subnet fd00:{number}::/64 {flags}")).ok();
+        outside.shell(&format!("ip route add 10.{number}.0.0/24 via {address}")).ok();
     }
     serve(engine, "web", "--network a -p 8080:80 -p 81");
-    let chosen = docker(engine, "port web 81").ok();
+    let chosen = engine.docker_line("port web 81").ok();
     serve(engine, "other", "--network b");
     serve(engine, "db", "--network closed --cap-add NET_ADMIN");
     let is_published = || {
         assert_eq!(
-            shell(&outside, &format!("curl -s --noproxy '*' {address}:8080/hostname")).ok(),
+            outside.shell(&format!("curl -s --noproxy '*' {address}:8080/hostname")).ok(),
             "h-web"
         );
-        assert_eq!(shell(host, "curl -s --noproxy '*' 'http://[::1]:8080/hostname'").ok(), "h-web");
+        assert_eq!(host.shell("curl -s --noproxy '*' 'http://[::1]:8080/hostname'").ok(), "h-web");
     };
     is_published();
-    assert!(!shell(&outside, "busybox ping -c 1 -W 1 10.1.0.2").success());
+    assert!(!outside.shell("busybox ping -c 1 -W 1 10.1.0.2").success());
     assert!(!pings(engine, "other", "fd00:1::2"));
-    let taken = docker(engine, &format!("run --rm -p 8080:80 {IMAGE} true")).refused();
+    let taken = engine.docker_line(&format!("run --rm -p 8080:80 {IMAGE} true")).refused();
     assert!(taken.contains("port is already allocated"), "{taken}");
 
     let reaches_outside = |name| pings(engine, name, &outside.address().to_string());
-    docker(engine, "exec db ip route add default via 10.3.0.1").ok();
+    engine.docker_line("exec db ip route add default via 10.3.0.1").ok();
     assert!(!reaches_outside("db"));
     assert_eq!(dig(host, &pid(engine, "db"), "outside.test"), "");
 
     // The port and the default route follow the container to its next network.
     for line in ["connect closed web", "connect b web", "disconnect a web"] {
-        docker(engine, &format!("network {line}")).ok();
+        engine.docker_line(&format!("network {line}")).ok();
         is_published();
-        assert_eq!(docker(engine, "port web 81").ok(), chosen);
+        assert_eq!(engine.docker_line("port web 81").ok(), chosen);
     }
     await_page(engine, "web", "db", "db");
     wait_until(PATIENCE, "a way out", || reaches_outside("web").then_some(()));
 
     // A connection that fails changes nothing.
-    docker(engine, "network disconnect b web").ok();
+    engine.docker_line("network disconnect b web").ok();
     serve(engine, "rival", "-p 8080:80");
-    let state =
-        || docker(engine, "inspect web").ok() + &docker(engine, "exec web ls /sys/class/net").ok();
+    let state = || {
+        engine.docker_line("inspect web").ok()
+            + &engine.docker_line("exec web ls /sys/class/net").ok()
+    };
     let before = state();
     assert!(
-        docker(engine, "network connect a web").refused().contains("port is already allocated")
+        engine.docker_line("network connect a web").refused().contains("port is already allocated")
     );
     assert_eq!(state(), before);
-    docker(engine, "network rm a").ok();
+    engine.docker_line("network rm a").ok();
 }
 
 #[test]
@@ -174,38 +169,38 @@ fn names_survive_the_daemon_the_server_and_a_reboot() {
     }
     let lab = Lab::new();
     let mut engine = daemon(&lab);
-    docker(&engine, "network create --subnet 10.1.0.0/24 net").ok();
+    engine.docker_line("network create --subnet 10.1.0.0/24 net").ok();
     serve(&engine, "web", "--network net --restart always");
     serve(&engine, "gone", "--network net");
     serve(&engine, "old", "--restart always");
     serve(&engine, "linking", "--link old:alias --restart always");
-    docker(
-        &engine,
-        &format!("run -d --name side --network container:web --restart always {IMAGE} sleep 999"),
-    )
-    .ok();
+    engine
+        .docker_line(&format!(
+            "run -d --name side --network container:web --restart always {IMAGE} sleep 999"
+        ))
+        .ok();
     let (web, gone) = (pid(&engine, "web"), pid(&engine, "gone"));
-    let server = shell(engine.host(), &format!("pgrep -P {} swarm-dns", engine.pid())).ok();
+    let server = engine.host().shell(&format!("pgrep -P {} swarm-dns", engine.pid())).ok();
     engine.kill();
     assert_eq!(dig(engine.host(), &web, "gone"), "10.1.0.3");
-    shell(engine.host(), &format!("kill -9 {gone}")).ok();
+    engine.host().shell(&format!("kill -9 {gone}")).ok();
     engine.restart();
     let await_records = |name, expect| {
         wait_until(PATIENCE, name, || (dig(engine.host(), &web, name) == expect).then_some(()))
     };
     await_records("gone", "");
-    shell(engine.host(), &format!("kill -9 {server}")).ok();
+    engine.host().shell(&format!("kill -9 {server}")).ok();
     await_records("web", "10.1.0.2");
-    docker(&engine, "restart -t 0 old").ok();
+    engine.docker_line("restart -t 0 old").ok();
     await_page(&engine, "linking", "alias", "old");
 
-    docker(&engine, "network disconnect bridge old").ok();
-    docker(&engine, "network connect bridge old").ok();
+    engine.docker_line("network disconnect bridge old").ok();
+    engine.docker_line("network connect bridge old").ok();
     await_page(&engine, "linking", "alias", "old");
 
-    let id = docker(&engine, "network ls -q -f name=net").ok();
+    let id = engine.docker_line("network ls -q -f name=net").ok();
     engine.kill_machine();
-    shell(engine.host(), &format!("ip link delete br-{id} && nft flush ruleset")).ok();
+    engine.host().shell(&format!("ip link delete br-{id} && nft flush ruleset")).ok();
     engine.restart();
     await_page(&engine, "side", "web", "web");
     await_page(&engine, "linking", "alias", "old");
@@ -220,7 +215,7 @@ fn killed_daemons_and_bad_requests_leave_nothing_behind() {
     let engine = &mut cluster[0];
     serve(engine, "web", "-p 8080:80");
     let kernel =
-        |engine: &Daemon| shell(engine.host(), "ip -o link | cut -d: -f2; nft list tables").ok();
+        |engine: &Daemon| engine.host().shell("ip -o link | cut -d: -f2; nft list tables").ok();
     let before = kernel(engine);
     for (fields, status) in [
         (r#""Options":{"com.docker.network.bridge.name":"a\" drop"}"#, 400),
@@ -257,9 +252,8 @@ fn killed_daemons_and_bad_requests_leave_nothing_behind() {
         engine.kill();
         client.join().expect("a client");
         engine.restart();
-        let count =
-            engine.docker(&["inspect", "-f", "{{len .NetworkSettings.Networks}}", "web"]).ok();
-        let links = docker(engine, "exec web ls /sys/class/net").ok();
+        let count = engine.inspect("web", "{{len .NetworkSettings.Networks}}");
+        let links = engine.docker_line("exec web ls /sys/class/net").ok();
         assert_eq!(links.matches("eth").count().to_string(), count, "round {round}");
         await_page(engine, "web", &format!("{}:8080", engine.host().address()), "web");
     }
@@ -278,22 +272,22 @@ fn a_full_disk_refuses_new_networks_and_nothing_else() {
     let engine = &cluster[0];
     let in_folders = |script: &str| {
         let root = engine.data_root();
-        shell(
-            engine.host(),
-            &format!("cd {} && for f in network containers; do {script}; done", root.display()),
-        )
+        engine.host().shell(&format!(
+            "cd {} && for f in network containers; do {script}; done",
+            root.display()
+        ))
     };
     in_folders("mount -t tmpfs -o size=1m tmpfs $f").ok();
-    docker(engine, "network create net").ok();
+    engine.docker_line("network create net").ok();
     serve(engine, "web", "");
     in_folders("cat /dev/zero > $f/filler");
-    let refused = docker(engine, "network create other").refused();
+    let refused = engine.docker_line("network create other").refused();
     assert!(refused.contains("no space left on device"), "{refused}");
-    docker(engine, "network connect net web").ok();
+    engine.docker_line("network connect net web").ok();
     await_page(engine, "web", "web", "web");
-    docker(engine, "network disconnect net web").ok();
-    docker(engine, "network rm net").ok();
-    assert!(!shell(engine.host(), "ip link; nft list tables").ok().contains("br-"));
+    engine.docker_line("network disconnect net web").ok();
+    engine.docker_line("network rm net").ok();
+    assert!(!engine.host().shell("ip link; nft list tables").ok().contains("br-"));
 }
 
 #[test]
@@ -303,28 +297,25 @@ fn services_use_bridges_of_the_swarm() {
     }
     let cluster = swarm(2);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    docker(manager, "network create own").ok();
+    manager.docker_line("network create own").ok();
     let create = |network: &str| {
-        docker(
-            manager,
-            &format!(
+        manager.docker_line(&format!(
                 "service create -d --name web --mode global --stop-signal KILL --network {network} {IMAGE} sleep 999"
-            ),
-        )
+            ))
     };
     create("own").refused();
-    docker(manager, "network create --scope swarm --subnet 10.1.0.0/24 shared").ok();
+    manager.docker_line("network create --scope swarm --subnet 10.1.0.0/24 shared").ok();
     create("name=shared,alias=www").ok();
     await_running(manager, "web", 2);
-    let task = pid(worker, &docker(worker, "ps -q").ok());
+    let task = pid(worker, &worker.docker_line("ps -q").ok());
     let found: BTreeSet<_> =
         ["web", "tasks.web", "www"].map(|name| dig(worker.host(), &task, name)).into();
     assert_eq!(found, ["10.1.0.2".to_owned()].into());
-    let manual = docker(worker, &format!("run --network shared {IMAGE} true")).refused();
+    let manual = worker.docker_line(&format!("run --network shared {IMAGE} true")).refused();
     assert!(manual.contains("not manually attachable"), "{manual}");
-    assert!(docker(manager, "network rm shared").refused().contains("is in use by service"));
-    docker(manager, "service rm web").ok();
-    docker(manager, "network rm shared").ok();
+    assert!(manager.docker_line("network rm shared").refused().contains("is in use by service"));
+    manager.docker_line("service rm web").ok();
+    manager.docker_line("network rm shared").ok();
     for node in [manager, worker] {
         await_output(node, &["network", "ls"], |list| {
             list.contains("bridge") && !list.contains("shared")

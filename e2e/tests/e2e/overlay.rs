@@ -12,31 +12,31 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_e2e::{PATIENCE, await_running};
 use swarm_testkit::{Daemon, Engine, wait_until};
 
-use crate::networks::docker;
 use crate::probe::{IMAGE, Place};
 
 /// Creates a service whose tasks answer on port 80, and waits for them.
 fn serve(manager: &Daemon, name: &str, replicas: usize, flags: &str) {
     let flags = format!("--detach --no-resolve-image --name {name} --replicas {replicas} {flags}");
-    docker(manager, &format!("service create {flags} {IMAGE} probe --tcp 80 --udp 80")).ok();
+    manager.docker_line(&format!("service create {flags} {IMAGE} probe --tcp 80 --udp 80")).ok();
     await_running(manager, name, replicas);
 }
 
 /// Starts a container that answers on port 80, and from which the test calls.
 fn client(node: &Daemon, name: &str, flags: &str) -> Place {
-    docker(node, &format!("run -d --name {name} -h {name} {flags} {IMAGE} probe --tcp 80")).ok();
+    node.docker_line(&format!("run -d --name {name} -h {name} {flags} {IMAGE} probe --tcp 80"))
+        .ok();
     Place::container(node, name)
 }
 
 /// The name of a service's container on a node.
 fn task_on(node: &Daemon, service: &str) -> String {
-    docker(node, &format!("ps --filter name=^{service}\\. --format {{{{.Names}}}}")).ok()
+    node.docker_line(&format!("ps --filter name=^{service}\\. --format {{{{.Names}}}}")).ok()
 }
 
 /// A container's address on a network.
 fn address_of(node: &Daemon, container: &str, network: &str) -> Ipv4Addr {
     let format = format!("{{{{(index .NetworkSettings.Networks {network:?}).IPAddress}}}}");
-    node.docker(&["inspect", "--format", &format, container]).ok().parse().expect("an address")
+    node.inspect(container, &format).parse().expect("an address")
 }
 
 /// Waits until a name has this many addresses.

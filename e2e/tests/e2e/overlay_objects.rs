@@ -1,29 +1,28 @@
 //! Overlay networks as objects of the swarm: what the managers give and refuse. No container runs on our nodes here.
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_nodes, await_output, await_running, can_run, load_image, request,
+    PATIENCE, await_nodes, await_output, await_running, can_run, create_service, load_image,
+    request,
 };
 use swarm_testkit::{
-    Cluster, Daemon, Engine, Lab, Output, StockEngine, require_command, wait_until,
+    Cluster, Daemon, Engine, Lab, Output, StockEngine, require_command, wait_until, words,
 };
-
-use crate::networks::docker;
 
 const SUBNETS: &str = "{{range .IPAM.Config}}{{.Subnet}} {{.Gateway}} {{end}}";
 /// The tasks of a service with this flag get their addresses, and no node.
 const NOWHERE: &str = "--constraint node.hostname==nowhere";
 
-fn inspect(engine: &impl Engine, kind: &str, name: &str, format: &str) -> String {
-    engine.docker(&[kind, "inspect", "--format", format, name]).ok().trim().to_owned()
-}
-
-fn create(engine: &impl Engine, name: &str, flags: &str) -> Output {
-    let create = "service create --detach --no-resolve-image --stop-signal KILL";
-    docker(engine, &format!("{create} --name {name} {flags} {IMAGE} sleep 999"))
+/// Asks for a service whose tasks sleep until they are killed.
+fn try_create_sleeper(engine: &impl Engine, name: &str, flags: &str) -> Output {
+    let flags = format!("--no-resolve-image --stop-signal KILL {flags}");
+    create_service(engine, name, &words(&flags), &["sleep", "999"])
 }
 
 fn overlays(engine: &impl Engine) -> String {
-    docker(engine, "network ls --filter driver=overlay --format {{.Name}}").ok().replace('\n', " ")
+    engine
+        .docker_line("network ls --filter driver=overlay --format {{.Name}}")
+        .ok()
+        .replace('\n', " ")
 }
 
 #[track_caller]
@@ -59,14 +58,15 @@ fn await_endpoint(engine: &impl Engine, service: &str, expect: &str) {
 
 /// The addresses of the service's tasks that should run.
 fn addresses(engine: &impl Engine, service: &str) -> Vec<String> {
-    let tasks = docker(engine, &format!("service ps -q -f desired-state=running {service}")).ok();
+    let tasks =
+        engine.docker_line(&format!("service ps -q -f desired-state=running {service}")).ok();
     let format = "{{range .NetworksAttachments}}{{.Addresses}}{{end}}";
-    tasks.lines().map(|task| engine.docker(&["inspect", "--format", format, task]).ok()).collect()
+    tasks.lines().map(|task| engine.inspect(task, format)).collect()
 }
 
 fn join(node: &impl Engine, manager: &impl Engine, role: &str) -> Output {
-    let token = docker(manager, &format!("swarm join-token --quiet {role}")).ok();
-    docker(node, &format!("swarm join --token {token} {}:2377", manager.host().address()))
+    let token = manager.docker_line(&format!("swarm join-token --quiet {role}")).ok();
+    node.docker_line(&format!("swarm join --token {token} {}:2377", manager.host().address()))
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn networks_are_created_with_their_subnets_or_refused() {
     }
     let cluster = Cluster::swarm(2);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    assert_eq!(inspect(manager, "network", "ingress", SUBNETS), "10.255.0.0/16 10.255.0.1");
+    assert_eq!(manager.inspect_object("network", "ingress", SUBNETS), "10.255.0.0/16 10.255.0.1");
     for (name, flags, expect) in [
         ("a", "--attachable --internal", "10.0.0.0/24 10.0.0.1"),
         ("b", "--scope local --opt encrypted", "10.0.1.0/24 10.0.1.1"),
@@ -86,12 +86,12 @@ fn networks_are_created_with_their_subnets_or_refused() {
             "10.9.0.0/24 10.9.0.9 fd09::/64 fd09::1",
         ),
     ] {
-        docker(manager, &format!("network create -d overlay {flags} {name}")).ok();
-        assert_eq!(inspect(manager, "network", name, SUBNETS), expect);
+        manager.docker_line(&format!("network create -d overlay {flags} {name}")).ok();
+        assert_eq!(manager.inspect_object("network", name, SUBNETS), expect);
     }
     let format = "{{.Scope}} {{.Attachable}} {{.Internal}} {{.Options}}";
     let expect = "swarm true true map[com.docker.network.driver.overlay.vxlanid_list:4097]";
-    assert_eq!(inspect(manager, "network", "a", format), expect);
+    assert_eq!(manager.inspect_object("network", "a", format), expect);
     for (flags, reason) in [
         ("a", "network with name a already exists"),
         ("host", "operation is not permitted on predefined host network"),
@@ -102,15 +102,15 @@ fn networks_are_created_with_their_subnets_or_refused() {
         ("--config-from a x", "overlay networks do not support ConfigFrom"),
         ("--ingress x", "is already present"),
     ] {
-        refused(docker(manager, &format!("network create -d overlay {flags}")), reason);
+        refused(manager.docker_line(&format!("network create -d overlay {flags}")), reason);
     }
-    refused(docker(manager, "network create -d overlay docker_gwbridge"), "predefined");
-    refused(docker(worker, "network create -d overlay x"), "This node is not a swarm manager");
-    create(manager, "web", "--replicas 0 --network a").ok();
-    refused(docker(manager, "network rm a"), "is in use by service");
-    docker(manager, "network rm b").ok();
+    refused(manager.docker_line("network create -d overlay docker_gwbridge"), "predefined");
+    refused(worker.docker_line("network create -d overlay x"), "This node is not a swarm manager");
+    try_create_sleeper(manager, "web", "--replicas 0 --network a").ok();
+    refused(manager.docker_line("network rm a"), "is in use by service");
+    manager.docker_line("network rm b").ok();
     assert_eq!(overlays(manager), "a c ingress");
-    docker(manager, "network prune --force").ok();
+    manager.docker_line("network prune --force").ok();
     assert_eq!(overlays(manager), "a ingress");
 }
 
@@ -122,16 +122,17 @@ fn subnets_come_from_the_default_pools() {
     let cluster = Cluster::start(1);
     let manager = &cluster[0];
     let pool = "--default-addr-pool 172.30.0.0/28 --default-addr-pool-mask-length 29";
-    docker(manager, &format!("swarm init --advertise-addr {} {pool}", manager.host().address()))
+    manager
+        .docker_line(&format!("swarm init --advertise-addr {} {pool}", manager.host().address()))
         .ok();
-    assert_eq!(inspect(manager, "network", "ingress", SUBNETS), "172.30.0.8/29 172.30.0.9");
-    docker(manager, "network create -d overlay small").ok();
-    refused(docker(manager, "network create -d overlay x"), "172.30.0.0/28 has no free /29");
-    create(manager, "web", &format!("--replicas 4 --network small {NOWHERE}")).ok();
-    create(manager, "late", &format!("--network small {NOWHERE}")).ok();
+    assert_eq!(manager.inspect_object("network", "ingress", SUBNETS), "172.30.0.8/29 172.30.0.9");
+    manager.docker_line("network create -d overlay small").ok();
+    refused(manager.docker_line("network create -d overlay x"), "172.30.0.0/28 has no free /29");
+    try_create_sleeper(manager, "web", &format!("--replicas 4 --network small {NOWHERE}")).ok();
+    try_create_sleeper(manager, "late", &format!("--network small {NOWHERE}")).ok();
     let full = "the service has no virtual IP: network small has no free address in 172.30.0.0/29";
     await_reason(manager, "late", full);
-    docker(manager, "service scale --detach web=2").ok();
+    manager.docker_line("service scale --detach web=2").ok();
     await_reason(manager, "late", "no suitable node");
 }
 
@@ -143,35 +144,38 @@ fn updates_and_rollbacks_change_the_endpoint() {
     let cluster = Cluster::swarm(1);
     let manager = &cluster[0];
     for name in ["a", "b"] {
-        docker(manager, &format!("network create -d overlay {name}")).ok();
+        manager.docker_line(&format!("network create -d overlay {name}")).ok();
     }
-    create(manager, "web", &format!("--network a --publish target=80 {NOWHERE}")).ok();
+    try_create_sleeper(manager, "web", &format!("--network a --publish target=80 {NOWHERE}")).ok();
     await_endpoint(manager, "web", "10.255.0.2/16 10.0.0.2/24 30000:80");
     assert_eq!(addresses(manager, "web"), ["[10.255.0.3/16][10.0.0.3/24]"]);
     for port in ["2377:1", "2377:1/udp", "4789:1/udp", "4790:1/udp"] {
         refused(
-            create(manager, "other", &format!("--publish {port}")),
+            try_create_sleeper(manager, "other", &format!("--publish {port}")),
             "in use by the swarm itself",
         );
     }
-    refused(create(manager, "other", "--publish 30000:1"), "already in use by service 'web'");
-    let tasks = docker(manager, "service ps -q web").ok();
-    docker(manager, "service update --detach --label-add a=b web").ok();
-    assert_eq!(docker(manager, "service ps -q web").ok(), tasks, "no task is replaced");
+    refused(
+        try_create_sleeper(manager, "other", "--publish 30000:1"),
+        "already in use by service 'web'",
+    );
+    let tasks = manager.docker_line("service ps -q web").ok();
+    manager.docker_line("service update --detach --label-add a=b web").ok();
+    assert_eq!(manager.docker_line("service ps -q web").ok(), tasks, "no task is replaced");
     for (flags, expect, networks) in [
         ("--publish-add 81:81", "10.255.0.2/16 10.0.0.2/24 30000:80 81:81", 2),
         ("--publish-rm 81 --network-add b --network-rm a", "10.255.0.2/16 10.0.1.2/24 30000:80", 2),
         ("--publish-rm 80 --endpoint-mode dnsrr", "", 1),
     ] {
         let before = addresses(manager, "web");
-        docker(manager, &format!("service update --detach {flags} web")).ok();
+        manager.docker_line(&format!("service update --detach {flags} web")).ok();
         await_endpoint(manager, "web", expect);
         wait_until(PATIENCE, "a task with new addresses", || {
             let now = addresses(manager, "web");
             (now != before && now.concat().matches('/').count() == networks).then_some(())
         });
     }
-    docker(manager, "service rollback --detach web").ok();
+    manager.docker_line("service rollback --detach web").ok();
     await_endpoint(manager, "web", "10.255.0.6/16 10.0.1.5/24 30001:80");
 }
 
@@ -182,20 +186,23 @@ fn a_removed_ingress_network_stays_removed() {
     }
     let mut cluster = Cluster::swarm(1);
     let manager = &mut cluster[0];
-    create(manager, "web", "--replicas 0 --publish 80:80").ok();
-    refused(create(manager, "other", "--network ingress"), "cannot be explicitly attached");
+    try_create_sleeper(manager, "web", "--replicas 0 --publish 80:80").ok();
+    refused(
+        try_create_sleeper(manager, "other", "--network ingress"),
+        "cannot be explicitly attached",
+    );
     let (status, body) = request(manager, "DELETE", "/networks/ingress", b"");
     assert!(status == 400 && body.to_string().contains("depends on it"), "{status} {body}");
-    docker(manager, "service rm web").ok();
+    manager.docker_line("service rm web").ok();
     assert_eq!(request(manager, "DELETE", "/networks/ingress", b"").0, 204);
     manager.kill();
     manager.restart();
     await_nodes(manager, &["node1: Ready Leader"]);
-    refused(create(manager, "web", "--publish 80:80"), "no ingress network is present");
+    refused(try_create_sleeper(manager, "web", "--publish 80:80"), "no ingress network is present");
     let ingress = "network create -d overlay --ingress";
-    refused(docker(manager, &format!("{ingress} --attachable in")), "cannot be attachable");
-    docker(manager, &format!("{ingress} --opt encrypted --subnet 10.8.0.0/24 in")).ok();
-    create(manager, "web", "--replicas 0 --publish 80:80").ok();
+    refused(manager.docker_line(&format!("{ingress} --attachable in")), "cannot be attachable");
+    manager.docker_line(&format!("{ingress} --opt encrypted --subnet 10.8.0.0/24 in")).ok();
+    try_create_sleeper(manager, "web", "--replicas 0 --publish 80:80").ok();
     await_endpoint(manager, "web", "10.8.0.2/24 80:80");
 }
 
@@ -207,22 +214,22 @@ fn stock_managers_and_overlay_networks_exclude_each_other() {
     let cluster = Cluster::swarm_of(2, 0);
     let manager = &cluster[0];
     let stock = StockEngine::start(cluster.lab().host("stock"), &[]);
-    docker(manager, "network create -d overlay net").ok();
+    manager.docker_line("network create -d overlay net").ok();
     let reason = "cannot become a manager while the swarm has the overlay network net";
     refused(join(&stock, manager, "manager"), reason);
     join(&stock, manager, "worker").ok();
     await_nodes(manager, &["node1: Ready Leader", "node2: Ready Reachable", "stock: Ready"]);
     await_output(&stock, &["network", "ls"], |list| list.contains("ingress"));
-    refused(docker(manager, "node promote stock"), reason);
-    create(manager, "web", "--network net --constraint node.hostname==stock").ok();
+    refused(manager.docker_line("node promote stock"), reason);
+    try_create_sleeper(manager, "web", "--network net --constraint node.hostname==stock").ok();
     await_reason(manager, "web", "overlay networks not available on 1 node: stock Docker Engine");
 
-    docker(manager, "service rm web").ok();
-    docker(manager, "network rm net").ok();
-    docker(manager, "node promote stock").ok();
+    manager.docker_line("service rm web").ok();
+    manager.docker_line("network rm net").ok();
+    manager.docker_line("node promote stock").ok();
     let reason = "manager stock is a stock Docker Engine";
-    refused(docker(manager, "network create -d overlay net"), reason);
-    refused(create(manager, "web", "--publish 80:80"), reason);
+    refused(manager.docker_line("network create -d overlay net"), reason);
+    refused(try_create_sleeper(manager, "web", "--publish 80:80"), reason);
 }
 
 #[test]
@@ -234,10 +241,10 @@ fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     let lab = Lab::new();
     let stock = StockEngine::start(lab.host("stock"), &[]);
     load_image(&stock);
-    docker(&stock, &format!("swarm init --advertise-addr {}", stock.host().address())).ok();
-    docker(&stock, "network create -d overlay net").ok();
+    stock.docker_line(&format!("swarm init --advertise-addr {}", stock.host().address())).ok();
+    stock.docker_line("network create -d overlay net").ok();
     // Without virtual IPs, stock engines need no IPVS.
-    create(&stock, "old", "--network net --endpoint-mode dnsrr --replicas 2").ok();
+    try_create_sleeper(&stock, "old", "--network net --endpoint-mode dnsrr --replicas 2").ok();
     await_running(&stock, "old", 2);
     let old = addresses(&stock, "old");
 
@@ -245,13 +252,13 @@ fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     join(&ours, &stock, "manager").ok();
     await_nodes(&ours, &["ours: Ready Reachable", "stock: Ready Leader"]);
     let reason = "manager stock is a stock Docker Engine";
-    refused(docker(&ours, "network create -d overlay new"), reason);
-    refused(create(&ours, "new", "--publish 80:80"), reason);
+    refused(ours.docker_line("network create -d overlay new"), reason);
+    refused(try_create_sleeper(&ours, "new", "--publish 80:80"), reason);
 
-    docker(&ours, "node demote stock").ok();
+    ours.docker_line("node demote stock").ok();
     await_nodes(&ours, &["ours: Ready Leader", "stock: Ready"]);
     await_reason(&ours, "old", "other nodes may not reach this task");
-    create(&ours, "new", &format!("--network net --replicas 3 {NOWHERE}")).ok();
+    try_create_sleeper(&ours, "new", &format!("--network net --replicas 3 {NOWHERE}")).ok();
     await_reason(&ours, "new", "no suitable node");
     let new = addresses(&ours, "new");
     assert!(
@@ -259,6 +266,6 @@ fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
         "{new:?} {old:?}"
     );
     assert_eq!(addresses(&ours, "old"), old, "its tasks go on");
-    docker(&ours, "network create -d overlay new").ok();
-    assert_eq!(inspect(&ours, "network", "new", SUBNETS), "10.0.2.0/24 10.0.2.1");
+    ours.docker_line("network create -d overlay new").ok();
+    assert_eq!(ours.inspect_object("network", "new", SUBNETS), "10.0.2.0/24 10.0.2.1");
 }

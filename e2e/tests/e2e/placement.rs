@@ -5,16 +5,9 @@ use std::collections::BTreeMap;
 use swarm_testkit::{Daemon, Engine, Lab, busybox_image_tar};
 
 use swarm_e2e::{
-    IMAGE, await_output, await_running, await_spread, can_run, request, spread, swarm,
+    IMAGE, await_output, await_running, await_spread, can_run, create_idle_service, request,
+    spread, swarm,
 };
-
-/// Exits at once on SIGTERM.
-const EXIT_ON_SIGTERM: &str = "trap exit TERM; while :; do sleep 0.1; done";
-
-fn create(manager: &Daemon, name: &str, flags: &[&str]) {
-    let start = ["service", "create", "--detach", "--name", name, "--stop-grace-period", "2s"];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", EXIT_ON_SIGTERM]].concat()).ok();
-}
 
 /// Starts a swarm of daemons with these flags; the first one is the manager.
 fn start_with_flags(lab: &Lab, flags: &[&[&str]]) -> Vec<Daemon> {
@@ -51,7 +44,7 @@ fn constraints_and_preferences_choose_nodes() {
     ] {
         manager.docker(&[&["node", "update"][..], labels, &[node]].concat()).ok();
     }
-    let id = manager.docker(&["node", "inspect", "--format", "{{.ID}}", "node2"]).ok();
+    let id = manager.inspect_object("node", "node2", "{{.ID}}");
     let (is, not) = (format!("node.id=={id}"), format!("node.id!={id}"));
     let table: [(&str, &[&str]); 12] = [
         (&is, &["node2"]),
@@ -69,7 +62,7 @@ fn constraints_and_preferences_choose_nodes() {
     ];
     for (number, (constraint, _)) in table.iter().enumerate() {
         let flags = ["--mode", "global", "--constraint", constraint];
-        create(manager, &format!("c{number}"), &flags);
+        create_idle_service(manager, &format!("c{number}"), &flags);
     }
     for (number, (_, nodes)) in table.iter().enumerate() {
         let wanted: Vec<_> = nodes.iter().map(|node| (*node, 1)).collect();
@@ -77,7 +70,7 @@ fn constraints_and_preferences_choose_nodes() {
     }
     // Half of the tasks go to each zone, and within a zone half to each rack.
     let over = ["--placement-pref", "spread=node.labels.zone", "--placement-pref"];
-    create(
+    create_idle_service(
         manager,
         "zones",
         &[&["--replicas", "4"][..], &over, &["spread=node.labels.rack"]].concat(),
@@ -96,14 +89,14 @@ fn resources_are_assigned_once_and_waiting_tasks_are_placed_quickly() {
     let manager = &daemons[0];
     let info = ["info", "--format", "{{range .GenericResources}}{{.NamedResourceSpec}} {{end}}"];
     assert_eq!(manager.docker(&info).ok().trim(), "{gpu UUID1} {gpu UUID2}");
-    create(manager, "gpus", &["--replicas", "3", "--generic-resource", "gpu=1"]);
-    create(manager, "disks", &["--replicas", "2", "--generic-resource", "ssd=2"]);
-    create(
+    create_idle_service(manager, "gpus", &["--replicas", "3", "--generic-resource", "gpu=1"]);
+    create_idle_service(manager, "disks", &["--replicas", "2", "--generic-resource", "ssd=2"]);
+    create_idle_service(
         manager,
         "ports",
         &["--replicas", "3", "--publish", "mode=host,published=8080,target=80"],
     );
-    create(manager, "few", &["--replicas", "3", "--replicas-max-per-node", "1"]);
+    create_idle_service(manager, "few", &["--replicas", "3", "--replicas-max-per-node", "1"]);
     for (name, count, reason) in [
         ("gpus", 2, "no suitable node (insufficient resources on 2 nodes)"),
         ("disks", 1, "no suitable node (insufficient resources on 2 nodes)"),
@@ -119,7 +112,7 @@ fn resources_are_assigned_once_and_waiting_tasks_are_placed_quickly() {
         .docker(&["ps", "--quiet", "--filter", "name=gpus"])
         .ok()
         .lines()
-        .map(|id| manager.docker(&["inspect", "--format", "{{.Config.Env}}", id]).ok())
+        .map(|id| manager.inspect(id, "{{.Config.Env}}"))
         .collect();
     assigned.sort();
     for (assigned, wanted) in assigned.iter().zip(["UUID1", "UUID2"]) {
@@ -127,7 +120,7 @@ fn resources_are_assigned_once_and_waiting_tasks_are_placed_quickly() {
     }
     assert_eq!(assigned.len(), 2);
 
-    create(manager, "waits", &["--constraint", "node.labels.free==yes"]);
+    create_idle_service(manager, "waits", &["--constraint", "node.labels.free==yes"]);
     let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", "waits"];
     await_output(manager, &ps, |error| error.contains("scheduling constraints not satisfied on 2"));
     manager.docker(&["node", "update", "--label-add", "free=yes", "node2"]).ok();
@@ -143,7 +136,7 @@ fn every_waiting_task_reports_why() {
     let cluster = swarm(1);
     let manager = &cluster[0];
     manager.docker(&["node", "update", "--availability", "pause", "node1"]).ok();
-    create(manager, "paused", &[]);
+    create_idle_service(manager, "paused", &[]);
     let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", "paused"];
     let reason = "no suitable node (1 node not available for new tasks)";
     await_output(manager, &ps, |error| error.contains(reason));
@@ -154,7 +147,7 @@ fn every_waiting_task_reports_why() {
         ("logs", ["--log-driver", "splunk"], "no suitable node (missing plugin on 1 node)"),
         ("volume", ["--mount", volume], "no suitable node (missing plugin on 1 node)"),
     ] {
-        create(manager, name, &flags);
+        create_idle_service(manager, name, &flags);
         let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", name];
         await_output(manager, &ps, |error| error.contains(reason));
     }

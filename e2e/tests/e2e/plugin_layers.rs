@@ -8,9 +8,6 @@ use sha2::{Digest, Sha256};
 use swarm_e2e::can_run;
 use swarm_testkit::{Daemon, Engine, Lab, require_command, start_registry};
 
-use crate::container_changes::run;
-use crate::networks::shell;
-
 /// An archive of files with their contents. A content that begins with `/` makes a link.
 pub(crate) fn layer(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
@@ -80,20 +77,21 @@ fn the_layers_of_a_plugin_make_one_root() {
     for (remote, alias) in [("first", "second"), ("second", "third")] {
         let (remote, alias) =
             (format!("127.0.0.1:5000/{remote}:1"), format!("127.0.0.1:5000/{alias}:1"));
-        run(
-            &daemon,
-            &format!("plugin install --disable --grant-all-permissions --alias {alias} {remote}"),
-        )
-        .ok();
+        daemon
+            .docker_line(&format!(
+                "plugin install --disable --grant-all-permissions --alias {alias} {remote}"
+            ))
+            .ok();
         let root = daemon.data_root().join("plugins/*/content-*/rootfs");
         let files = format!("cd {} && grep . $(find * ! -type d | sort)", root.display());
-        assert_eq!(shell(daemon.host(), &files).ok(), "a/kept:1\nb/new:2\nc:2\nlink/x:2");
-        run(&daemon, &format!("plugin push {alias}")).ok();
-        run(&daemon, &format!("plugin rm {alias}")).ok();
+        assert_eq!(daemon.host().shell(&files).ok(), "a/kept:1\nb/new:2\nc:2\nlink/x:2");
+        daemon.docker_line(&format!("plugin push {alias}")).ok();
+        daemon.docker_line(&format!("plugin rm {alias}")).ok();
     }
     assert!(!outside.join("x").exists());
     publish(&registry, "empty", &[]);
-    let refusal =
-        run(&daemon, "plugin install --grant-all-permissions 127.0.0.1:5000/empty:1").refused();
+    let refusal = daemon
+        .docker_line("plugin install --grant-all-permissions 127.0.0.1:5000/empty:1")
+        .refused();
     assert!(refusal.contains("no layers"), "{refusal}");
 }

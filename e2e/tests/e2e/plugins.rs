@@ -22,14 +22,9 @@ fn can_run_plugins() -> bool {
     can_run() && require(Path::new(PYTHON).exists(), "python3 is missing")
 }
 
-/// Runs `docker` with the words of a line.
-fn run(engine: &impl Engine, line: &str) -> Output {
-    engine.docker(&line.split(' ').collect::<Vec<_>>())
-}
-
 #[track_caller]
 fn refuses(engine: &impl Engine, line: &str, why: &str) {
-    let error = run(engine, line).refused();
+    let error = engine.docker_line(line).refused();
     assert!(error.contains(why), "{line}: {error}");
 }
 
@@ -55,7 +50,7 @@ fn serve(host: &Host) -> (PathBuf, Child) {
 }
 
 /// Creates a managed plugin, which gets Python from the host.
-fn create(engine: &impl Engine, name: &str, kind: &str, greeting: &str) -> Output {
+fn create_plugin(engine: &impl Engine, name: &str, kind: &str, greeting: &str) -> Output {
     let config = json!({
         "description": "for tests",
         "entrypoint": [PYTHON, "/plugin.py", "/run/docker/plugins/test.sock", "/data"],
@@ -92,7 +87,7 @@ fn tempfolder(engine: &impl Engine, name: &str) -> PathBuf {
 
 /// The host's side of a managed plugin's `/data`.
 fn data_of(engine: &impl Engine, plugin: &str) -> PathBuf {
-    let id = run(engine, &format!("plugin inspect -f {{{{.Id}}}} {plugin}")).ok();
+    let id = engine.docker_line(&format!("plugin inspect -f {{{{.Id}}}} {plugin}")).ok();
     engine.host().folder().join("data/plugins").join(id).join("propagated-mount")
 }
 
@@ -118,7 +113,7 @@ fn plugins_work_as_with_docker() {
         }
         let daemon = Daemon::start(lab.host("ours"), &[]);
         as_with_docker(&daemon);
-        let error = create(&daemon, "guard", "authz", "").refused();
+        let error = create_plugin(&daemon, "guard", "authz", "").refused();
         assert!(error.contains("\"docker.authz/1.0\" is not supported"), "{error}");
         refuses(&daemon, "volume create -d absent v", "plugin \"absent\" not found");
     });
@@ -135,62 +130,70 @@ fn as_with_docker(engine: &impl Engine) {
 
 fn volumes_on_a_socket(engine: &impl Engine) {
     let (disk, _) = serve(engine.host());
-    run(engine, "volume create -d disk -o size=1 --label a=b one").ok();
+    engine.docker_line("volume create -d disk -o size=1 --label a=b one").ok();
     let format = "{{.Driver}},{{.Scope}},{{.Options.size}},{{.Labels.a}},{{.Status.fuse}}";
-    let shown = run(engine, &format!("volume inspect -f {format} one")).ok();
+    let shown = engine.docker_line(&format!("volume inspect -f {format} one")).ok();
     assert_eq!(shown, "disk,global,1,b,true");
     refuses(engine, "volume create -d disk -o fail=1 two", "the storage is full");
     refuses(engine, "volume create one", "volume name must be unique");
 
     // The image fills the volume, and a copy into a stopped container reaches it.
-    run(engine, &format!("run --name user --network none -v one:/etc {IMAGE} touch /etc/new")).ok();
+    engine
+        .docker_line(&format!("run --name user --network none -v one:/etc {IMAGE} touch /etc/new"))
+        .ok();
     assert!(disk.join("volumes/one/new").exists() && disk.join("volumes/one/passwd").exists());
-    run(engine, &format!("cp {SCRIPT} user:/etc/copied")).ok();
+    engine.docker_line(&format!("cp {SCRIPT} user:/etc/copied")).ok();
     assert!(disk.join("volumes/one/copied").exists());
     await_calls(&disk, "VolumeDriver.Unmount one", calls(&disk, "VolumeDriver.Mount one"));
     refuses(engine, "volume rm one", "volume is in use");
-    run(engine, "rm user").ok();
+    engine.docker_line("rm user").ok();
 
     // Another node made this volume.
     fs::create_dir(disk.join("volumes/shared")).unwrap();
-    assert_eq!(run(engine, "volume ls -q -f driver=disk").ok(), "one\nshared");
+    assert_eq!(engine.docker_line("volume ls -q -f driver=disk").ok(), "one\nshared");
     let anonymous = "-v /a --volume-driver disk --mount dst=/b,volume-driver=disk";
-    run(engine, &format!("run --rm --network none -v shared:/s {IMAGE} touch /s/x")).ok();
-    run(engine, &format!("create --name two --network none {anonymous} {IMAGE} true")).ok();
+    engine.docker_line(&format!("run --rm --network none -v shared:/s {IMAGE} touch /s/x")).ok();
+    engine.docker_line(&format!("create --name two --network none {anonymous} {IMAGE} true")).ok();
     assert_eq!(fs::read_dir(disk.join("volumes")).unwrap().count(), 4);
-    run(engine, "rm -v two").ok();
+    engine.docker_line("rm -v two").ok();
     assert!(disk.join("volumes/shared/x").exists());
-    run(engine, "volume rm one shared").ok();
+    engine.docker_line("volume rm one shared").ok();
     assert_eq!(fs::read_dir(disk.join("volumes")).unwrap().count(), 0);
-    assert!(run(engine, "info -f {{.Plugins.Volume}}").ok().contains("disk"));
+    assert!(engine.docker_line("info -f {{.Plugins.Volume}}").ok().contains("disk"));
 }
 
 fn managed_volumes(engine: &impl Engine) {
-    create(engine, "team/store", "volumedriver", "hello").ok();
-    assert!(create(engine, "team/store", "volumedriver", "").refused().contains("already exists"));
+    create_plugin(engine, "team/store", "volumedriver", "hello").ok();
+    assert!(
+        create_plugin(engine, "team/store", "volumedriver", "")
+            .refused()
+            .contains("already exists")
+    );
     refuses(engine, "plugin set team/store GREETING=x", "is not settable");
     refuses(engine, "volume create -d team/store v1", "found but disabled");
-    run(engine, "plugin set team/store TMPFS=1").ok();
-    run(engine, "plugin enable team/store").ok();
+    engine.docker_line("plugin set team/store TMPFS=1").ok();
+    engine.docker_line("plugin enable team/store").ok();
     refuses(engine, "plugin set team/store TMPFS=0", "disable plugin before setting");
     refuses(engine, "plugin rm team/store", "is enabled");
     let listed =
-        run(engine, "plugin ls -f capability=volumedriver --format {{.Name}},{{.Enabled}}");
+        engine.docker_line("plugin ls -f capability=volumedriver --format {{.Name}},{{.Enabled}}");
     assert_eq!(listed.ok(), "team/store:latest,true");
-    assert_eq!(run(engine, "plugin ls -q -f enabled=false").ok(), "");
+    assert_eq!(engine.docker_line("plugin ls -q -f enabled=false").ok(), "");
 
-    run(engine, "volume create -d team/store v1").ok();
-    let shown =
-        run(engine, "volume inspect -f {{.Driver}},{{.Status.greeting}},{{.Status.fuse}} v1");
+    engine.docker_line("volume create -d team/store v1").ok();
+    let shown = engine
+        .docker_line("volume inspect -f {{.Driver}},{{.Status.greeting}},{{.Status.fuse}} v1");
     assert_eq!(shown.ok(), "team/store:latest,hello,true");
-    let mounts = run(engine, &format!("run --rm --network none -v v1:/v {IMAGE} cat /proc/mounts"));
+    let mounts =
+        engine.docker_line(&format!("run --rm --network none -v v1:/v {IMAGE} cat /proc/mounts"));
     assert!(mounts.ok().contains("of-the-plugin /v tmpfs"));
     refuses(engine, "plugin disable team/store", "is in use");
     await_output(engine, &["volume", "rm", "v1"], |output| output == "v1");
-    run(engine, "plugin disable team/store").ok();
-    run(engine, "plugin rm team/store").ok();
+    engine.docker_line("plugin disable team/store").ok();
+    engine.docker_line("plugin rm team/store").ok();
     refuses(engine, "plugin inspect team/store", "team/store");
-    let events = run(engine, "events --since 1 --until=-1s -f type=plugin --format {{.Action}}");
+    let events =
+        engine.docker_line("events --since 1 --until=-1s -f type=plugin --format {{.Action}}");
     assert_eq!(events.ok(), "create\nenable\ndisable\nremove");
 }
 
@@ -203,25 +206,27 @@ fn plugins_outlive_the_daemon_and_place_tasks() {
     let mut cluster = swarm(2);
     let service = "service create -d --no-resolve-image --name db --stop-signal KILL \
                    --mount src=rows,dst=/rows,volume-driver=store";
-    run(&cluster[0], &format!("{service} {IMAGE} sleep 1000")).ok();
+    cluster[0].docker_line(&format!("{service} {IMAGE} sleep 1000")).ok();
     await_output(&cluster[0], &["service", "ps", "--no-trunc", "db"], |tasks| {
         tasks.contains("missing plugin on 2 nodes")
     });
-    create(&cluster[1], "store", "volumedriver", "").ok();
-    run(&cluster[1], "plugin enable store").ok();
+    create_plugin(&cluster[1], "store", "volumedriver", "").ok();
+    cluster[1].docker_line("plugin enable store").ok();
     await_spread(&cluster[0], "db", &[("node2", 1)]);
     let data = data_of(&cluster[1], "store");
-    run(&cluster[0], "service rm db").ok();
+    cluster[0].docker_line("service rm db").ok();
     await_calls(&data, "VolumeDriver.Unmount rows", 1);
 
     // One container outlives the daemon with the plugin; the other one ends meanwhile.
     let node = &mut cluster[1];
     let options = "-d --network none --volume-driver store";
-    run(node, &format!("run {options} --restart always --name stays -v v1:/v {IMAGE} sleep 1000"))
-        .ok();
+    node.docker_line(&format!(
+        "run {options} --restart always --name stays -v v1:/v {IMAGE} sleep 1000"
+    ))
+    .ok();
     let script = "until [ -e /v/end ]; do sleep 0.05; done; rm /v/end";
     let line = format!("run {options} -v v2:/v {IMAGE} sh -c");
-    node.docker(&line.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+    node.docker_line_with(&line, &[script]).ok();
     let first = plugin_process(node);
     node.kill();
     fs::write(data.join("volumes/v2/end"), "").unwrap();
@@ -231,9 +236,9 @@ fn plugins_outlive_the_daemon_and_place_tasks() {
     fs::write(data.join("hang"), "").unwrap();
     node.restart();
     await_calls(&data, "VolumeDriver.Unmount v2", 1);
-    run(node, "volume create own").ok();
-    run(node, &format!("run --rm --network none -v own:/v {IMAGE} true")).ok();
-    assert_eq!(run(node, "volume ls -q").ok(), "own\nrows\nv1\nv2");
+    node.docker_line("volume create own").ok();
+    node.docker_line(&format!("run --rm --network none -v own:/v {IMAGE} true")).ok();
+    assert_eq!(node.docker_line("volume ls -q").ok(), "own\nrows\nv1\nv2");
     fs::remove_file(data.join("hang")).unwrap();
     assert_eq!(plugin_process(node), first);
     assert_eq!(calls(&data, "VolumeDriver.Mount v1"), 1);
@@ -243,7 +248,7 @@ fn plugins_outlive_the_daemon_and_place_tasks() {
     wait_until(PATIENCE, "a new plugin", || {
         Some(plugin_process(node)).filter(|pid| !pid.is_empty() && *pid != first)
     });
-    run(node, "restart -t 0 stays").ok();
+    node.docker_line("restart -t 0 stays").ok();
     node.kill_machine();
     fs::remove_dir_all(node.host().folder().join("exec/plugin-mounts")).unwrap();
     node.restart();
@@ -254,7 +259,7 @@ fn plugins_outlive_the_daemon_and_place_tasks() {
 
 /// The ID of the process of a daemon's only managed plugin, if it runs.
 pub(crate) fn plugin_process(daemon: &Daemon) -> String {
-    let id = run(daemon, "plugin ls -q --no-trunc").ok();
+    let id = daemon.docker_line("plugin ls -q --no-trunc").ok();
     let is_plugin = |pid: &String| {
         fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|text| text.contains(&id))
     };
@@ -278,7 +283,7 @@ fn await_log(folder: &Path, container: &str, text: &str) {
 fn start_writer(engine: &impl Engine, driver: &str) -> String {
     let script = "echo first; n=0; while sleep 0.05; do rm /go 2>&- && echo again $((n+=1)); done";
     let line = format!("run -d --network none --log-driver {driver} {IMAGE} sh -c");
-    engine.docker(&line.split(' ').chain([script]).collect::<Vec<_>>()).ok()
+    engine.docker_line_with(&line, &[script]).ok()
 }
 
 /// A log plugin goes through a registry, from the CLI and from docker-py.
@@ -286,16 +291,19 @@ fn logs_and_registries(engine: &impl Engine) {
     let _registry = Registry::start(engine.host(), 5000, None);
     let remote = "127.0.0.1:5000/team/logs";
     for version in ["1", "2"] {
-        create(engine, &format!("{remote}:{version}"), "logdriver", version).ok();
-        run(engine, &format!("plugin push {remote}:{version}")).ok();
-        run(engine, &format!("plugin rm {remote}:{version}")).ok();
+        create_plugin(engine, &format!("{remote}:{version}"), "logdriver", version).ok();
+        engine.docker_line(&format!("plugin push {remote}:{version}")).ok();
+        engine.docker_line(&format!("plugin rm {remote}:{version}")).ok();
     }
     let declined = engine.docker_given(&["plugin", "install", &format!("{remote}:1")], "n\n");
     assert!(declined.stdout.contains("capabilities: [CAP_SYS_ADMIN]"), "{declined}");
     let (_, answer) = request(engine, "POST", &format!("/plugins/pull?remote={remote}:1"), b"[]");
     assert!(answer.is_null() || answer.to_string().contains("incorrect privileges"), "{answer}");
-    assert_eq!(run(engine, "plugin ls -q").ok(), "");
-    run(engine, &format!("plugin install --grant-all-permissions --alias logs {remote}:1 TMPFS=2"))
+    assert_eq!(engine.docker_line("plugin ls -q").ok(), "");
+    engine
+        .docker_line(&format!(
+            "plugin install --grant-all-permissions --alias logs {remote}:1 TMPFS=2"
+        ))
         .ok();
 
     let data = data_of(engine, "logs");
@@ -305,20 +313,20 @@ fn logs_and_registries(engine: &impl Engine) {
     refuses(engine, "plugin disable logs", "is in use");
     let failing = format!("run --rm --log-driver logs --log-opt fail=1 {IMAGE} true");
     refuses(engine, &failing, "unknown option");
-    run(engine, &format!("rm -f {writer}")).ok();
+    engine.docker_line(&format!("rm -f {writer}")).ok();
     assert!(calls(&data, "LogDriver.StopLogging") > 0);
 
     let upgrade =
         format!("plugin upgrade --grant-all-permissions --skip-remote-check logs {remote}:2");
     refuses(engine, &upgrade, "disabled before upgrading");
-    run(engine, "plugin disable -f logs").ok();
-    run(engine, &upgrade).ok();
+    engine.docker_line("plugin disable -f logs").ok();
+    engine.docker_line(&upgrade).ok();
     let shown = "plugin inspect -f {{.PluginReference}},{{.Settings.Env}} logs";
-    let shown = run(engine, shown).ok();
+    let shown = engine.docker_line(shown).ok();
     assert!(shown.starts_with(&format!("{remote}:2")) && shown.contains("TMPFS=2"), "{shown}");
-    run(engine, "plugin enable logs").ok();
+    engine.docker_line("plugin enable logs").ok();
     assert!(logs_of(&data, &writer).contains("first"));
-    run(engine, "plugin rm -f logs").ok();
+    engine.docker_line("plugin rm -f logs").ok();
 
     let script = "import docker, sys
 client = docker.DockerClient('unix://' + sys.argv[1])
@@ -341,11 +349,11 @@ fn logs_flow_while_the_daemon_or_the_plugin_restarts() {
     let mut cluster = single();
     let node = &mut cluster[0];
     refuses(node, &format!("create --log-driver logs {IMAGE}"), "no log driver named 'logs'");
-    create(node, "logs", "logdriver", "").ok();
-    run(node, "plugin enable logs").ok();
+    create_plugin(node, "logs", "logdriver", "").ok();
+    node.docker_line("plugin enable logs").ok();
     let (data, writer) = (data_of(node, "logs"), start_writer(node, "logs"));
     await_log(&data, &writer, "first");
-    let pid = run(node, &format!("inspect -f {{{{.State.Pid}}}} {writer}")).ok();
+    let pid = node.docker_line(&format!("inspect -f {{{{.State.Pid}}}} {writer}")).ok();
     let go = || fs::write(format!("/proc/{pid}/root/go"), "").unwrap();
     node.kill();
     go();
@@ -355,14 +363,14 @@ fn logs_flow_while_the_daemon_or_the_plugin_restarts() {
     await_calls(&data, "LogDriver.StartLogging", 2);
     go();
     await_log(&data, &writer, "again 2");
-    run(node, &format!("kill {writer}")).ok();
+    node.docker_line(&format!("kill {writer}")).ok();
     await_calls(&data, "LogDriver.StopLogging", 1);
 
     // A plugin on a socket restarts: first beside the daemon, then while there is none.
     let (disk, mut process) = serve(node.host());
     let writer = start_writer(node, "disk");
     await_log(&disk, &writer, "first");
-    let pid = run(node, &format!("inspect -f {{{{.State.Pid}}}} {writer}")).ok();
+    let pid = node.docker_line(&format!("inspect -f {{{{.State.Pid}}}} {writer}")).ok();
     for round in [1, 2] {
         if round == 2 {
             node.kill();
@@ -375,7 +383,7 @@ fn logs_flow_while_the_daemon_or_the_plugin_restarts() {
         }
         await_log(&disk, &writer, &format!("again {round}"));
     }
-    run(node, &format!("kill {writer}")).ok();
+    node.docker_line(&format!("kill {writer}")).ok();
     await_calls(&disk, "LogDriver.StopLogging", 1);
     process.kill().and_then(|()| process.wait()).unwrap();
 }

@@ -72,7 +72,7 @@ impl Place {
 
     /// The namespace of a running container, given by name or ID.
     pub(crate) fn container(engine: &impl Engine, container: &str) -> Self {
-        let pid = engine.docker(&["inspect", "--format", "{{.State.Pid}}", container]).ok();
+        let pid = engine.inspect(container, "{{.State.Pid}}");
         Self { netns: format!("/proc/{pid}/ns/net").into(), timeout: TIMEOUT }
     }
 
@@ -207,7 +207,7 @@ fn the_probe_answers_and_stops_gracefully() {
     let node = &cluster[0];
     node.docker(&["network", "create", "net"]).ok();
     let run = format!("run -d --name web -h web --network net {IMAGE} probe --tcp 80 --udp 80");
-    node.docker(&run.split(' ').collect::<Vec<_>>()).ok();
+    node.docker_line(&run).ok();
     let server = (Place::container(node, "web").resolve("web").expect("an address")[0], 80);
     let client = Place::host(node.host());
     assert_eq!(client.await_answer(server).host, "web");

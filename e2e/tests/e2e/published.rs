@@ -17,7 +17,7 @@ const ECHO: [&str; 6] = ["nc", "-ll", "-p", "80", "-e", "cat"];
 /// An additional address of the host.
 const HOST: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
 
-fn run(daemon: &Daemon, name: &str, ports: &[&str]) -> Output {
+fn run_echo_server(daemon: &Daemon, name: &str, ports: &[&str]) -> Output {
     let publish = ports.iter().flat_map(|port| ["--publish", port]);
     let arguments = ["run", "--detach", "--name", name].into_iter().chain(publish);
     let arguments: Vec<&str> = arguments.chain([IMAGE]).chain(ECHO).collect();
@@ -65,7 +65,7 @@ fn ports_answer_on_ipv6_even_without_the_daemon() {
     let mut add = cluster[0].host().command("ip");
     Output::of(add.args(["-6", "address", "add", &address, "dev", "lo"])).ok();
 
-    run(&cluster[0], "web", &["8080:80", "[::1]:8081:80", "8053:53/udp"]).ok();
+    run_echo_server(&cluster[0], "web", &["8080:80", "[::1]:8081:80", "8053:53/udp"]).ok();
     let shown = [
         "53/udp -> 0.0.0.0:8053",
         "53/udp -> [::]:8053",
@@ -112,7 +112,7 @@ fn ports_answer_on_ipv6_even_without_the_daemon() {
 
 /// A server in the container's network receives datagrams, and its answers come from the address that the client used.
 fn datagrams(daemon: &Daemon) {
-    let process = daemon.docker(&["inspect", "--format", "{{.State.Pid}}", "web"]).ok();
+    let process = daemon.inspect("web", "{{.State.Pid}}");
     let network = PathBuf::from(format!("/proc/{process}/ns/net"));
     let bind = || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 53));
     let server = netns::run_in(network, bind).expect("enter").expect("bind");
@@ -136,7 +136,7 @@ fn datagrams(daemon: &Daemon) {
 
 /// Returns the proxy process that serves the container's ports over IPv6.
 fn proxy(daemon: &Daemon) -> Pid {
-    let id = daemon.docker(&["inspect", "--format", "{{.Id}}", "web"]).ok();
+    let id = daemon.inspect("web", "{{.Id}}");
     let file = daemon.host().folder().join("exec/containers").join(id).join("proxy.lock");
     let process = fs::read_to_string(file).expect("the proxy's file");
     Pid::from_raw(process.parse().expect("a process ID"))
@@ -151,7 +151,7 @@ fn a_container_does_not_start_if_its_port_is_in_use() {
     let daemon = &cluster[0];
     let other = daemon.host().in_network(|| TcpListener::bind((Ipv6Addr::LOCALHOST, 8080)));
     let other = other.expect("a free port");
-    let error = run(daemon, "web", &["8080:80"]).refused();
+    let error = run_echo_server(daemon, "web", &["8080:80"]).refused();
     assert!(
         error.contains("failed to bind host port [::]:8080/tcp: address already in use"),
         "{error}"
@@ -163,19 +163,19 @@ fn a_container_does_not_start_if_its_port_is_in_use() {
     drop(other);
     daemon.docker(&["start", "web"]).ok();
     await_echo(daemon, (Ipv6Addr::LOCALHOST, 8080));
-    let error = run(daemon, "second", &["[::1]:8080:80"]).refused();
+    let error = run_echo_server(daemon, "second", &["[::1]:8080:80"]).refused();
     assert!(error.contains("Bind for ::1:8080 failed: port is already allocated"), "{error}");
     daemon.docker(&["rm", "--force", "web", "second"]).ok();
     // An explicitly requested port is reserved before free ports are chosen.
-    run(daemon, "both", &["80", "32768:81"]).ok();
+    run_echo_server(daemon, "both", &["80", "32768:81"]).ok();
     assert!(ports(daemon, "both").contains(&"81/tcp -> [::]:32768".to_owned()));
 
     // Without IPv6, ports are published on IPv4 only.
     let switch = "echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6";
-    Output::of(daemon.host().command("sh").args(["-c", switch])).ok();
-    run(daemon, "web", &["8080:80"]).ok();
+    daemon.host().shell(switch).ok();
+    run_echo_server(daemon, "web", &["8080:80"]).ok();
     assert_eq!(ports(daemon, "web"), ["80/tcp -> 0.0.0.0:8080"]);
-    let error = run(daemon, "second", &["[::1]:8081:80"]).refused();
+    let error = run_echo_server(daemon, "second", &["[::1]:8081:80"]).refused();
     assert!(error.contains("failed to bind host port [::1]:8081/tcp"), "{error}");
 }
 

@@ -5,8 +5,8 @@ use std::process::Command;
 use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, wait_until};
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, allow_slow_restarts, await_nodes_as, await_running, can_run, nodes, processes,
-    swarm,
+    IMAGE, PATIENCE, allow_slow_restarts, await_nodes_as, await_running, can_run, create_service,
+    nodes, processes, swarm,
 };
 
 /// Returns the index of the manager that this node's newest session is with.
@@ -22,8 +22,7 @@ fn managed_by(cluster: &Cluster, worker: usize) -> usize {
 /// Runs a task on this node only.
 fn run_on(manager: &Daemon, node: &str, name: &str) {
     let constraint = format!("node.hostname=={node}");
-    let create = ["service", "create", "--detach", "--name", name, "--constraint", &constraint];
-    manager.docker(&[&create[..], &[IMAGE, "sleep", "1000"]].concat()).ok();
+    create_service(manager, name, &["--constraint", &constraint], &["sleep", "1000"]).ok();
     await_running(manager, name, 1);
 }
 

@@ -7,12 +7,6 @@ fn has_tools() -> bool {
     can_run() && Software::require_tools()
 }
 
-/// Runs `docker` with these words, and then these arguments.
-fn docker(engine: &impl Engine, words: &str, arguments: &[&str]) -> Output {
-    let words: Vec<&str> = words.split_whitespace().collect();
-    engine.docker(&[&words, arguments].concat())
-}
-
 #[test]
 fn nginx_logs_to_its_streams_and_stops_gracefully() {
     if !has_tools() {
@@ -23,7 +17,7 @@ fn nginx_logs_to_its_streams_and_stops_gracefully() {
     Software::Nginx.load_into(node);
     for (name, flags) in [("piped", ""), ("terminal", "--tty"), ("supervised", "--init")] {
         let run = format!("run --detach --name {name} --hostname {name} --publish 8080:80 {flags}");
-        docker(node, &run, &[Software::Nginx.image()]).ok();
+        node.docker_line_with(&run, &[Software::Nginx.image()]).ok();
         await_output(node, &["logs", name], |log| log.contains("start worker process "));
         assert_eq!(node.docker(&["exec", name, "stat", "-c", "%u", "/proc/1"]).ok(), "101");
 
@@ -52,8 +46,11 @@ fn other_users_than_root_open_their_streams_by_name() {
     Software::GlibcClient.load_into(node);
     let image = Software::GlibcClient.image();
     let health = "--health-interval 100ms --health-timeout 30s --health-cmd";
-    docker(node, &format!("run --detach --name app {health}"), &[SCRIPT, image, "sleep", "1000"])
-        .ok();
+    node.docker_line_with(
+        &format!("run --detach --name app {health}"),
+        &[SCRIPT, image, "sleep", "1000"],
+    )
+    .ok();
     for command in [["run", "--interactive", image], ["exec", "--interactive", "app"]] {
         let output = node.docker_given(&[&command[..], &["sh", "-c", SCRIPT]].concat(), "in");
         assert_eq!(output.stderr, "err", "{output}");
@@ -84,9 +81,11 @@ fn postgres_keeps_its_data_in_a_volume_and_stops_cleanly() {
     let image = Software::Postgres.image();
     let sql = |container: &str, statement: &str| {
         await_output(node, &["exec", container, "pg_isready"], |said| said.contains("accepting"));
-        docker(node, &format!("exec --user postgres {container} psql -Atc"), &[statement]).ok()
+        node.docker_line_with(&format!("exec --user postgres {container} psql -Atc"), &[statement])
+            .ok()
     };
-    docker(node, "run --detach --name first --env POSTGRES_PASSWORD=secret", &[image]).ok();
+    node.docker_line_with("run --detach --name first --env POSTGRES_PASSWORD=secret", &[image])
+        .ok();
     sql("first", "CREATE TABLE notes AS SELECT 'kept' AS text");
     assert_eq!(node.docker(&["exec", "first", "stat", "-c", "%U", "/proc/1"]).ok(), "postgres");
     node.docker(&["stop", "--time", "60", "first"]).ok();
@@ -94,7 +93,7 @@ fn postgres_keeps_its_data_in_a_volume_and_stops_cleanly() {
     let log = node.docker(&["logs", "first"]);
     assert!(log.stderr.contains("received fast shutdown request"), "{log}");
 
-    docker(node, "run --detach --name second --volumes-from first", &[image]).ok();
+    node.docker_line_with("run --detach --name second --volumes-from first", &[image]).ok();
     assert_eq!(sql("second", "SELECT text FROM notes"), "kept");
     let log = node.docker(&["logs", "second"]);
     assert!(log.stderr.contains("database system was shut down at"), "{log}");
@@ -110,17 +109,17 @@ fn clients_of_glibc_and_go_reach_a_service_on_another_node() {
     Software::GlibcClient.load_into(manager);
     Software::GoClient.load_into(manager);
     Software::Nginx.load_into(&cluster[1]);
-    docker(manager, "network create --driver overlay --attachable shop", &[]).ok();
+    manager.docker_line("network create --driver overlay --attachable shop").ok();
     let create = "service create --detach --no-resolve-image --name web --hostname web \
                   --network shop --replicas 2 --constraint node.role==worker";
-    docker(manager, create, &[Software::Nginx.image()]).ok();
+    manager.docker_line_with(create, &[Software::Nginx.image()]).ok();
     await_running(manager, "web", 2);
     await_output(manager, &["service", "logs", "web"], |log| {
         log.matches("start worker process ").count() == 2
     });
 
     let run = |client: Software, arguments: &[&str]| {
-        docker(manager, &format!("run --rm --network shop {}", client.image()), arguments)
+        manager.docker_line_with(&format!("run --rm --network shop {}", client.image()), arguments)
     };
     assert_eq!(run(Software::GlibcClient, &["curl", "-fsS", "http://web/"]).ok(), "nginx on web");
     assert_eq!(run(Software::GoClient, &["get", "http://web/"]).ok(), "nginx on web");

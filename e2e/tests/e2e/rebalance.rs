@@ -6,16 +6,9 @@ use std::time::{Duration, Instant};
 use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_nodes_as, await_output, await_running, await_spread, can_run, spread,
-    swarm,
+    IMAGE, PATIENCE, await_nodes_as, await_output, await_running, await_spread, can_run,
+    create_replicas, spread, swarm,
 };
-
-fn create(daemon: &Daemon, name: &str, replicas: &str, flags: &[&str]) {
-    let create = ["service", "create", "--detach", "--name", name, "--replicas", replicas];
-    // A shell that handles SIGTERM. A container's first process ignores it by default.
-    let script = ["sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"];
-    daemon.docker(&[&create[..], flags, &[IMAGE], &script].concat()).ok();
-}
 
 /// Returns the number of the service's running tasks, as `docker service ls` shows it.
 fn running(daemon: &Daemon, name: &str) -> usize {
@@ -69,8 +62,8 @@ fn a_service_is_rebalanced_when_a_node_is_back() {
     }
     let cluster = three_nodes();
     let labels = ["--label", "swarm.rebalance=true", "--label", "swarm.rebalance.cooldown=2s"];
-    create(&cluster[0], "web", "6", &labels);
-    create(&cluster[0], "still", "6", &[]);
+    create_replicas(&cluster[0], "web", 6, &labels);
+    create_replicas(&cluster[0], "still", 6, &[]);
     for name in ["web", "still"] {
         await_spread(&cluster[0], name, &[("node1", 2), ("node2", 2), ("node3", 2)]);
     }
@@ -103,9 +96,14 @@ fn tasks_leave_a_drained_node_without_downtime() {
     }
     let cluster = three_nodes();
     let start_first = ["--label", "swarm.drain=start-first"];
-    create(&cluster[0], "web", "9", &[&start_first[..], &["--update-parallelism", "2"]].concat());
+    create_replicas(
+        &cluster[0],
+        "web",
+        9,
+        &[&start_first[..], &["--update-parallelism", "2"]].concat(),
+    );
     let there = ["--constraint", "node.hostname==node3"];
-    create(&cluster[0], "bound", "1", &[&start_first[..], &there].concat());
+    create_replicas(&cluster[0], "bound", 1, &[&start_first[..], &there].concat());
     await_spread(&cluster[0], "web", &[("node1", 3), ("node2", 3), ("node3", 3)]);
     await_spread(&cluster[0], "bound", &[("node3", 1)]);
 
@@ -137,7 +135,7 @@ fn a_drain_avoids_a_node_where_tasks_fail() {
     }
     let cluster = three_nodes();
     // The third node is busier, so the first one is tried before it.
-    create(&cluster[0], "busy", "2", &["--constraint", "node.hostname==node3"]);
+    create_replicas(&cluster[0], "busy", 2, &["--constraint", "node.hostname==node3"]);
     await_spread(&cluster[0], "busy", &[("node3", 2)]);
     let there = "node.hostname==node2";
     let create = ["service", "create", "--detach", "--name", "p", "--constraint", there];
@@ -171,7 +169,7 @@ fn tasks_stay_if_their_replacement_is_unhealthy() {
     ];
     let pause = ["node", "update", "--availability", "pause", "node3"];
     cluster[0].docker(&pause).ok();
-    create(&cluster[0], "web", "4", &[&labels[..], health.as_flattened()].concat());
+    create_replicas(&cluster[0], "web", 4, &[&labels[..], health.as_flattened()].concat());
     await_spread(&cluster[0], "web", &[("node1", 2), ("node2", 2)]);
     cluster[0].docker(&["node", "update", "--availability", "active", "node3"]).ok();
     let columns = "{{.Node}} {{.CurrentState}} {{.Error}}";

@@ -13,8 +13,8 @@ use swarm_testkit::{
 };
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_nodes_as, await_output, await_running, can_run, nodes, processes,
-    request, services,
+    IMAGE, PATIENCE, await_nodes_as, await_output, await_running, can_run, create_service, nodes,
+    processes, request, services,
 };
 
 /// Like `swarm_e2e::await_nodes`, but treats a node that is unknown to a new leader as down. It will be down after the
@@ -24,10 +24,9 @@ fn await_nodes(daemon: &Daemon, expect: &[&str]) {
     await_nodes_as(daemon, expect, |line| line.replace(": Unknown", ": Down"));
 }
 
-pub(crate) fn create(daemon: &Daemon, name: &str, replicas: usize) {
-    let replicas = replicas.to_string();
-    let flags = ["service", "create", "--detach", "--replicas", &replicas, "--name", name];
-    daemon.docker(&[&flags[..], &[IMAGE, "sleep", "1000"]].concat()).ok();
+/// Creates a service with this number of tasks, which sleep and ignore SIGTERM.
+pub(crate) fn create_sleepers(daemon: &Daemon, name: &str, replicas: usize) {
+    create_service(daemon, name, &["--replicas", &replicas.to_string()], &["sleep", "1000"]).ok();
 }
 
 /// Runs `docker swarm init --force-new-cluster` and returns how long it took.
@@ -49,7 +48,7 @@ fn one_manager_continues_alone_after_the_loss_of_the_quorum() {
     }
     let mut cluster = Cluster::swarm_of(3, 1);
     cluster.load(&busybox_image_tar(IMAGE));
-    create(&cluster[2], "web", 8);
+    create_sleepers(&cluster[2], "web", 8);
     await_running(&cluster[0], "web", 8);
     let config = support_config(&cluster);
     let (own, workers) = (processes(&cluster[0]), processes(&cluster[3]));
@@ -84,7 +83,7 @@ fn one_manager_continues_alone_after_the_loss_of_the_quorum() {
 
     // A second time in a row, followed by a restart.
     force(&cluster[0], &[]);
-    create(&cluster[0], "second", 0);
+    create_sleepers(&cluster[0], "second", 0);
     cluster[0].kill();
     cluster[0].restart();
     assert_eq!(services(&cluster[0]), ["second", "web"]);
@@ -149,10 +148,10 @@ fn a_new_cluster_is_forced_on_managers_only() {
     assert!(output.contains("This node is already part of a swarm."), "{output}");
 
     // The manager is the only one already. The worker stays and keeps running while the address changes.
-    create(&cluster[0], "web", 4);
+    create_sleepers(&cluster[0], "web", 4);
     await_running(&cluster[0], "web", 4);
     let before = [processes(&cluster[0]), processes(&cluster[1])];
-    ip(&cluster[0], &["address", "add", "10.77.0.101/24", "dev", "eth0"]);
+    cluster[0].host().run("ip", &["address", "add", "10.77.0.101/24", "dev", "eth0"]).ok();
     self::force(&cluster[0], &["--advertise-addr", "10.77.0.101"]);
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
     let addr = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Addr}}"];
@@ -161,7 +160,7 @@ fn a_new_cluster_is_forced_on_managers_only() {
     wait_until(PATIENCE, "the worker to know the new address", || {
         (cluster[1].docker(&managers).ok() == "10.77.0.101:2377").then_some(())
     });
-    ip(&cluster[0], &["address", "del", "10.77.0.1/24", "dev", "eth0"]);
+    cluster[0].host().run("ip", &["address", "del", "10.77.0.1/24", "dev", "eth0"]).ok();
     cluster[1].kill();
     cluster[1].restart();
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
@@ -182,11 +181,6 @@ pub(crate) fn swarm(daemon: &Daemon, arguments: &[&str]) -> Result<String, Strin
     }
 }
 
-fn ip(daemon: &Daemon, arguments: &[&str]) {
-    let status = daemon.host().command("ip").args(arguments).status().expect("ip runs");
-    assert!(status.success(), "{arguments:?}");
-}
-
 #[test]
 fn a_swarm_is_backed_up_and_restored_elsewhere() {
     if !can_run() {
@@ -195,7 +189,7 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
     let mut cluster = Cluster::swarm_of(2, 1);
     cluster.load(&busybox_image_tar(IMAGE));
     let spare = Daemon::start(cluster.lab().host("spare"), &[]);
-    create(&cluster[0], "web", 3);
+    create_sleepers(&cluster[0], "web", 3);
     await_running(&cluster[0], "web", 3);
     let config = support_config(&cluster);
     let inspect = |daemon: &Daemon, what: &str| {
@@ -208,7 +202,7 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
     fs::write(&key, "correct horse\n").expect("written");
     fs::write(&wrong, "horse\n").expect("written");
     // Back up through a follower. The latest acknowledged write must be included.
-    create(&cluster[0], "last", 0);
+    create_sleepers(&cluster[0], "last", 0);
     let output = swarm(&cluster[1], &["backup", &plain]).expect("a backup");
     assert!(output.starts_with("The swarm was backed up to"), "{output}");
     assert_eq!(fs::metadata(&plain).expect("there").permissions().mode() & 0o777, 0o600);
@@ -253,9 +247,9 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
         cluster[lost].kill_machine();
         cluster[lost].host().cut_off();
     }
-    ip(&spare, &["address", "add", "10.77.0.1/24", "dev", "eth0"]);
+    spare.host().run("ip", &["address", "add", "10.77.0.1/24", "dev", "eth0"]).ok();
     // Flush the neighbour table, as the announcement of a machine that takes over an address would.
-    ip(&cluster[2], &["neighbour", "flush", "dev", "eth0"]);
+    cluster[2].host().run("ip", &["neighbour", "flush", "dev", "eth0"]).ok();
     let advertise = ["--advertise-addr", "10.77.0.1", "--key", &key, &sealed];
     let output = swarm(&spare, &[&["restore"], &advertise[..]].concat()).expect("restored");
     assert!(output.starts_with("Swarm restored: current node ("), "{output}");
@@ -275,7 +269,7 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
         before.iter().all(|kept| after.get(kept.0) == Some(kept.1)),
         "containers must keep running"
     );
-    create(&spare, "new", 1);
+    create_sleepers(&spare, "new", 1);
     await_running(&spare, "new", 1);
     // An old manager does not become a manager of the restored swarm.
     cluster[1].host().reconnect();
@@ -330,7 +324,7 @@ fn an_interrupted_force_new_cluster_is_completed() {
         return;
     }
     let mut cluster = Cluster::swarm_of(2, 0);
-    create(&cluster[1], "web", 0);
+    create_sleepers(&cluster[1], "web", 0);
     wait_until(PATIENCE, "the service to be on all managers", || {
         (services(&cluster[0]) == ["web"]).then_some(())
     });
@@ -393,7 +387,7 @@ fn a_manager_makes_backups_automatically() {
     let first = wait_until(PATIENCE, "a backup", || {
         kept().into_iter().find(|path| path.extension().is_some_and(|end| end == "backup"))
     });
-    create(&daemon, "web", 0);
+    create_sleepers(&daemon, "web", 0);
     let second = wait_until(PATIENCE, "the next backup to replace the first", || {
         kept().into_iter().find(|path| *path != first && kept().len() == 1)
     });
@@ -442,7 +436,7 @@ fn a_damaged_log_is_refused_with_instructions() {
     }
     let mut cluster = Cluster::swarm_of(1, 0);
     let names = ["one", "two", "three"];
-    names.iter().for_each(|name| create(&cluster[0], name, 0));
+    names.iter().for_each(|name| create_sleepers(&cluster[0], name, 0));
     cluster[0].kill();
     let path = newest_segment(&cluster[0]);
     let sound = fs::read(&path).expect("reads");
@@ -491,7 +485,7 @@ fn a_damaged_manager_can_rejoin() {
         return;
     }
     let mut cluster = Cluster::swarm_of(3, 0);
-    create(&cluster[0], "web", 0);
+    create_sleepers(&cluster[0], "web", 0);
     cluster[1].kill();
     let path = newest_segment(&cluster[1]);
     let mut bytes = fs::read(&path).expect("reads");
@@ -500,7 +494,7 @@ fn a_damaged_manager_can_rejoin() {
     cluster[1].restart();
     assert!(membership(&cluster[1]).starts_with("error: "));
     // The other managers continue, and accept it again.
-    create(&cluster[2], "after", 0);
+    create_sleepers(&cluster[2], "after", 0);
     cluster[1].docker(&["swarm", "leave", "--force"]).ok();
     let old = cluster[0].docker(&["node", "inspect", "node2", "--format", "{{.ID}}"]).ok();
     let gone = |arguments: &[&str]| {
@@ -525,7 +519,7 @@ fn data_of_another_node_and_old_data_are_refused() {
         return;
     }
     let mut cluster = Cluster::swarm_of(3, 0);
-    create(&cluster[0], "web", 0);
+    create_sleepers(&cluster[0], "web", 0);
     let raft = |daemon: &Daemon| daemon.data_root().join("swarm/raft");
     let kept = cluster.lab().folder().join("kept");
     fs::create_dir(&kept).expect("a folder");
@@ -548,7 +542,7 @@ fn data_of_another_node_and_old_data_are_refused() {
     wait_until(PATIENCE, "it to be back", || {
         nodes(&cluster[0]).contains(&"node2: Ready Reachable".to_owned()).then_some(())
     });
-    create(&cluster[0], "since", 0);
+    create_sleepers(&cluster[0], "since", 0);
     wait_until(PATIENCE, "it to have everything", || {
         (services(&cluster[1]) == ["since", "web"]).then_some(())
     });
@@ -561,7 +555,7 @@ fn data_of_another_node_and_old_data_are_refused() {
         output.contains("this manager's data is older than what it acknowledged").then_some(output)
     });
     assert!(output.contains("leave the swarm with --force and join it anew"), "{output}");
-    create(&cluster[0], "still", 0);
+    create_sleepers(&cluster[0], "still", 0);
     wait_until(PATIENCE, "commands to fail with the reason", || {
         let output = cluster[1].docker(&["node", "ls"]);
         output.stderr.contains("is older than what it acknowledged").then_some(())
@@ -574,7 +568,7 @@ fn a_removed_manager_does_not_come_back_with_its_old_data() {
         return;
     }
     let mut cluster = Cluster::swarm_of(3, 0);
-    create(&cluster[0], "web", 0);
+    create_sleepers(&cluster[0], "web", 0);
     let folder = cluster[2].data_root().join("swarm");
     let kept = cluster.lab().folder().join("kept");
     cluster[2].stop();
@@ -593,7 +587,7 @@ fn a_removed_manager_does_not_come_back_with_its_old_data() {
             (count >= times).then_some(())
         });
         assert_eq!(nodes(&cluster[0]), two);
-        create(&cluster[0], &format!("after{times}"), 0);
+        create_sleepers(&cluster[0], &format!("after{times}"), 0);
         cluster[2].stop();
         fs::remove_dir_all(&folder).expect("removed");
         copy_folder(&kept, &folder);
@@ -610,7 +604,7 @@ fn copied_data_becomes_a_swarm_on_another_machine() {
     cluster.load(&busybox_image_tar(IMAGE));
     let mut spare = Daemon::start(cluster.lab().host("spare"), &[]);
     let config = support_config(&cluster);
-    create(&cluster[1], "web", 4);
+    create_sleepers(&cluster[1], "web", 4);
     await_running(&cluster[2], "web", 4);
     let before = processes(&cluster[3]);
     // A manager is stopped, and its data is copied to another machine.
@@ -664,7 +658,7 @@ fn locked_managers_are_backed_up_and_recovered_with_their_key() {
     let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "manager"]).ok();
     let remote = format!("{address}:2377");
     cluster[1].docker(&["swarm", "join", "--token", &token, &remote]).ok();
-    create(&cluster[0], "web", 0);
+    create_sleepers(&cluster[0], "web", 0);
     let key = cluster[0].docker(&["swarm", "unlock-key", "--quiet"]).ok();
     let path = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
     let (file, key_file) = (path("sealed"), path("key"));

@@ -14,8 +14,6 @@ use swarm_testkit::{
 
 use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run};
 
-use crate::container_changes::run;
-
 /// The user `user` with the password `secret`.
 pub(crate) const HTPASSWD: &str =
     "user:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
@@ -121,7 +119,7 @@ fn keep_digest(manager: &Daemon, worker: &Daemon, registry: &Registry, first: &s
     await_running(manager, "app", 2);
     assert_eq!(manager.docker(&image).ok(), format!("{tag}@{first}"));
     let id = await_output(worker, &["ps", "--quiet"], |ids| ids.lines().count() == 1);
-    let own = worker.docker(&["inspect", "--format", "{{.Config.Image}}", &id]).ok();
+    let own = worker.inspect(&id, "{{.Config.Image}}");
     assert_eq!(own, format!("{tag}@{first}"), "the tag's new image must not be used");
     manager.docker(&["service", "update", "--detach", "--image", tag, "app"]).ok();
     assert_eq!(manager.docker(&image).ok(), format!("{tag}@{second}"));
@@ -135,20 +133,20 @@ fn follow_tag(manager: &Daemon, registry: &Registry) {
     let image_of_task = |number: usize| {
         let ps = ["ps", "--quiet", "--filter", &format!("label=number={number}")];
         let id = await_output(manager, &ps, |ids| ids.lines().count() == 1);
-        manager.docker(&["inspect", "--format", "{{.Image}}", &id]).ok()
+        manager.inspect(&id, "{{.Image}}")
     };
     let update = |number: usize, image: &str| {
         let line = format!(
             "service update --detach --no-resolve-image --force --image {image} \
              --container-label-add number={number} moving"
         );
-        run(manager, &line).ok();
+        manager.docker_line(&line).ok();
         image_of_task(number)
     };
     registry.push("team/moving", "v1", "first");
     let create = "service create --detach --no-resolve-image --name moving --stop-signal KILL \
                   --constraint node.role==manager --container-label number=0";
-    run(manager, &format!("{create} {tag} sleep 1000")).ok();
+    manager.docker_line(&format!("{create} {tag} sleep 1000")).ok();
     let first = image_of_task(0);
     registry.push("team/moving", "v1", "second");
     // A busy machine may miss the time limit of the check.

@@ -2,13 +2,15 @@
 
 use swarm_testkit::{Cluster, Daemon, Engine, Output};
 
-use swarm_e2e::{IMAGE, await_output, await_running, can_run, request, single, swarm};
+use swarm_e2e::{
+    IMAGE, await_output, await_running, can_run, create_service, request, single, swarm,
+};
 
 /// The exit status of `timeout` for a command that it has ended.
 const TIMED_OUT: i32 = 124;
 
 /// Runs a shell command on the daemon's host, with the CLI's settings and the image in `$I`.
-fn shell(engine: &Daemon, line: &str) -> Output {
+fn shell_with_cli(engine: &Daemon, line: &str) -> Output {
     let host = engine.host();
     let folder = host.folder().join("shell");
     std::fs::create_dir_all(&folder).expect("a folder to work in");
@@ -111,7 +113,7 @@ fn reported_problems_of_containers_are_fixed() {
     let cluster = single();
     let mut wrong = Vec::new();
     for (what, line, expect) in CONTAINER_REPORTS {
-        let output = shell(&cluster[0], line);
+        let output = shell_with_cli(&cluster[0], line);
         if output.stdout != *expect || output.status == TIMED_OUT {
             wrong.push(format!("{what}: {output}"));
         }
@@ -146,15 +148,16 @@ fn reported_problems_of_services_are_fixed() {
     removed_node(&cluster);
 }
 
-fn create(manager: &Daemon, name: &str, flags: &[&str], command: &[&str]) {
-    let fixed = ["service", "create", "--detach", "--stop-grace-period", "100ms", "--name", name];
-    manager.docker(&[&fixed[..], flags, &[IMAGE], command].concat()).ok();
+/// Creates a service whose tasks are killed 100 ms after they are asked to stop.
+fn create_with_short_grace(manager: &Daemon, name: &str, flags: &[&str], command: &[&str]) {
+    let flags = [&["--stop-grace-period", "100ms"], flags].concat();
+    create_service(manager, name, &flags, command).ok();
 }
 
 /// A `docker restart` of a task's container does not count as a failure of the task.
 fn restarted(manager: &Daemon) {
     let here = ["--constraint", "node.hostname==node1"];
-    create(manager, "again", &here, &["sleep", "1000"]);
+    create_with_short_grace(manager, "again", &here, &["sleep", "1000"]);
     await_running(manager, "again", 1);
     let own = ["ps", "--quiet", "--filter", "name=again"];
     let container = manager.docker(&own).ok();
@@ -170,7 +173,7 @@ fn restarted(manager: &Daemon) {
 
 fn ordered_logs(manager: &Daemon) {
     let script = "for i in 1 2 3 4 5 6 7 8; do echo $i; sleep 0.1; done; echo end; sleep 1000";
-    create(manager, "talk", &["--replicas", "3"], &["sh", "-c", script]);
+    create_with_short_grace(manager, "talk", &["--replicas", "3"], &["sh", "-c", script]);
     let logs = ["service", "logs", "--timestamps", "talk"];
     let text = await_output(manager, &logs, |text| text.matches(" end").count() == 3);
     let times: Vec<&str> = text.lines().filter_map(|line| line.split(' ').next()).collect();
@@ -181,7 +184,12 @@ fn ordered_logs(manager: &Daemon) {
 /// `docker service update` waits until all tasks are up to date. A task that still meets the new constraints is up to
 /// date.
 fn only_placement_changed(manager: &Daemon) {
-    create(manager, "stay", &["--constraint", "node.hostname==node1"], &["sleep", "1000"]);
+    create_with_short_grace(
+        manager,
+        "stay",
+        &["--constraint", "node.hostname==node1"],
+        &["sleep", "1000"],
+    );
     await_running(manager, "stay", 1);
     let update = ["service", "update", "--constraint-add", "node.role==manager", "stay"];
     let output = manager.docker(&update).ok();
@@ -195,9 +203,9 @@ fn only_placement_changed(manager: &Daemon) {
 fn kept_port(manager: &Daemon) {
     let flags =
         ["--constraint", "node.hostname==node1", "--publish", "mode=host,published=8080,target=80"];
-    create(manager, "owner", &flags, &["sleep", "1000"]);
+    create_with_short_grace(manager, "owner", &flags, &["sleep", "1000"]);
     await_running(manager, "owner", 1);
-    create(manager, "rival", &flags, &["sleep", "1000"]);
+    create_with_short_grace(manager, "rival", &flags, &["sleep", "1000"]);
     await_output(manager, &["service", "ps", "--no-trunc", "rival"], |text| {
         text.contains("host-mode port already in use")
     });
@@ -212,7 +220,7 @@ fn kept_port(manager: &Daemon) {
 
 fn removed_node(cluster: &Cluster) {
     let manager = &cluster[0];
-    create(manager, "all", &["--mode", "global"], &["sleep", "1000"]);
+    create_with_short_grace(manager, "all", &["--mode", "global"], &["sleep", "1000"]);
     await_running(manager, "all", 2);
     cluster[1].docker(&["swarm", "leave"]).ok();
     await_output(manager, &["node", "ls", "--filter", "name=node2"], |text| text.contains("Down"));

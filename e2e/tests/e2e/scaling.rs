@@ -33,12 +33,12 @@ services:
     manager.docker(&["stack", "deploy", "--resolve-image=never", "-c", path, "app"]).ok();
 }
 
-fn inspect(manager: &Daemon, service: &str) -> serde_json::Value {
+fn service_json(manager: &Daemon, service: &str) -> serde_json::Value {
     request(manager, "GET", &format!("/services/{service}"), b"").1
 }
 
 fn replicas(manager: &Daemon, service: &str) -> Option<u64> {
-    inspect(manager, service)["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64()
+    service_json(manager, service)["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64()
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn services_scale_out_by_requests_cpu_and_memory() {
     let update = ["service", "update", "--detach", "cpu", "--label-add", "swarm.scale.max=2"];
     assert!(manager.docker(&update).refused().contains("a target is missing"));
     manager.docker(&[&update[..], &["--label-add", "swarm.scale.cpu=10%"]].concat()).ok();
-    let previous = inspect(manager, "cpu")["PreviousSpec"].clone();
+    let previous = service_json(manager, "cpu")["PreviousSpec"].clone();
 
     let port = SocketAddr::from((Ipv4Addr::LOCALHOST, 8080));
     wait_until(PATIENCE * 2, "a scale-out by requests", || {
@@ -80,15 +80,15 @@ fn services_scale_out_by_requests_cpu_and_memory() {
         );
         await_running(manager, service, 2);
     }
-    assert_eq!(inspect(manager, "cpu")["PreviousSpec"], previous);
+    assert_eq!(service_json(manager, "cpu")["PreviousSpec"], previous);
     let running = ["service", "ps", "--quiet", "--filter", "desired-state=running", "cpu"];
     assert!(manager.docker(&running).ok().contains(&first));
     assert_eq!(
-        inspect(manager, "app_idle")["ScaleStatus"]["Message"],
+        service_json(manager, "app_idle")["ScaleStatus"]["Message"],
         "scaled from 1 to 2 replicas: the minimum"
     );
 
     deploy(manager);
     assert_eq!([replicas(manager, "app_web"), replicas(manager, "app_idle")], [Some(2); 2]);
-    assert!(inspect(manager, "app_web")["PreviousSpec"].is_null());
+    assert!(service_json(manager, "app_web")["PreviousSpec"].is_null());
 }

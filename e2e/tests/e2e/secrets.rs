@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, can_run, swarm};
-use swarm_testkit::{Daemon, Engine, Output, wait_until};
+use swarm_e2e::{PATIENCE, await_output, await_running, can_run, create_service, swarm};
+use swarm_testkit::{Daemon, Engine, Output, wait_until, words};
 
 const PASSWORD: &str = "correct-horse-battery-staple";
 const TEMPLATE: &str = r#"{{.Service.Name}} {{env "MODE"}} {{secret "password"}}"#;
@@ -30,7 +30,7 @@ fn files_outlive_restarts_and_end_with_their_task() {
     cluster[1].docker(&["restart", "-t", "0", &container]).ok();
     check_files(&cluster[1], &container);
 
-    let pid = cluster[1].docker(&["inspect", "--format", "{{.State.Pid}}", &container]).ok();
+    let pid = cluster[1].inspect(&container, "{{.State.Pid}}");
     cluster[1].kill();
     Output::of(cluster[1].host().command("kill").args(["-KILL", &pid])).ok();
     cluster[1].restart();
@@ -54,7 +54,7 @@ fn a_secret_can_be_removed_after_its_rotation() {
     }
     node.docker_given(&["secret", "create", "next", "-"], "rotated").ok();
     let update = "service update --detach --secret-rm password --secret-add source=next,target=password files";
-    node.docker(&words(update)).ok();
+    node.docker_line(update).ok();
     wait_until(PATIENCE, "a task with the new secret", || {
         let container = node.docker(&["ps", "--quiet"]).ok();
         let settings = node.docker(&["exec", &container, "cat", "/etc/app/settings"]);
@@ -82,7 +82,7 @@ fn tasks_say_what_is_wrong_with_their_files() {
         node.docker_given(&words(command), data).ok();
     }
     // The node has the secret, but only for this service.
-    create(node, "entitled", "--secret password");
+    create_sleeper(node, "entitled", "--secret password");
     await_running(node, "entitled", 1);
     let cases = [
         ("--config settings", "secret target password not found"),
@@ -97,7 +97,7 @@ fn tasks_say_what_is_wrong_with_their_files() {
     ];
     for (index, (flags, expect)) in cases.into_iter().enumerate() {
         let name = format!("bad{index}");
-        create(node, &name, &format!("--restart-condition none {flags}"));
+        create_sleeper(node, &name, &format!("--restart-condition none {flags}"));
         let errors = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", &name];
         await_output(node, &errors, |error| error.contains(expect));
     }
@@ -118,7 +118,7 @@ pub(crate) fn serve_files(manager: &impl Engine, worker: &impl Engine) -> String
          --config source=settings,target=/etc/app/settings",
         worker.host().name()
     );
-    create(manager, "files", &flags);
+    create_sleeper(manager, "files", &flags);
     await_running(manager, "files", 1);
     let container = worker.docker(&["ps", "--quiet", "--filter", "name=files"]).ok();
     check_files(worker, &container);
@@ -136,13 +136,10 @@ fn check_files(worker: &impl Engine, container: &str) {
     );
 }
 
-fn create(manager: &impl Engine, name: &str, flags: &str) {
-    let create = "service create --detach --no-resolve-image --stop-signal KILL";
-    manager.docker(&words(&format!("{create} --name {name} {flags} {IMAGE} sleep 1000"))).ok();
-}
-
-fn words(command: &str) -> Vec<&str> {
-    command.split_whitespace().collect()
+/// Creates a service whose tasks sleep until they are killed.
+fn create_sleeper(manager: &impl Engine, name: &str, flags: &str) {
+    let flags = format!("--no-resolve-image --stop-signal KILL {flags}");
+    create_service(manager, name, &words(&flags), &["sleep", "1000"]).ok();
 }
 
 /// The mount points of secrets on a node.

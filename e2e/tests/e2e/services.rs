@@ -17,7 +17,7 @@ fn a_service_is_created_logged_updated_and_removed() {
     }
     let cluster = swarm(2);
     let manager = &cluster[0];
-    let output = create(manager, "web", &["--replicas", "3"]);
+    let output = create_and_converge(manager, "web", &["--replicas", "3"]);
     assert!(output.contains("overall progress: 3 out of 3 tasks"), "{output}");
     assert!(output.contains("converged"), "{output}");
     let missing = "image alpine:latest could not be accessed on a registry to record";
@@ -33,7 +33,7 @@ fn a_service_is_created_logged_updated_and_removed() {
     logs(manager);
     follow(manager);
     update(manager);
-    inspect(manager);
+    check_pretty_output(manager);
     out_of_sequence(manager);
 
     assert_eq!(manager.docker(&["service", "rm", "web"]).ok(), "web");
@@ -109,7 +109,7 @@ fn a_failing_task_is_replaced_and_its_history_kept() {
     });
 }
 
-fn create(manager: &Daemon, name: &str, flags: &[&str]) -> String {
+fn create_and_converge(manager: &Daemon, name: &str, flags: &[&str]) -> String {
     let start = ["service", "create", "--name", name, "--stop-grace-period", "2s"];
     manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", EXIT_ON_SIGTERM]].concat()).ok()
 }
@@ -171,7 +171,7 @@ fn update(manager: &Daemon) {
         .lines()
         .map(|id| {
             let fields = "{{.Spec.ContainerSpec.Env}} {{.CreatedAt.UnixMilli}}";
-            let text = manager.docker(&["inspect", "--format", fields, id]).ok();
+            let text = manager.inspect(id, fields);
             text.strip_prefix("[VERSION=2] ").expect("the new version").to_owned()
         })
         .collect();
@@ -186,7 +186,7 @@ fn update(manager: &Daemon) {
     assert_eq!(manager.docker(&environment).ok(), "[]");
 }
 
-fn inspect(manager: &Daemon) {
+fn check_pretty_output(manager: &Daemon) {
     let pretty = manager.docker(&["service", "inspect", "--pretty", "web"]).ok();
     for line in
         ["Name:\t\tweb", "Service Mode:\tReplicated", " Replicas:\t3", " Image:\t\talpine:latest"]

@@ -16,10 +16,9 @@ use crate::managers::leader;
 const SLOW_CLOSER: &str =
     "trap 'sleep 1; echo closed; exit 0' USR1; echo open; while :; do sleep 0.1; done";
 
-/// Runs `docker` with these words, the image, and a script for its shell.
-fn run(daemon: &Daemon, words: &str, script: &str) {
-    let words: Vec<&str> = words.split_whitespace().collect();
-    daemon.docker(&[&words[..], &[IMAGE, "sh", "-c", script]].concat()).ok();
+/// Runs `docker` with the words of a line, the image, and a script for its shell.
+fn start_script(daemon: &Daemon, line: &str, script: &str) {
+    daemon.docker_line_with(line, &[IMAGE, "sh", "-c", script]).ok();
 }
 
 #[track_caller]
@@ -42,14 +41,14 @@ fn a_shutdown_stops_containers_and_the_next_boot_applies_restart_policies() {
     let daemon = &mut cluster[0];
     for policy in ["no", "always", "unless-stopped"] {
         let flags = format!("run --detach --name {policy} --restart {policy} --stop-signal USR1");
-        run(daemon, &flags, SLOW_CLOSER);
+        start_script(daemon, &flags, SLOW_CLOSER);
         await_open(daemon, policy);
     }
-    run(daemon, "run --detach --name deaf --stop-timeout 1", "exec sleep 1000");
-    run(daemon, "run --detach --name paused --stop-signal USR1", SLOW_CLOSER);
+    start_script(daemon, "run --detach --name deaf --stop-timeout 1", "exec sleep 1000");
+    start_script(daemon, "run --detach --name paused --stop-signal USR1", SLOW_CLOSER);
     await_open(daemon, "paused");
     daemon.docker(&["pause", "paused"]).ok();
-    run(daemon, "run --detach --name temporary --rm --stop-timeout 1", "exec sleep 1000");
+    start_script(daemon, "run --detach --name temporary --rm --stop-timeout 1", "exec sleep 1000");
     let before = processes(daemon);
 
     assert_eq!(daemon.shut_down(), 0);
@@ -74,7 +73,7 @@ fn a_task_that_a_shutdown_has_stopped_is_not_complete() {
     let mut cluster = swarm(1);
     let create = "service create --detach --no-resolve-image --name job --mode replicated-job \
                   --restart-delay 100ms --stop-signal USR1";
-    run(&cluster[0], create, SLOW_CLOSER);
+    start_script(&cluster[0], create, SLOW_CLOSER);
     await_output(&cluster[0], &["service", "logs", "job"], |log| log.contains("open"));
 
     assert_eq!(cluster[0].shut_down(), 0);
@@ -94,7 +93,7 @@ fn a_reboot_of_the_only_node_uses_one_restart_attempt() {
     let mut cluster = swarm(1);
     let create =
         "service create --detach --no-resolve-image --name web --restart-max-attempts 1 --init";
-    run(&cluster[0], create, "exec sleep 1000");
+    start_script(&cluster[0], create, "exec sleep 1000");
     await_running(&cluster[0], "web", 1);
 
     assert_eq!(cluster[0].shut_down(), 0);
@@ -110,7 +109,7 @@ fn a_slow_container_delays_neither_the_tasks_nor_clients() {
     }
     let cluster = swarm(2);
     let worker = &cluster[1];
-    run(worker, "run --detach --name slow --stop-timeout -1", "exec sleep 1000");
+    start_script(worker, "run --detach --name slow --stop-timeout -1", "exec sleep 1000");
     let pid = Pid::from_raw(worker.pid().try_into().expect("a process ID"));
     kill(pid, Signal::SIGPWR).expect("signal the daemon");
 
@@ -130,9 +129,9 @@ fn a_shim_outlives_sigterm() {
     }
     let cluster = single();
     let daemon = &cluster[0];
-    run(daemon, "run --detach --name app --stop-signal USR1", SLOW_CLOSER);
+    start_script(daemon, "run --detach --name app --stop-signal USR1", SLOW_CLOSER);
     await_open(daemon, "app");
-    let pid = daemon.docker(&["inspect", "--format", "{{.State.Pid}}", "app"]).ok();
+    let pid = daemon.inspect("app", "{{.State.Pid}}");
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("its status");
     let shim = status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok());
     for signal in [Signal::SIGTERM, Signal::SIGHUP] {
@@ -152,7 +151,7 @@ fn an_announced_restart_keeps_the_tasks_and_takes_no_new_ones() {
     let mut cluster = Cluster::swarm_of(3, 1);
     cluster.daemons().iter().for_each(swarm_e2e::load_image);
     let create = "service create --detach --no-resolve-image --replicas 4 --name";
-    run(&cluster[0], &format!("{create} old"), "exec sleep 1000");
+    start_script(&cluster[0], &format!("{create} old"), "exec sleep 1000");
     await_spread(&cluster[0], "old", &[("node1", 1), ("node2", 1), ("node3", 1), ("node4", 1)]);
     // A node is now down after 9 s, or 45 s after an announcement, which is enough on a busy machine.
     cluster[0].docker(&["swarm", "update", "--dispatcher-heartbeat", "15s"]).ok();
@@ -164,7 +163,7 @@ fn an_announced_restart_keeps_the_tasks_and_takes_no_new_ones() {
     // The worker announces nothing. Once it is down, the usual time for the former leader is over too.
     cluster[3].kill();
     await_state(&cluster[staying], 3, "down");
-    run(&cluster[staying], &format!("{create} new"), "exec sleep 1000");
+    start_script(&cluster[staying], &format!("{create} new"), "exec sleep 1000");
     await_running(&cluster[staying], "new", 4);
 
     cluster[away].restart();
@@ -184,7 +183,7 @@ fn a_stopped_worker_gets_no_new_tasks_while_it_is_expected_back() {
     allow_slow_restarts(&cluster[0]);
     assert_eq!(cluster[1].stop(), 0);
     let create = "service create --detach --no-resolve-image --replicas 2 --name web";
-    run(&cluster[0], create, "exec sleep 1000");
+    start_script(&cluster[0], create, "exec sleep 1000");
     await_spread(&cluster[0], "web", &[("node1", 2)]);
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
 

@@ -73,16 +73,16 @@ fn flags_are_visible_in_the_container() {
     let missing: Vec<_> = missing.into_iter().filter(|line| !line.starts_with("bind=")).collect();
     assert!(missing.is_empty(), "{missing:?} are missing in {output:#?}");
     assert!(output.iter().any(|line| line.starts_with("bind=ro ")), "{output:#?}");
-    inspect(manager);
+    check_configuration(manager);
 }
 
 /// Checks the flags that are not visible inside the container in its configuration.
-fn inspect(manager: &Daemon) {
+fn check_configuration(manager: &Daemon) {
     let id = manager.docker(&["ps", "--quiet"]).ok();
     let fields = "{{.Config.StopSignal}} {{.Config.StopTimeout}} {{.HostConfig.NanoCpus}} \
                   {{.HostConfig.Memory}} {{.HostConfig.PidsLimit}} {{.HostConfig.LogConfig.Config}} \
                   {{index .Config.Labels \"inside\"}} {{index .NetworkSettings.Ports \"80/tcp\"}}";
-    let output = manager.docker(&["inspect", "--format", fields, &id]).ok();
+    let output = manager.inspect(&id, fields);
     let expect = "INT 1 500000000 67108864 50 map[max-size:1m] 1 ";
     assert!(output.starts_with(expect) && output.contains("8088"), "{output}");
     let volume = ["volume", "inspect", "--format", "{{.Labels}}", "v-flags"];

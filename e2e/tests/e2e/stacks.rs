@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use swarm_e2e::{PATIENCE, await_output};
-use swarm_testkit::{Engine, Output, wait_until};
+use swarm_testkit::{Engine, Output, wait_until, words};
 
 /// Debian's client.
 const PACKAGED: &str = "/usr/bin/docker";
@@ -47,12 +47,12 @@ impl<'a> Client<'a> {
     }
 
     fn major(&self) -> u32 {
-        let version = self.run("version --format {{.Client.Version}}").ok();
+        let version = self.docker_line("version --format {{.Client.Version}}").ok();
         version.split('.').next().and_then(|major| major.parse().ok()).expect("a version")
     }
 
     /// Runs a command, whose words are separated by spaces, in the directory of the stack files.
-    fn run(&self, words: &str) -> Output {
+    fn docker_line(&self, line: &str) -> Output {
         let mut command = Command::new(&self.program);
         let usual = self.engine.docker_command(&[]);
         for (name, value) in usual.get_envs() {
@@ -62,12 +62,12 @@ impl<'a> Client<'a> {
             };
         }
         command.envs(self.variables.iter().cloned()).current_dir(data());
-        Output::of(command.args(words.split_whitespace()))
+        Output::of(command.args(words(line)))
     }
 
     /// Deploys a file. No registry has the tests' image.
     fn deploy(&self, file: &str, flags_and_name: &str) -> Output {
-        self.run(&format!("stack deploy --resolve-image never -c {file} {flags_and_name}"))
+        self.docker_line(&format!("stack deploy --resolve-image never -c {file} {flags_and_name}"))
     }
 
     /// Deploys a file with this content, from the directory of the engine's host.
@@ -79,7 +79,7 @@ impl<'a> Client<'a> {
 
     /// The IDs of a stack's tasks, including those that have ended.
     fn tasks(&self, stack: &str) -> Vec<String> {
-        sorted(&self.run(&format!("stack ps --quiet {stack}")).ok())
+        sorted(&self.docker_line(&format!("stack ps --quiet {stack}")).ok())
     }
 }
 

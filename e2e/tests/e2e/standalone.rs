@@ -70,13 +70,13 @@ impl Manager {
         });
     }
 
-    pub(crate) fn run(&self, flags: &[&str]) -> Output {
+    pub(crate) fn run_sleeper(&self, flags: &[&str]) -> Output {
         self.docker(&[&["run", "--detach"], flags, &[IMAGE, "sleep", "1000"]].concat())
     }
 
     /// The name of the node that has a container.
     pub(crate) fn node_of(&self, name: &str) -> String {
-        self.docker(&["inspect", "--format", "{{.Node.Name}}", name]).ok()
+        self.inspect(name, "{{.Node.Name}}")
     }
 }
 
@@ -141,7 +141,7 @@ fn a_pool_of_engines_looks_like_one() {
     }
 
     for name in ["one", "two", "three"] {
-        manager.run(&["--name", name]).ok();
+        manager.run_sleeper(&["--name", name]).ok();
     }
     let mut nodes = ["one", "two", "three"].map(|name| manager.node_of(name));
     let on_one = nodes[0].clone();
@@ -152,7 +152,7 @@ fn a_pool_of_engines_looks_like_one() {
     assert_eq!(manager.docker(&["exec", &format!("{on_one}/one"), "hostname"]).ok().len(), 12);
 
     // The options decide where a container runs. If no node satisfies them, the error says why.
-    let placed = |flags: &[&str]| manager.run(&[&["--name", "extra"], flags].concat());
+    let placed = |flags: &[&str]| manager.run_sleeper(&[&["--name", "extra"], flags].concat());
     for (flags, node) in [
         (&["--env", "constraint:node==node2"][..], "node2"),
         (&["--env", "affinity:container==one"], &on_one),
@@ -176,7 +176,7 @@ fn a_pool_of_engines_looks_like_one() {
         assert!(!refused.success());
         assert!(refused.stderr.contains(head) && refused.stderr.contains(expect), "{refused:?}");
     }
-    let taken = manager.run(&["--name", "one"]);
+    let taken = manager.run_sleeper(&["--name", "one"]);
     assert!(taken.stderr.contains("The name one is already assigned"), "{taken:?}");
     let full = placed(&["--memory", "1000g"]);
     assert!(full.stderr.contains("no resources available to schedule container"), "{full:?}");
@@ -204,7 +204,7 @@ fn networks_of_one_name_on_several_engines_are_told_apart() {
     let create = |name: &str| manager.docker(&["network", "create", "--driver", "bridge", name]);
     let ids = ["node1/app", "node2/app"].map(|name| create(name).ok());
     let nodes = |network: &str, count: usize| {
-        let ids = (0..count).map(|_| manager.run(&["--network", network]).ok());
+        let ids = (0..count).map(|_| manager.run_sleeper(&["--network", network]).ok());
         let mut nodes: Vec<String> = ids.map(|id| manager.node_of(&id)).collect();
         nodes.sort();
         nodes
@@ -239,13 +239,12 @@ fn what_engines_can_t_do_in_a_pool_is_told_in_its_words() {
     });
     await_output(&manager, &["ps", "--quiet"], |ids| ids.lines().count() == 2);
     for line in ["stop twice", "rm --force twice", "logs twice", "ps --filter before=twice"] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let refused = manager.docker(&words).refused();
+        let refused = manager.docker_line(line).refused();
         let expect = "twice is ambiguous: it may be node1/twice, node2/twice";
         assert!(refused.contains(expect), "{line}: {refused}");
     }
     for id in ids {
-        assert_eq!(manager.docker(&["inspect", "--format", "{{.Id}}", &id[..12]]).ok(), id);
+        assert_eq!(manager.inspect(&id[..12], "{{.Id}}"), id);
     }
     assert!(manager.docker(&["stop", "thrice"]).refused().contains("No such container: thrice"));
 }
@@ -254,22 +253,22 @@ fn what_engines_can_t_do_in_a_pool_is_told_in_its_words() {
 fn a_lost_engine_s_containers_run_elsewhere_if_they_asked_for_it() {
     let Some((_lab, engines, manager)) = pool(2) else { return };
     let on_second = ["--env", "constraint:node==~node2"];
-    manager.run(&[&on_second[..], &["--name", "stays"]].concat()).ok();
+    manager.run_sleeper(&[&on_second[..], &["--name", "stays"]].concat()).ok();
     let moves = ["--name", "moves", "--env", "reschedule:on-node-failure"];
-    manager.run(&[&on_second[..], &moves].concat()).ok();
+    manager.run_sleeper(&[&on_second[..], &moves].concat()).ok();
     let id_format = "{{index .Config.Labels \"com.docker.swarm.id\"}}";
-    let id = manager.docker(&["inspect", "--format", id_format, "moves"]).ok();
+    let id = manager.inspect("moves", id_format);
     assert_eq!(id.len(), 64);
 
     engines[1].host().cut_off();
     // A container that is created before the loss is detected goes to the remaining engine.
-    manager.run(&["--name", "new"]).ok();
+    manager.run_sleeper(&["--name", "new"]).ok();
     assert_eq!(manager.node_of("new"), "node1");
     manager.await_status(&["Healthy", "Unhealthy"]);
     await_output(&manager, &["ps", "--format", "{{.Names}}", "--filter", "name=moves"], |names| {
         names == "node1/moves"
     });
-    assert_eq!(manager.docker(&["inspect", "--format", id_format, "moves"]).ok(), id);
+    assert_eq!(manager.inspect("moves", id_format), id);
     let lost = manager.docker(&["inspect", "stays"]);
     assert!(lost.stderr.contains("Container stays running on unhealthy node node2"), "{lost:?}");
 

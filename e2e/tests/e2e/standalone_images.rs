@@ -102,7 +102,7 @@ fn images_go_to_all_engines_and_are_made_on_one() {
         assert!(said.contains(&format!("{node}: Loaded image: {IMAGE}")), "{said}");
     }
     assert_eq!(nodes_with(&engines, IMAGE), ["node1", "node2"]);
-    manager.run(&["--name", "loaded"]).ok();
+    manager.run_sleeper(&["--name", "loaded"]).ok();
     let rubbish = manager.docker_given(&["load"], "no archive").refused();
     assert!(rubbish.contains("unexpected EOF"), "{rubbish}");
 

@@ -37,9 +37,9 @@ fn a_container_that_runs_nowhere_else_is_kept_and_nobody_waits_for_a_lost_engine
     let Some((_lab, engines, manager)) = pool(2) else { return };
     engines[1].docker(&["network", "create", "only"]).ok();
     await_output(&manager, &["network", "ls"], |networks| networks.contains("node2/only"));
-    manager.run(&[&["--name", "kept", "--network", "only"], &MOVES[..]].concat()).ok();
+    manager.run_sleeper(&[&["--name", "kept", "--network", "only"], &MOVES[..]].concat()).ok();
     assert_eq!(manager.node_of("kept"), "node2");
-    let id = manager.docker(&["inspect", "--format", "{{.Id}}", "kept"]).ok();
+    let id = manager.inspect("kept", "{{.Id}}");
     let followers = [&["logs", "--follow", "kept"][..], &["wait", "kept"], &["attach", "kept"]];
     let mut followers = followers.map(|words| {
         let mut command = manager.docker_command(words);
@@ -89,7 +89,7 @@ fn containers_of_an_engine_that_leaves_the_pool_run_elsewhere_when_it_is_lost() 
     let manager = Manager::start(lab.host("manager"), &["--heartbeat", "1s"], &discovery);
     manager.await_status(&["Healthy"; 2]);
     let on_second = ["--env", "constraint:node==~node2"];
-    let id = manager.run(&[&on_second[..], &["--name", "moves"], &MOVES].concat()).ok();
+    let id = manager.run_sleeper(&[&on_second[..], &["--name", "moves"], &MOVES].concat()).ok();
     assert_eq!(manager.node_of("moves"), "node2");
 
     fs::write(&file, addresses[0]).expect("write the list");
@@ -123,8 +123,8 @@ fn nothing_moves_for_the_managers_trouble(lab: &Lab, store: &mut dyn KeyStore) {
     let agents: Vec<Process> = engines.iter().map(join).collect();
     let manager = Manager::start(lab.host("manager"), &[], &url);
     manager.await_status(&["Healthy"; 2]);
-    let ids =
-        ["one", "two"].map(|name| manager.run(&[&["--name", name], &MOVES[..]].concat()).ok());
+    let ids = ["one", "two"]
+        .map(|name| manager.run_sleeper(&[&["--name", name], &MOVES[..]].concat()).ok());
     let all = ["ps", "--all", "--quiet", "--no-trunc"];
     let placed: Vec<String> = engines.iter().map(|engine| engine.docker(&all).ok()).collect();
     assert!(placed.iter().all(|id| ids.contains(id)), "{placed:?}");

@@ -40,16 +40,18 @@ fn a_container_keeps_its_networks_when_it_is_made_anew() {
         let lists = |engine: &StockEngine| engine.docker(&["network", "inspect", name]).success();
         wait_until(PATIENCE, "all to have it", || engines.iter().all(lists).then_some(()));
     }
-    manager.run(&[&ON_SECOND[..], &["--name", "stays", "--network", "mynet"]].concat()).ok();
+    manager
+        .run_sleeper(&[&ON_SECOND[..], &["--name", "stays", "--network", "mynet"]].concat())
+        .ok();
     let bound = ["--name", "bound", "--network", "mynet", "--env", "constraint:node==node2"];
-    manager.run(&[&bound[..], &MOVES].concat()).ok();
+    manager.run_sleeper(&[&bound[..], &MOVES].concat()).ok();
     // The manager also notices changes that are made directly on an engine.
     engines[1].docker(&["network", "connect", "other", "bound"]).ok();
     let in_other = ["ps", "--format", "{{.Names}}", "--filter", "network=other"];
     await_output(&manager, &in_other, |names| names == "node2/bound");
     let moves = ["--name", "moves", "--cpu-shares", "1"];
     let placed = ["--network", "mynet", "--ip", "10.50.0.77", "--network-alias", "web"];
-    manager.run(&[&ON_SECOND[..], &MOVES, &moves, &placed].concat()).ok();
+    manager.run_sleeper(&[&ON_SECOND[..], &MOVES, &moves, &placed].concat()).ok();
     assert_eq!(manager.node_of("moves"), "node2");
     let second = ["network", "connect", "--alias", "also", "--ip", "10.51.0.88", "other", "moves"];
     manager.docker(&second).ok();
@@ -80,7 +82,7 @@ fn a_container_keeps_its_networks_when_it_is_made_anew() {
     // Removing the stale container did not affect the network, and the container that could not be moved kept its
     // address.
     let format = "{{.NetworkSettings.Networks.mynet.IPAddress}}";
-    let bound = engines[1].docker(&["inspect", "--format", format, "bound"]).ok();
+    let bound = engines[1].inspect("bound", format);
     for (name, expect) in [("web", "10.50.0.77"), ("moves", "10.50.0.77"), ("bound", &bound)] {
         let address = engines[0].docker(&["exec", "stays", "nslookup", name]).ok();
         assert!(!expect.is_empty() && address.contains(expect), "{name}: {address}");

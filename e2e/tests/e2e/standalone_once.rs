@@ -44,8 +44,8 @@ fn await_removal(engine: &StockEngine, name: &str) {
 fn what_ends_with_its_engine_runs_again() {
     let Some((_lab, mut engines, manager)) = pool(2) else { return };
     let flags = [&ON_SECOND[..], &MOVES, &["--stop-timeout", "1", "--name"]].concat();
-    manager.run(&[&flags[..], &["runs"]].concat()).ok();
-    manager.run(&[&flags[..], &["stopped"]].concat()).ok();
+    manager.run_sleeper(&[&flags[..], &["runs"]].concat()).ok();
+    manager.run_sleeper(&[&flags[..], &["stopped"]].concat()).ok();
     manager.docker(&["stop", "stopped"]).ok();
 
     engines[1].stop();
@@ -70,7 +70,7 @@ fn what_ends_with_its_engine_runs_again() {
 fn what_is_stopped_or_removed_stays_so_when_its_original_is_back() {
     let Some((_lab, engines, manager)) = pool(2) else { return };
     for name in ["stopped", "removed", "runs"] {
-        manager.run(&[&ON_SECOND[..], &MOVES, &["--name", name]].concat()).ok();
+        manager.run_sleeper(&[&ON_SECOND[..], &MOVES, &["--name", name]].concat()).ok();
     }
     engines[1].host().cut_off();
     for name in ["stopped", "removed", "runs"] {
@@ -92,7 +92,7 @@ fn what_is_stopped_or_removed_stays_so_when_its_original_is_back() {
 fn a_manager_that_loses_most_engines_at_once_moves_nothing() {
     let Some((_lab, engines, manager)) = pool(3) else { return };
     for name in ["one", "two", "three"] {
-        manager.run(&[&MOVES[..], &["--name", name]].concat()).ok();
+        manager.run_sleeper(&[&MOVES[..], &["--name", name]].concat()).ok();
     }
     let placed = running(&engines);
     assert_eq!(placed.len(), 3);
@@ -147,7 +147,7 @@ fn a_name_exists_once_though_another_manager_tried_two_engines() {
 fn containers_that_share_something_move_together() {
     let Some((_lab, engines, manager)) = pool(2) else { return };
     let run = |name: &str, flags: &[&str]| {
-        manager.run(&[&["--name", name], &MOVES[..], flags].concat()).ok();
+        manager.run_sleeper(&[&["--name", name], &MOVES[..], flags].concat()).ok();
     };
     run("base", &[&ON_SECOND[..], &["--ipc", "shareable", "--volume", "/data"]].concat());
     run("net", &["--network", "container:base"]);

@@ -69,13 +69,12 @@ fn our_own_daemons_are_engines_too() {
         ("top two".into(), "PID"),
         ("info --format {{.Images}}".into(), "4"),
     ] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let said = manager.docker(&words).ok();
+        let said = manager.docker_line(&line).ok();
         assert!(said.contains(expect), "{line}: {said}");
     }
     assert_ne!(manager.node_of("two"), "");
     for line in ["commit two snap", "pause two", "unpause two"] {
-        manager.docker(&line.split_whitespace().collect::<Vec<_>>()).ok();
+        manager.docker_line(line).ok();
     }
     // Unsupported requests return the daemon's error, and don't affect the engine's health.
     let said = manager.docker(&["create", "--storage-opt", "size=1G", IMAGE, "true"]).refused();

@@ -38,7 +38,7 @@ fn manage(host: &Host, flags: &[String], listen: &str) -> Process {
     Process(command.stdout(Stdio::null()).spawn().expect("start the manager"))
 }
 
-fn docker(host: &Host, flags: &[String], manager: &str, arguments: &[&str]) -> Output {
+fn docker_over_tcp(host: &Host, flags: &[String], manager: &str, arguments: &[&str]) -> Output {
     let mut command = host.command("docker");
     command.env("DOCKER_CONFIG", host.folder().join("docker-config"));
     Output::of(command.args(["--host", manager]).args(flags).args(arguments))
@@ -64,7 +64,7 @@ fn certificates_are_shown_and_asked_for_on_both_sides() {
     let user = lab.host("user");
     let _manager = manage(&host, &with("server", "--tlsverify"), ":3376");
     let asked = |name: &str, arguments: &[&str]| {
-        docker(&user, &with(name, "--tlsverify"), MANAGER, arguments)
+        docker_over_tcp(&user, &with(name, "--tlsverify"), MANAGER, arguments)
     };
     wait_until(PATIENCE, "the engine to be healthy", || {
         asked("client", &["info"]).stdout.contains("Status: Healthy").then_some(())
@@ -78,7 +78,7 @@ fn certificates_are_shown_and_asked_for_on_both_sides() {
     assert_eq!(asked("client", &version).ok(), "swarm/1.2.9");
     let stranger = asked("stranger", &version).refused();
     assert!(stranger.contains("tls: ") || stranger.contains("x509: "), "{stranger}");
-    let plain = docker(&user, &[], MANAGER, &version);
+    let plain = docker_over_tcp(&user, &[], MANAGER, &version);
     assert!(!plain.success(), "{plain}");
 
     // Without `--tlsverify`, the manager accepts any client. But the engine still verifies the manager's certificate,
@@ -88,7 +88,7 @@ fn certificates_are_shown_and_asked_for_on_both_sides() {
     for (flags, port) in [(with("stranger", "--tls"), 3377), (Vec::new(), 3378)] {
         let manager = format!("tcp://10.77.0.2:{port}");
         wait_until(PATIENCE, "the engine to be out of reach", || {
-            let info = docker(&user, &flags, &manager, &["info"]);
+            let info = docker_over_tcp(&user, &flags, &manager, &["info"]);
             let is_told = info.stdout.contains("└ Error: ");
             (info.stdout.contains("Status: Pending") && is_told).then_some(())
         });

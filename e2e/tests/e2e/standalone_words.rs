@@ -36,8 +36,7 @@ fn what_a_pool_lacks_is_named() {
         ("volume ls --filter foo=bar", "invalid filter 'foo'"),
         ("events --filter foo=bar", "invalid filter 'foo'"),
     ] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let said = manager.docker(&words).refused();
+        let said = manager.docker_line(line).refused();
         assert!(said.contains(expect), "{line}: {said}");
     }
     let version = manager.docker(&["version", "--format", "{{json .Server}}"]).ok();
@@ -58,7 +57,7 @@ fn several_constraints_on_one_key_reach_the_manager() {
         let mut nodes: Vec<String> = (0..3)
             .map(|number| {
                 let name = format!("c{number}");
-                manager.run(&[&["--name", &name], flags].concat()).ok();
+                manager.run_sleeper(&[&["--name", &name], flags].concat()).ok();
                 manager.node_of(&name)
             })
             .collect();
@@ -83,15 +82,14 @@ fn several_constraints_on_one_key_reach_the_manager() {
     manager.docker(&["volume", "create", "node1/idle"]).ok();
     manager.docker(&["network", "create", "--driver", "bridge", "node1/net"]).ok();
     let flags = ["--env", "constraint:node==node1", "--volume", "own:/own"];
-    manager.run(&[&["--name", "user"], &flags[..]].concat()).ok();
+    manager.run_sleeper(&[&["--name", "user"], &flags[..]].concat()).ok();
     for (line, expect) in [
         ("volume ls --quiet --filter dangling=true", "node1/idle"),
         ("volume ls --quiet --filter dangling=false", "node1/own"),
         ("network ls --format {{.Name}} --filter dangling=true", "node1/net"),
         ("network ls --format {{.Name}} --filter dangling=false --filter type=custom", ""),
     ] {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        assert_eq!(manager.docker(&words).ok(), expect, "{line}");
+        assert_eq!(manager.docker_line(line).ok(), expect, "{line}");
     }
 
     // Options without effect, as documented in the guide.

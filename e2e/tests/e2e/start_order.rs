@@ -2,7 +2,9 @@
 
 use swarm_testkit::{Daemon, Engine};
 
-use swarm_e2e::{IMAGE, await_output, await_running, can_run, file_on, swarm};
+use swarm_e2e::{
+    IMAGE, await_output, await_running, can_run, create_script_service, file_on, swarm,
+};
 
 /// The file `/tmp/go` makes `db` healthy.
 fn stack() -> String {
@@ -31,9 +33,14 @@ fn await_reason(manager: &Daemon, service: &str, reason: &str) {
     await_output(manager, &ps, |text| !text.is_empty() && text.lines().all(waits));
 }
 
-fn create(manager: &Daemon, name: &str, flags: &[&str], script: &str) -> swarm_testkit::Output {
-    let start = ["service", "create", "--detach", "--no-resolve-image", "--name", name];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", script]].concat())
+/// Creates a service that runs a script, without asking a registry for the image's digest.
+fn create_unresolved(
+    manager: &Daemon,
+    name: &str,
+    flags: &[&str],
+    script: &str,
+) -> swarm_testkit::Output {
+    create_script_service(manager, name, &[&["--no-resolve-image"], flags].concat(), script)
 }
 
 fn let_go(node: &Daemon, service: &str) {
@@ -59,7 +66,7 @@ fn tasks_wait_for_healthy_services_and_complete_jobs() {
         "waiting for app_db (not healthy yet), migrate (no such service)",
     );
     let flags = ["--mode", "replicated-job", "--label", "swarm.after=app_db"];
-    create(manager, "migrate", &flags, "until [ -e /tmp/go ]; do sleep 0.1; done").ok();
+    create_unresolved(manager, "migrate", &flags, "until [ -e /tmp/go ]; do sleep 0.1; done").ok();
     await_reason(manager, "migrate", "waiting for app_db (not healthy yet)");
     let_go(manager, "app_db");
     await_reason(manager, "app_web", "waiting for migrate (not complete yet)");
@@ -70,10 +77,11 @@ fn tasks_wait_for_healthy_services_and_complete_jobs() {
     manager.docker(&["service", "scale", "--detach", "app_web=3"]).ok();
     await_running(manager, "app_web", 3);
 
-    let error = create(manager, "hen", &["--label", "swarm.after=hen"], "sleep 1d").refused();
+    let error =
+        create_unresolved(manager, "hen", &["--label", "swarm.after=hen"], "sleep 1d").refused();
     assert!(error.ends_with("a service can't start after itself"), "{error}");
-    create(manager, "hen", &["--label", "swarm.after=egg"], "sleep 1d").ok();
-    create(manager, "egg", &["--label", "swarm.after=hen"], "sleep 1d").ok();
+    create_unresolved(manager, "hen", &["--label", "swarm.after=egg"], "sleep 1d").ok();
+    create_unresolved(manager, "egg", &["--label", "swarm.after=hen"], "sleep 1d").ok();
     await_reason(manager, "hen", "waiting in a cycle: hen -> egg -> hen");
     manager.docker(&["service", "update", "--detach", "--label-rm", "swarm.after", "egg"]).ok();
     await_running(manager, "hen", 1);

@@ -14,14 +14,6 @@ const WORK: &str = "echo started; echo run >> /data/runs; [ -e /new ] || { echo 
 const FILES: &str =
     "cat /second; stat -c %u:%g:%h /new; ls /app; ls /bin/yes /bin/true /bin/vi; cat /data/runs";
 
-fn run(engine: &impl Engine, line: &str) -> Output {
-    engine.docker(&line.split(' ').collect::<Vec<_>>())
-}
-
-fn shell(engine: &impl Engine, line: &str, script: &str) -> Output {
-    engine.docker(&line.split(' ').chain(["sh", "-c", script]).collect::<Vec<_>>())
-}
-
 fn takeover(from: &Path, to: &Path) -> Command {
     let mut command = Command::new(swarm_binary());
     command.arg("takeover").arg("--from").arg(from).arg("--data-root").arg(to);
@@ -49,7 +41,7 @@ fn takes_over(driver: &str) {
     let mut ours = Daemon::start(lab.host("ours"), &["--bip", "10.88.0.1/24"]);
     let (from, to) = (stock.host().folder().join("data"), ours.data_root());
     fill(&stock);
-    run(&ours, "volume create clash").ok();
+    ours.docker_line("volume create clash").ok();
     let expected = summary(&stock);
 
     let refusal = Output::of(takeover(&from, &to).arg("--yes")).refused();
@@ -91,37 +83,44 @@ fn takes_over(driver: &str) {
     let files =
         await_output(&ours, &["exec", "web", "sh", "-c", FILES], |f| f.contains("run\nrun"));
     assert!(files.starts_with("new\n7:8:2\nown\n/bin/true\nrun\nrun"), "{files}");
-    assert_eq!(run(&ours, "ps --format {{.Names}}").ok(), "web");
-    let peer = run(&ours, &format!("run --rm --network net {IMAGE} ping -c 1 site")).ok();
+    assert_eq!(ours.docker_line("ps --format {{.Names}}").ok(), "web");
+    let peer = ours.docker_line(&format!("run --rm --network net {IMAGE} ping -c 1 site")).ok();
     assert!(peer.contains("10.9.0.5"), "{peer}");
-    assert!(run(&ours, "network rm settings").refused().contains("is in use"));
+    assert!(ours.docker_line("network rm settings").refused().contains("is in use"));
     assert_eq!(
-        run(&ours, &format!("run --rm --network derived {IMAGE} hostname -i")).ok(),
+        ours.docker_line(&format!("run --rm --network derived {IMAGE} hostname -i")).ok(),
         "10.10.0.2"
     );
-    assert_eq!(run(&ours, "logs quiet").ok(), "2");
-    run(&ours, "start stopped").ok();
-    assert!(run(&ours, "start --attach linked").ok().contains("friend"));
+    assert_eq!(ours.docker_line("logs quiet").ok(), "2");
+    ours.docker_line("start stopped").ok();
+    assert!(ours.docker_line("start --attach linked").ok().contains("friend"));
     let archive = ours.host().folder().join("app.tar").display().to_string();
-    run(&ours, &format!("save -o {archive} app:2")).ok();
-    shell(&ours, "exec web", "echo ours > /new; echo ours > /bin/true.copy; rm /data/runs").ok();
-    run(&ours, "rm -f web stopped").ok();
-    run(&ours, "rm -v heir").ok();
-    assert_eq!(run(&ours, "volume ls -q").ok(), "clash\ndata\nmemory");
+    ours.docker_line(&format!("save -o {archive} app:2")).ok();
+    ours.docker_line_with(
+        "exec web",
+        &["sh", "-c", "echo ours > /new; echo ours > /bin/true.copy; rm /data/runs"],
+    )
+    .ok();
+    ours.docker_line("rm -f web stopped").ok();
+    ours.docker_line("rm -v heir").ok();
+    assert_eq!(ours.docker_line("volume ls -q").ok(), "clash\ndata\nmemory");
 
     // dockerd goes on as if nothing had happened, and knows the layers that we save.
     assert_eq!(fingerprint(&from), before);
     stock.restart();
     await_output(&stock, &["exec", "web", "cat", "/new", "/data/runs"], |t| t == "new\nrun\nrun");
-    let id = run(&stock, "inspect -f {{.Id}} app:2").ok();
-    run(&stock, &format!("load -i {archive}")).ok();
-    assert_eq!(run(&stock, "inspect -f {{.Id}} app:2").ok(), id);
+    let id = stock.docker_line("inspect -f {{.Id}} app:2").ok();
+    stock.docker_line(&format!("load -i {archive}")).ok();
+    assert_eq!(stock.docker_line("inspect -f {{.Id}} app:2").ok(), id);
 }
 
 fn fill(stock: &StockEngine) {
     load_image(stock);
     let build = format!("run --name built --network none {IMAGE}");
-    shell(stock, &build, "mkdir /app; echo 2 > /app/version; rm /bin/vi; exit 7");
+    stock.docker_line_with(
+        &build,
+        &["sh", "-c", "mkdir /app; echo 2 > /app/version; rm /bin/vi; exit 7"],
+    );
     for line in [
         "commit built app:2",
         "tag app:2 team/app:stable",
@@ -138,14 +137,14 @@ fn fill(stock: &StockEngine) {
         "run --name quiet --network none --log-driver local app:2 cat /app/version",
         "create --name linked --link stopped:friend app:2 cat /etc/hosts",
     ] {
-        run(stock, line).ok();
+        stock.docker_line(line).ok();
     }
     let web = "run -d --name web --restart unless-stopped --stop-timeout 0 --network net --ip 10.9.0.5 \
                --network-alias site -p 8080:80 -v data:/data -v memory:/memory -v /anonymous \
                --tmpfs /scratch -e A=1 -l e=f --memory 64m app:2";
-    shell(stock, web, WORK).ok();
+    stock.docker_line_with(web, &["sh", "-c", WORK]).ok();
     await_output(stock, &["exec", "web", "ls", "/app"], |files| files == "own");
-    run(stock, "create --name heir --volumes-from web app:2 true").ok();
+    stock.docker_line("create --name heir --volumes-from web app:2 true").ok();
 }
 
 /// What must be the same on both engines.
@@ -160,7 +159,7 @@ fn summary(engine: &impl Engine) -> Vec<String> {
         &format!("inspect -f {container} web stopped linked built"),
         "inspect -f {{.State.Status}},{{.State.ExitCode}},{{.State.StartedAt}} built stopped linked",
     ];
-    lines.iter().map(|line| run(engine, line).ok()).collect()
+    lines.iter().map(|line| engine.docker_line(line).ok()).collect()
 }
 
 /// On a disk that is too small, the command refuses. If it is forced, it fails, and works once there is space.

@@ -10,8 +10,7 @@ fn tasks_get_what_their_node_allows() {
     }
     let cluster = swarm(1);
     let manager = &cluster[0];
-    let docker = |line: &str| manager.docker(&line.split(' ').collect::<Vec<_>>());
-    let token = docker("swarm join-token --quiet worker").ok();
+    let token = manager.docker_line("swarm join-token --quiet worker").ok();
     let join = |name: &str, flag: &str| {
         let daemon = Daemon::start(cluster.lab().host(name), &[flag]);
         load_image(&daemon);
@@ -20,7 +19,7 @@ fn tasks_get_what_their_node_allows() {
         daemon
     };
     let create = |name: &str, label: &str| {
-        docker(&format!(
+        manager.docker_line(&format!(
             "service create -d --no-resolve-image --init --name {name} -l {label} {IMAGE} sleep 1d"
         ))
     };
@@ -37,20 +36,20 @@ fn tasks_get_what_their_node_allows() {
 
     let _some = join("some", "--allow-service-devices=/dev/fuse,/dev/net/*");
     await_spread(manager, "vpn", &[("some", 1)]);
-    docker("exec vpn.1 dd if=/dev/vpn count=0").ok();
-    docker("exec vpn.1 ls /dev/net/tun").refused();
+    manager.docker_line("exec vpn.1 dd if=/dev/vpn count=0").ok();
+    manager.docker_line("exec vpn.1 ls /dev/net/tun").refused();
     await_reason("root", "no suitable node (privileged mode not allowed on 2 nodes)");
 
     let _all = join("all", "--allow-service-privileged");
     await_spread(manager, "root", &[("all", 1)]);
-    docker("exec root.1 mount -t tmpfs none /bin").ok();
-    docker("exec vpn.1 mount -t tmpfs none /bin").refused();
+    manager.docker_line("exec root.1 mount -t tmpfs none /bin").ok();
+    manager.docker_line("exec vpn.1 mount -t tmpfs none /bin").refused();
 
     // The label belongs to the task: without it the task is replaced, and a rollback brings it back.
     let is_privileged =
         ["inspect", "--format", "{{.State.Running}} {{.HostConfig.Privileged}}", "root.1"];
-    docker("service update --detach --label-rm swarm.privileged root").ok();
+    manager.docker_line("service update --detach --label-rm swarm.privileged root").ok();
     await_output(manager, &is_privileged, |text| text.trim() == "true false");
-    docker("service rollback --detach root").ok();
+    manager.docker_line("service rollback --detach root").ok();
     await_output(manager, &is_privileged, |text| text.trim() == "true true");
 }

@@ -12,9 +12,8 @@ fn cluster() -> Cluster {
     let cluster = Cluster::swarm_of(3, 1);
     cluster.load(&busybox_image_tar(IMAGE));
     let flags = "service create --detach --no-resolve-image --name web --constraint node.role==worker --init";
-    let mut arguments: Vec<&str> = flags.split(' ').collect();
-    arguments.extend([IMAGE, "sh", "-c", "echo started; while sleep 0.2; do echo tick >&2; done"]);
-    cluster[0].docker(&arguments).ok();
+    let script = "echo started; while sleep 0.2; do echo tick >&2; done";
+    cluster[0].docker_line_with(flags, &[IMAGE, "sh", "-c", script]).ok();
     await_running(&cluster[0], "web", 1);
     cluster
 }
@@ -84,7 +83,7 @@ fn any_manager_reaches_a_task_on_a_worker() {
 
     // Tasks of global services are named after their nodes; the manager's own task needs no tunnel.
     let flags = "service create --detach --no-resolve-image --name all --mode global --hostname {{.Node.Hostname}}";
-    follower.docker(&[flags.split(' ').collect(), vec![IMAGE, "sleep", "1d"]].concat()).ok();
+    follower.docker_line_with(flags, &[IMAGE, "sleep", "1d"]).ok();
     await_running(follower, "all", 4);
     for node in ["node1", "node2", "node4"] {
         assert_eq!(follower.docker(&["exec", &format!("all.{node}"), "hostname"]).ok(), node);
@@ -99,8 +98,8 @@ fn tunnels_reach_nothing_else_and_report_their_loss() {
     let mut cluster = cluster();
     let (manager, worker) = (&cluster[1], &cluster[3]);
     let task = manager.docker(&["service", "ps", "--quiet", "--no-trunc", "web"]).ok();
-    assert_eq!(manager.docker(&["inspect", "--format", "{{.Slot}}", &task]).ok(), "1");
-    assert_eq!(manager.docker(&["inspect", "--format", "{{.Spec.Name}}", "web"]).ok(), "web");
+    assert_eq!(manager.inspect(&task, "{{.Slot}}"), "1");
+    assert_eq!(manager.inspect("web", "{{.Spec.Name}}"), "web");
 
     let own = worker.docker(&["run", "--detach", "--name", "own.1", IMAGE, "sleep", "1d"]).ok();
     for (daemon, line) in [
@@ -111,7 +110,7 @@ fn tunnels_reach_nothing_else_and_report_their_loss() {
         (manager, "rm web.1"),
         (worker, "exec web.1 true"),
     ] {
-        let output = daemon.docker(&line.split(' ').collect::<Vec<_>>()).refused();
+        let output = daemon.docker_line(line).refused();
         assert!(output.contains("No such container"), "{line}: {output}");
     }
     let output = manager.docker(&["exec", "--privileged", "web.1", "true"]).refused();

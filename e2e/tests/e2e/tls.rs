@@ -27,11 +27,11 @@ fn the_api_over_tcp_requires_a_client_certificate() {
     let user = lab.host("user");
 
     let version = ["version", "--format", "{{.Server.Os}}"];
-    assert_eq!(docker(&user, lab.folder(), "client", &version).ok(), "linux");
+    assert_eq!(docker_with_certificate(&user, lab.folder(), "client", &version).ok(), "linux");
     let information = ["info", "--format", "{{.Name}}"];
-    assert_eq!(docker(&user, lab.folder(), "client", &information).ok(), "server");
+    assert_eq!(docker_with_certificate(&user, lab.folder(), "client", &information).ok(), "server");
     for (certificate, why) in [("stranger", "signed by another CA"), ("", "none at all")] {
-        let output = docker(&user, lab.folder(), certificate, &version).refused();
+        let output = docker_with_certificate(&user, lab.folder(), certificate, &version).refused();
         assert!(output.contains("tls: ") || output.contains("x509: "), "{why}: {output}");
     }
     let mut plain = user.command("docker");
@@ -125,7 +125,12 @@ fn tls_variables_in_the_environment_do_not_allow_plain_http() {
     assert!(refused.contains("could not read TLS file /nowhere/ca.pem"), "{refused}");
 }
 
-fn docker(user: &Host, folder: &Path, certificate: &str, arguments: &[&str]) -> Output {
+fn docker_with_certificate(
+    user: &Host,
+    folder: &Path,
+    certificate: &str,
+    arguments: &[&str],
+) -> Output {
     let mut command = user.command("docker");
     command.env("DOCKER_CONFIG", folder.join("docker-config"));
     command.args(["-H", "tcp://10.77.0.1:2376"]);

@@ -15,8 +15,6 @@ use swarm_testkit::{
     Daemon, Engine, Host, Lab, require_command, start_registry, wait_until, write_large_image,
 };
 
-use crate::container_changes::run;
-use crate::networks::shell;
 use crate::plugin_layers::{layer, publish};
 
 /// Names behind the relay.
@@ -91,16 +89,16 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     let lab = Lab::new();
     let host = lab.host("node");
     let data = host.folder().join("data").display().to_string();
-    shell(&host, &format!("mkdir {data} && mount -t tmpfs -o size=64m tmpfs {data}")).ok();
-    let sh = |daemon: &Daemon, script: &str| shell(daemon.host(), &format!("cd {data}; {script}"));
+    host.shell(&format!("mkdir {data} && mount -t tmpfs -o size=64m tmpfs {data}")).ok();
+    let sh = |daemon: &Daemon, script: &str| daemon.host().shell(&format!("cd {data}; {script}"));
     let (registry, relay) = (start_registry(&host, 5000, None), Relay::start(&host));
     let mut daemon = Daemon::start(host, &[]);
     load_image(&daemon);
     let archive = lab.folder().join("large.tar");
     write_large_image(&archive, LARGE, 2, LAYER_BYTES);
-    run(&daemon, &format!("load --input {}", archive.display())).ok();
-    run(&daemon, &format!("create --name stopped --network none {LARGE} none")).ok();
-    run(&daemon, &format!("run -d --name running --network none {IMAGE} sleep 1000")).ok();
+    daemon.docker_line(&format!("load --input {}", archive.display())).ok();
+    daemon.docker_line(&format!("create --name stopped --network none {LARGE} none")).ok();
+    daemon.docker_line(&format!("run -d --name running --network none {IMAGE} sleep 1000")).ok();
 
     let archives = |daemon: &Daemon| {
         [["export", "stopped"], ["save", LARGE]].map(|arguments| {
@@ -121,25 +119,25 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     let tag = registry.join("docker/registry/v2/repositories/large/_manifests/tags/1");
     relay.kill_during(&mut daemon, &["push", "--quiet", LARGE]);
     assert!(!tag.exists());
-    run(&daemon, &format!("push {LARGE}")).ok();
+    daemon.docker_line(&format!("push {LARGE}")).ok();
     assert!(tag.exists());
 
     let files = layer(&[("large", &"x".repeat(LAYER_BYTES))]);
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&files)));
     publish(&registry, "plugin", &[files]);
     let path = format!("127.0.0.1:5001/v2/plugin/blobs/{digest}");
-    let (url, images) = (format!("http://me:secret@{path}"), run(&daemon, "images -aq").ok());
+    let (url, images) = (format!("http://me:secret@{path}"), daemon.docker_line("images -aq").ok());
     relay.kill_during(&mut daemon, &["import", &url, "imported"]);
-    let refusal = run(&daemon, "import http://127.0.0.1:5001/nothing").refused();
+    let refusal = daemon.docker_line("import http://127.0.0.1:5001/nothing").refused();
     assert!(refusal.contains("404"), "{refusal}");
-    assert_eq!(run(&daemon, "images -aq").ok(), images);
-    run(&daemon, &format!("import {url} imported")).ok();
-    let shown = run(&daemon, "inspect -f {{.RootFS.Layers}}{{.Comment}} imported").ok();
+    assert_eq!(daemon.docker_line("images -aq").ok(), images);
+    daemon.docker_line(&format!("import {url} imported")).ok();
+    let shown = daemon.docker_line("inspect -f {{.RootFS.Layers}}{{.Comment}} imported").ok();
     assert_eq!(shown, format!("[{digest}]Imported from http://xxxxx@{path}"));
 
     let install = ["plugin", "install", "--disable", "--grant-all-permissions", PLUGIN];
     let has_no_plugin = |daemon: &Daemon| {
-        assert_eq!(run(daemon, "plugin ls -q").ok(), "");
+        assert_eq!(daemon.docker_line("plugin ls -q").ok(), "");
         wait_until(PATIENCE, "the plugin's files to be gone", || {
             sh(daemon, "find plugins -type f").ok().is_empty().then_some(())
         });
@@ -150,7 +148,7 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     // The disk fills up while the layer is downloaded, and then while it is unpacked.
     sh(&daemon, "cat /dev/zero > filler").refused();
     for line in ["pause running", "unpause running"] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
     assert_eq!(archives(&daemon), whole, "nothing needs space to leave");
     for _ in 0..2 {
@@ -162,6 +160,6 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     sh(&daemon, "rm filler").ok();
     daemon.docker(&install).ok();
     for line in ["exec running true", "rm stopped", &format!("rmi {LARGE}")] {
-        run(&daemon, line).ok();
+        daemon.docker_line(line).ok();
     }
 }

@@ -6,7 +6,7 @@ use std::fs;
 
 use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, wait_until};
 
-use crate::recovery::{create, force, swarm};
+use crate::recovery::{create_sleepers, force, swarm};
 use swarm_e2e::{
     IMAGE, PATIENCE, allow_slow_restarts, await_output, await_running, can_run, nodes, processes,
     services,
@@ -54,7 +54,7 @@ fn an_old_backup_does_not_replace_a_running_majority() {
     wait_until(PATIENCE, "a leader", || {
         cluster[1].docker(&["service", "ls"]).success().then_some(())
     });
-    create(&cluster[1], "newer", 6);
+    create_sleepers(&cluster[1], "newer", 6);
     await_running(&cluster[1], "newer", 6);
     let before = all_processes(&cluster.daemons()[1..]);
     cluster[0].restart();
@@ -105,17 +105,17 @@ fn a_forced_manager_that_was_cut_off_does_not_affect_the_others() {
     }
     let mut cluster = Cluster::swarm_of(3, 1);
     cluster.load(&busybox_image_tar(IMAGE));
-    create(&cluster[0], "web", 4);
+    create_sleepers(&cluster[0], "web", 4);
     await_running(&cluster[0], "web", 4);
     set_cable(&cluster, false);
     wait_until(PATIENCE, "a leader", || {
         cluster[1].docker(&["service", "ls"]).success().then_some(())
     });
-    create(&cluster[1], "newer", 6);
+    create_sleepers(&cluster[1], "newer", 6);
     await_running(&cluster[1], "newer", 6);
     await_running(&cluster[1], "web", 4);
     force(&cluster[0], &[]);
-    create(&cluster[0], "theirs", 2);
+    create_sleepers(&cluster[0], "theirs", 2);
     // The first manager considers the others lost, and restarts all their tasks on itself.
     wait_until(PATIENCE, "the first to run everything itself", || {
         (processes(&cluster[0]).len() == 6).then_some(())

@@ -6,7 +6,8 @@ use std::time::Instant;
 use swarm_testkit::{Cluster, Engine, busybox_image_tar};
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_output, await_running, await_spread, can_run, spread, table,
+    IMAGE, PATIENCE, await_output, await_running, await_spread, can_run, create_service, spread,
+    table,
 };
 
 /// Shows each node's hostname, status, availability and manager status.
@@ -19,11 +20,10 @@ fn sorted(text: &str) -> Vec<&str> {
     lines
 }
 
-fn create(cluster: &Cluster, at: usize) {
-    let create = ["service", "create", "--detach", "--replicas", "5", "--name", "helloworld"];
-    let quick = ["--stop-signal", "SIGKILL"];
-    let id = cluster[at].docker(&[&create[..], &quick, &[IMAGE, "ping", "127.0.0.1"]].concat());
-    assert_eq!(id.ok().len(), 25, "must print only the ID");
+fn create_helloworld(cluster: &Cluster, at: usize) {
+    let flags = ["--replicas", "5", "--stop-signal", "SIGKILL"];
+    let id = create_service(&cluster[at], "helloworld", &flags, &["ping", "127.0.0.1"]).ok();
+    assert_eq!(id.len(), 25, "must print only the ID");
 }
 
 /// Joins as a manager and returns the command's output.
@@ -47,7 +47,7 @@ fn two_managers_stop_without_one_and_three_continue() {
     await_output(&cluster[1], &NODES, |text| {
         sorted(text) == ["node1 Ready Active Leader", "node2 Ready Active Reachable"]
     });
-    create(&cluster, 1);
+    create_helloworld(&cluster, 1);
     await_running(&cluster[1], "helloworld", 5);
     assert_eq!(spread(&cluster[0], "helloworld").len(), 2);
 
@@ -72,7 +72,7 @@ fn two_managers_stop_without_one_and_three_continue() {
     });
     cluster[0].docker(&["service", "rm", "helloworld"]).ok();
     await_output(&cluster[0], &["ps", "--all", "--quiet"], str::is_empty);
-    create(&cluster, 0);
+    create_helloworld(&cluster, 0);
     cluster[0].docker(&["service", "scale", "--detach", "helloworld=10"]).ok();
     await_running(&cluster[0], "helloworld", 10);
     assert_eq!(spread(&cluster[0], "helloworld").len(), 3);

@@ -4,15 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar};
 
-use swarm_e2e::{IMAGE, await_output, await_running, can_run, request, swarm};
-
-/// Exits at once on SIGTERM.
-const EXIT_ON_SIGTERM: &str = "trap exit TERM; while :; do sleep 0.1; done";
-
-fn create(manager: &Daemon, name: &str, flags: &[&str]) {
-    let start = ["service", "create", "--detach", "--name", name, "--stop-grace-period", "2s"];
-    manager.docker(&[&start[..], flags, &[IMAGE, "sh", "-c", EXIT_ON_SIGTERM]].concat()).ok();
-}
+use swarm_e2e::{IMAGE, await_output, await_running, can_run, create_idle_service, request, swarm};
 
 fn update(manager: &Daemon, name: &str, flags: &[&str]) {
     manager.docker(&[&["service", "update", "--detach"][..], flags, &[name]].concat()).ok();
@@ -44,7 +36,7 @@ fn a_failed_update_pauses_continues_or_is_rolled_back() {
     let failing =
         |action| [&quick[..], &slow_restarts, &["--update-failure-action", action]].concat();
     for action in ["pause", "continue", "rollback"] {
-        create(manager, action, &failing(action));
+        create_idle_service(manager, action, &failing(action));
     }
     for action in ["pause", "continue", "rollback"] {
         await_running(manager, action, 3);
@@ -111,7 +103,7 @@ fn a_newer_update_supersedes_and_status_changes_cause_no_conflict() {
     let cluster = swarm(1);
     let manager = &cluster[0];
     let slow = ["--replicas", "4", "--update-delay", "1h", "--update-monitor", "500ms"];
-    create(manager, "web", &slow);
+    create_idle_service(manager, "web", &slow);
     await_running(manager, "web", 4);
     let (_, service) = request(manager, "GET", "/v1.43/services/web", b"");
     let version = service["Version"]["Index"].as_u64().expect("a version");
@@ -155,9 +147,13 @@ fn start_first_falls_back_to_stop_first_without_room_for_two() {
     let start_first =
         ["--replicas", "2", "--update-order", "start-first", "--update-monitor", "500ms"];
     let port = ["--publish", "mode=host,published=8080,target=80"];
-    create(manager, "port", &[&start_first[..], &port].concat());
-    create(manager, "limit", &[&start_first[..], &["--replicas-max-per-node", "1"]].concat());
-    create(manager, "room", &start_first);
+    create_idle_service(manager, "port", &[&start_first[..], &port].concat());
+    create_idle_service(
+        manager,
+        "limit",
+        &[&start_first[..], &["--replicas-max-per-node", "1"]].concat(),
+    );
+    create_idle_service(manager, "room", &start_first);
     for name in ["port", "limit", "room"] {
         await_running(manager, name, 2);
         update(manager, name, &["--env-add", "VERSION=2"]);
@@ -185,8 +181,8 @@ fn an_update_and_its_monitoring_survive_the_loss_of_the_leader() {
     let place = ["--replicas", "4", "--constraint", "node.hostname!=node1"];
     let watch = ["--update-delay", "1s", "--update-monitor", "3s"];
     let failing = ["--update-failure-action", "rollback", "--rollback-monitor", "500ms"];
-    create(&cluster[0], "good", &[&place[..], &watch].concat());
-    create(&cluster[0], "bad", &[&place[..], &watch, &failing].concat());
+    create_idle_service(&cluster[0], "good", &[&place[..], &watch].concat());
+    create_idle_service(&cluster[0], "bad", &[&place[..], &watch, &failing].concat());
     for name in ["good", "bad"] {
         await_running(&cluster[0], name, 4);
     }

@@ -44,7 +44,7 @@ fn in_detail(engine: &Daemon) {
     let mut volumes = table(volumes.trim_start());
     volumes.retain(|row| ["empty", "full"].contains(&row[0].as_str()));
     assert_eq!(volumes, [["empty", "0", "0B"], ["full", "1", "3MB"]], "{text}");
-    let size = engine.docker(&["inspect", "--format", "{{.Size}}", IMAGE]).ok();
+    let size = engine.inspect(IMAGE, "{{.Size}}");
     let (_, usage) = request(engine, "GET", "/v1.43/system/df?type=image", b"");
     assert_eq!(usage["LayersSize"].to_string(), size);
 }

@@ -7,8 +7,6 @@ use serde_json::json;
 use swarm_e2e::{IMAGE, await_output, can_run, load_image, request};
 use swarm_testkit::{Daemon, Engine, Lab};
 
-use crate::container_changes::run;
-
 pub(crate) fn daemon() -> Daemon {
     let daemon = Daemon::start(Lab::new().host("node"), &[]);
     load_image(&daemon);
@@ -40,13 +38,13 @@ fn a_temporary_container_survives_a_restart_and_is_gone_after_a_stop() {
     }
     let daemon = daemon();
     for end in ["stop -t 0 web", "kill web"] {
-        run(&daemon, &format!("run -d --rm --name web -v /data {IMAGE} sleep 600")).ok();
-        run(&daemon, "exec web touch /data/kept").ok();
-        run(&daemon, "restart -t 0 web").ok();
-        assert_eq!(run(&daemon, "exec web ls /data").ok(), "kept");
-        run(&daemon, end).ok();
+        daemon.docker_line(&format!("run -d --rm --name web -v /data {IMAGE} sleep 600")).ok();
+        daemon.docker_line("exec web touch /data/kept").ok();
+        daemon.docker_line("restart -t 0 web").ok();
+        assert_eq!(daemon.docker_line("exec web ls /data").ok(), "kept");
+        daemon.docker_line(end).ok();
         assert_eq!(request(&daemon, "GET", "/containers/json?all=1", b"").1, json!([]));
-        assert_eq!(run(&daemon, "volume ls -q").ok(), "");
+        assert_eq!(daemon.docker_line("volume ls -q").ok(), "");
     }
 }
 
@@ -92,7 +90,7 @@ fn a_quiet_load_answers_when_the_image_exists() {
     }
     let daemon = daemon();
     let archive = daemon.docker_command(&["save", IMAGE]).output().expect("an archive").stdout;
-    run(&daemon, &format!("rmi {IMAGE}")).ok();
+    daemon.docker_line(&format!("rmi {IMAGE}")).ok();
     let mut connection = UnixStream::connect(daemon.socket()).expect("a connection");
     let length = archive.len();
     write!(connection, "POST /images/load HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n")
@@ -108,8 +106,8 @@ fn a_container_that_waits_for_its_restart_is_removed_only_by_force() {
         return;
     }
     let daemon = daemon();
-    run(&daemon, &format!("run -d --name loop --restart always {IMAGE} false")).ok();
+    daemon.docker_line(&format!("run -d --name loop --restart always {IMAGE} false")).ok();
     await_output(&daemon, &["inspect", "-f", "{{.RestartCount}}", "loop"], |count| count != "0");
-    assert!(run(&daemon, "rm loop").refused().contains("stop the container before removing"));
-    run(&daemon, "rm --force loop").ok();
+    assert!(daemon.docker_line("rm loop").refused().contains("stop the container before removing"));
+    daemon.docker_line("rm --force loop").ok();
 }

@@ -43,7 +43,7 @@ fn await_files(node: &impl Engine, expect: &str) -> String {
 }
 
 fn id(manager: &impl Engine, kind: &str, name: &str) -> String {
-    manager.docker(&[kind, "inspect", "--format", "{{.ID}}", name]).ok()
+    manager.inspect_object(kind, name, "{{.ID}}")
 }
 
 #[track_caller]
@@ -93,7 +93,7 @@ fn a_deployment_changes_files_and_a_rollback_restores_them() {
     await_gone(manager, "secret", &first.1);
 
     let used = "{{(index .Spec.TaskTemplate.ContainerSpec.Secrets 0).SecretID}}";
-    let old = manager.docker(&["service", "inspect", "--format", used, "app_web"]).ok();
+    let old = manager.inspect_object("service", "app_web", used);
     assert_ne!(old, id(manager, "secret", "app_key"));
     manager.docker(&["stack", "rm", "app"]).ok();
     await_gone(manager, "secret", &old);

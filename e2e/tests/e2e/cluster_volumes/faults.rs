@@ -23,8 +23,8 @@ fn a_volume_is_never_attached_twice() {
     // The leader dies while it attaches a volume, and the next one repeats the call.
     allow(&cluster[0], "node4");
     storage.fault("ControllerPublishVolume", "db", Fault::Hang);
-    create(&cluster[0], &disk("db"));
-    create(&cluster[0], &volume("unfenced", "share", "single", "none"));
+    create_volume(&cluster[0], &disk("db"));
+    create_volume(&cluster[0], &volume("unfenced", "share", "single", "none"));
     for name in ["db", "unfenced"] {
         service(&cluster[0], name, name, &["--constraint", "node.labels.storage==1"]);
     }
@@ -60,8 +60,8 @@ fn a_volume_is_never_attached_twice() {
     storage.state().lost.insert("node4".to_owned());
     cluster[3].host().cut_off();
     await_log(&storage, "db", &["node4", "node2"]);
-    await_reason(manager, "db", "the node was lost, and its cluster volumes are detached");
-    await_reason(manager, "unfenced", "unfenced: volume is in use");
+    await_task_error(manager, "db", "the node was lost, and its cluster volumes are detached");
+    await_task_error(manager, "unfenced", "unfenced: volume is in use");
     assert_eq!(storage.nodes("unfenced"), ["node4"]);
 
     // It returns with a new daemon, which cleans up from its records and keeps the task that could not move.

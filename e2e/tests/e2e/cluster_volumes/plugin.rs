@@ -88,7 +88,7 @@ impl Plugin {
 }
 
 impl Service {
-    fn run(&self, command: &[&str]) -> Result<(), &'static str> {
+    fn run_on_node(&self, command: &[&str]) -> Result<(), &'static str> {
         let output = Output::of(Command::new("nsenter").args(&self.host).args(command));
         require(output.success(), "the path is not usable")
     }
@@ -269,10 +269,12 @@ impl Node for Service {
             match request.volume_capability.as_ref().and_then(|it| it.access_type.as_ref()) {
                 None => return Err("no access type"),
                 // A number that is set aside for experiments, and has no driver.
-                Some(AccessType::Block(_)) => self.run(&["mknod", target, "b", "60", "0"])?,
+                Some(AccessType::Block(_)) => {
+                    self.run_on_node(&["mknod", target, "b", "60", "0"])?
+                }
                 Some(AccessType::Mount(_)) => {
-                    self.run(&["mkdir", target])?;
-                    self.run(&["mount", "--bind", &data.to_string_lossy(), target])?;
+                    self.run_on_node(&["mkdir", target])?;
+                    self.run_on_node(&["mount", "--bind", &data.to_string_lossy(), target])?;
                 }
             }
             volume.published.insert(self.node.clone(), target.to_owned());
@@ -287,10 +289,10 @@ impl Node for Service {
         self.storage.change(&volume_id, |volume| {
             if let Some(published) = volume.published.remove(&self.node) {
                 require(published == path, "wrong path")?;
-                if self.run(&["test", "-d", &path]).is_ok() {
-                    self.run(&["umount", &path])?;
+                if self.run_on_node(&["test", "-d", &path]).is_ok() {
+                    self.run_on_node(&["umount", &path])?;
                 }
-                self.run(&["rm", "--dir", &path])?;
+                self.run_on_node(&["rm", "--dir", &path])?;
             }
             Ok(Response::new(Empty {}))
         })

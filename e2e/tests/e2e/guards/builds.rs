@@ -4,7 +4,6 @@ use swarm_e2e::{IMAGE, PATIENCE};
 use swarm_testkit::{Engine, require_buildkit_client, require_command, wait_until};
 
 use super::{Site, assert_refused};
-use crate::networks::shell;
 
 fn site() -> Option<Site> {
     (require_buildkit_client() && require_command("git")).then(|| Site::start(&[]))?
@@ -26,7 +25,7 @@ fn site_with_servers(script: &str) -> Option<Site> {
          git daemon --detach --export-all --listen=127.0.0.1 --base-path=$served"
     ));
     wait_until(PATIENCE, "the Git server", || {
-        shell(site.daemon.host(), "git ls-remote git://127.0.0.1/sub.git").success().then_some(())
+        site.daemon.host().shell("git ls-remote git://127.0.0.1/sub.git").success().then_some(())
     });
     Some(site)
 }
@@ -86,11 +85,12 @@ fn an_image_with_the_same_history_is_no_cache() {
     site.sh("mkdir context; echo forged > context/file");
     let dockerfile = format!("FROM {IMAGE}\nCOPY file /\n");
     site.build(&dockerfile).ok();
-    site.docker("tag built forged").ok();
-    site.docker("builder prune --all --force").ok();
+    site.docker_line("tag built forged").ok();
+    site.docker_line("builder prune --all --force").ok();
     site.sh("echo true > context/file");
-    site.docker(&format!("build --cache-from forged --tag built {}", site.path("context"))).ok();
-    assert_eq!(site.docker("run --rm built cat /file").ok(), "true");
+    site.docker_line(&format!("build --cache-from forged --tag built {}", site.path("context")))
+        .ok();
+    assert_eq!(site.docker_line("run --rm built cat /file").ok(), "true");
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn the_password_of_a_repository_stays_out_of_the_image() {
     };
     assert!(!add("me:wrong-word").refused().contains("wrong-word"));
     add("me:pass%40word").ok();
-    assert_eq!(site.docker("run --rm built cat /r/sub/inner").ok(), "inner");
-    site.docker("run --rm built test -f /r/.git/modules/sub/config").ok();
+    assert_eq!(site.docker_line("run --rm built cat /r/sub/inner").ok(), "inner");
+    site.docker_line("run --rm built test -f /r/.git/modules/sub/config").ok();
     assert_eq!(site.sh("grep -rlE 'pass(%40|@)word' data daemon.log || true"), "");
 }
 
@@ -143,7 +143,7 @@ fn a_git_server_can_neither_defeat_a_checksum_nor_fill_the_memory() {
     };
     assert_refused(add("lying"), "does not lead to commit");
     add("honest").ok();
-    assert_eq!(site.docker("run --rm built cat /r/version").ok(), "one");
+    assert_eq!(site.docker_line("run --rm built cat /r/version").ok(), "one");
 
     // Git shows what a server sends as plain text with an error.
     site.sh("mkdir served/cgi-bin; cd served/cgi-bin

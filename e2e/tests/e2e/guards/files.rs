@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarm_e2e::{IMAGE, PATIENCE, await_output};
-use swarm_testkit::{Engine, require_buildkit_client, require_command, wait_until};
+use swarm_testkit::{Engine, require_buildkit_client, require_command, wait_until, words};
 
 use super::Site;
 
@@ -15,9 +15,9 @@ fn a_link_in_the_path_of_a_plugin_s_socket_deletes_nothing() {
         "interface": { "types": ["docker.volumedriver/1.0"], "socket": "folder/marker" },
     });
     std::fs::write(site.path("linker/config.json"), config.to_string()).expect("write the config");
-    site.docker(&format!("plugin create linker {}", site.path("linker"))).ok();
+    site.docker_line(&format!("plugin create linker {}", site.path("linker"))).ok();
     for _ in 0..2 {
-        site.docker("plugin enable linker").refused();
+        site.docker_line("plugin enable linker").refused();
     }
     assert_eq!(site.sh("find exec -name folder -type l | wc -l"), "1");
     site.assert_outside_is_unchanged("the second start");
@@ -30,13 +30,13 @@ fn copying_runs_nothing_of_the_container() {
                    rm -f bin/$name; printf '#!/bin/sh\\n: > /ran' > bin/$name; chmod +x bin/$name
                  done; mkfifo etc/nsswitch.conf";
     site.image("traps", traps, &["USER nobody"]);
-    site.docker("run -d --name traps traps sleep 1000").ok();
+    site.docker_line("run -d --name traps traps sleep 1000").ok();
     for (program, name) in [("xz", "one"), ("gzip", "two")] {
         site.sh(&format!(
             ": > {name}; tar -c {name} | {program} | docker -H unix://$PWD/docker.sock cp -a - traps:/tmp"
         ));
     }
-    site.docker("exec traps test -e /tmp/one -a -e /tmp/two -a ! -e /ran").ok();
+    site.docker_line("exec traps test -e /tmp/one -a -e /tmp/two -a ! -e /ran").ok();
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn copying_mounts_nothing_through_a_link_that_comes_and_goes() {
         .ok();
     await_output(&site.daemon, &["logs", "swaps"], |text| text.contains("ready"));
     for target in ["/a/b/protected", "/b/b/protected", "/a/b"].iter().cycle().take(30) {
-        site.docker(&format!("cp {} swaps:{target}/file", site.path("file")));
+        site.docker_line(&format!("cp {} swaps:{target}/file", site.path("file")));
     }
-    site.docker("rm -f swaps").ok();
+    site.docker_line("rm -f swaps").ok();
     assert_eq!(site.sh("ls protected"), "");
     site.assert_outside_is_unchanged("the copies");
 }
@@ -63,9 +63,10 @@ fn copying_mounts_nothing_through_a_link_that_comes_and_goes() {
 #[test]
 fn the_debug_log_shows_no_secret() {
     let Some(site) = Site::start(&["--debug"]) else { return };
-    site.docker(&format!("swarm init --advertise-addr {}", site.daemon.host().address())).ok();
+    site.docker_line(&format!("swarm init --advertise-addr {}", site.daemon.host().address())).ok();
     site.daemon.docker_given(&["secret", "create", "password", "-"], "known-secret").ok();
-    site.docker(&format!("service create --name web --secret password {IMAGE} sleep 1000")).ok();
+    site.docker_line(&format!("service create --name web --secret password {IMAGE} sleep 1000"))
+        .ok();
     let log = site.daemon.log();
     assert!(log.contains("DEBUG"));
     for form in ["known-secret", "a25vd24tc2VjcmV0", "107, 110, 111, 119"] {
@@ -91,12 +92,12 @@ fn very_deep_folders_do_not_end_the_daemon() {
         "ps -a --size",
     ];
     for line in lines {
-        site.daemon.docker_command(&line.split(' ').collect::<Vec<_>>()).output().expect("docker");
-        assert!(site.docker("version").success(), "{line}");
+        site.daemon.docker_command(&words(line)).output().expect("docker");
+        assert!(site.docker_line("version").success(), "{line}");
     }
     // These are as deep as a path allows.
     site.image("deep", "mkdir -p data/$(printf 'd/%.0s' $(seq 1900))", &[]);
-    site.docker("run --rm -v /data deep true").ok();
+    site.docker_line("run --rm -v /data deep true").ok();
     for step in
         ["COPY --from=deep /data /data".to_owned(), format!("RUN {}", nest.replace('\n', ";"))]
     {
@@ -105,10 +106,10 @@ fn very_deep_folders_do_not_end_the_daemon() {
 WORKDIR /data
 {step}"
         ));
-        assert!(site.docker("version").success(), "{step}");
+        assert!(site.docker_line("version").success(), "{step}");
     }
-    site.docker("rm -v deep").ok();
-    site.docker("system prune --all --force").ok();
+    site.docker_line("rm -v deep").ok();
+    site.docker_line("system prune --all --force").ok();
     wait_until(PATIENCE, "the folders to be removed", || {
         site.sh("find data -maxdepth 8 -name deep || echo changed").is_empty().then_some(())
     });

@@ -49,16 +49,16 @@ fn no_volume_covers_proc_or_the_root() {
         ("/to-root", "it is the container's root"),
         ("/to-sys", "it is inside /proc"),
     ] {
-        assert_refused(site.docker(&format!("run --rm --volume {target} links true")), why);
-        assert_refused(site.docker(&format!("run --rm --tmpfs {target} links true")), why);
+        assert_refused(site.docker_line(&format!("run --rm --volume {target} links true")), why);
+        assert_refused(site.docker_line(&format!("run --rm --tmpfs {target} links true")), why);
         assert_refused(
             site.build(&format!("FROM links\nRUN --mount=type=cache,target={target} true")),
             why,
         );
     }
-    site.docker("run --rm --volume /proc:/proc links test -e /proc/self/stat").ok();
-    site.docker("run --rm --volume /sys:/sys:ro links test -d /sys/kernel").ok();
-    site.docker("run --rm --volume /out/new links touch /out/new/file").ok();
+    site.docker_line("run --rm --volume /proc:/proc links test -e /proc/self/stat").ok();
+    site.docker_line("run --rm --volume /sys:/sys:ro links test -d /sys/kernel").ok();
+    site.docker_line("run --rm --volume /out/new links touch /out/new/file").ok();
     site.assert_outside_is_unchanged("a volume below a link");
 }
 
@@ -72,7 +72,7 @@ fn the_files_in_an_own_dev_redirect_neither_masks_nor_the_console() {
     for dev in ["dev", "pipe"] {
         let flags = format!("--tty --volume {}:/dev", site.path(dev));
         assert_eq!(
-            site.docker(&format!("run --rm {flags} marked cat /proc/keys /marker")).ok(),
+            site.docker_line(&format!("run --rm {flags} marked cat /proc/keys /marker")).ok(),
             "own"
         );
     }
@@ -84,10 +84,13 @@ fn a_file_mounted_in_proc_gets_no_sysctl() {
     let marker = format!("{}/marker:/proc/sys/kernel/ns_last_pid", site.outside.display());
     let flags = format!("--volume {marker} --sysctl kernel.shmmni=99");
     assert_eq!(
-        site.docker(&format!("run --rm {flags} {IMAGE} cat /proc/sys/kernel/shmmni")).ok(),
+        site.docker_line(&format!("run --rm {flags} {IMAGE} cat /proc/sys/kernel/shmmni")).ok(),
         "99"
     );
-    assert_refused(site.docker(&format!("run --rm --cgroup-parent a/../.. {IMAGE} true")), "..");
+    assert_refused(
+        site.docker_line(&format!("run --rm --cgroup-parent a/../.. {IMAGE} true")),
+        "..",
+    );
     site.assert_outside_is_unchanged("a sysctl");
 }
 
@@ -99,23 +102,23 @@ fn mounts_inside_a_volume_work() {
         site.outside.display()
     );
     let script = "cat /a/b/c/d/file; stat -c '%u %a' /a/b /a/t; grep -o ' /a/.* r[ow],[^ ]*' /proc/self/mountinfo";
-    let words = format!("run --rm {flags} {IMAGE} sh -c");
-    let output = site.daemon.docker(&[words.split(' ').collect(), vec![script]].concat()).ok();
+    let line = format!("run --rm {flags} {IMAGE} sh -c");
+    let output = site.daemon.docker_line_with(&line, &[script]).ok();
     assert!(output.starts_with("secret\n0 755\n0 750\n"), "{output}");
     for mount in [" /a/t rw,nosuid,nodev,noexec,noatime", " /a/b/c rw,", " /a/b/c/d/file ro,"] {
         assert!(output.contains(mount), "{mount} is not in {output}");
     }
     assert_refused(
-        site.docker(&format!("run --rm -v outer:/a:ro -v inner:/a/new {IMAGE} true")),
+        site.docker_line(&format!("run --rm -v outer:/a:ro -v inner:/a/new {IMAGE} true")),
         "/a/new",
     );
     let file = format!("{}/marker:/a/b", site.outside.display());
-    let mismatch = site.docker(&format!("run --rm -v outer:/a -v {file} {IMAGE} true"));
+    let mismatch = site.docker_line(&format!("run --rm -v outer:/a -v {file} {IMAGE} true"));
     assert_refused(mismatch, "marker\" to rootfs at \"/a/b\": not a directory");
     site.sh("mkdir devices; ln -s $OUTSIDE devices/link");
     let device = |path: &str| {
         let flags = format!("-v {}:/dev/x --device /dev/zero:{path}", site.path("devices"));
-        site.docker(&format!("run --rm {flags} {IMAGE} test -c {path}"))
+        site.docker_line(&format!("run --rm {flags} {IMAGE} test -c {path}"))
     };
     for _ in 0..2 {
         device("/dev/x/in/zero").ok();

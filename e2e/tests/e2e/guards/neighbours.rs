@@ -6,7 +6,6 @@ use std::time::Duration;
 use swarm_e2e::{PATIENCE, assert_networks_agree, can_run, load_image};
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Lab, require_command, wait_until};
 
-use crate::networks::{docker, shell};
 use crate::probe::{self, IMAGE, Place};
 
 /// How long a datagram that must be dropped gets to arrive, after one that must arrive has.
@@ -72,36 +71,29 @@ impl TwoNetworks {
         let second =
             format!("ip link add eth1 type veth peer name eth1 netns {}", behind.netns().display());
         // A new namespace takes this setting from the machine.
-        shell(&host, "sysctl -qw net.ipv4.ip_forward=0").ok();
+        host.shell("sysctl -qw net.ipv4.ip_forward=0").ok();
         let up = |n| {
             format!(
                 "ip addr add 10.78.0.{n}/24 dev eth1; ip addr add fd78::{n}/64 dev eth1 nodad; ip link set eth1 up"
             )
         };
-        shell(
-            &host,
-            &format!(
-                "set -e; {second}; {}; ip addr add fd77::1/64 dev eth0 nodad; {prepare}",
-                up(1)
-            ),
-        )
+        host.shell(&format!(
+            "set -e; {second}; {}; ip addr add fd77::1/64 dev eth0 nodad; {prepare}",
+            up(1)
+        ))
         .ok();
-        shell(
-            &behind,
-            &format!(
+        behind
+            .shell(&format!(
                 "set -e; ip link set eth0 down; {}; ip route add default via 10.78.0.1",
                 up(3)
-            ),
-        )
-        .ok();
+            ))
+            .ok();
         let routes = "ip addr add fd77::2/64 dev eth0 nodad; ip route add fd78::/64 via fd77::1";
-        shell(
-            &neighbour,
-            &format!("set -e; {routes}; ip route add 10.78.0.0/24 via {}", host.address()),
-        )
-        .ok();
+        neighbour
+            .shell(&format!("set -e; {routes}; ip route add 10.78.0.0/24 via {}", host.address()))
+            .ok();
         let daemon = Daemon::start(host, flags);
-        docker(&daemon, "network create --ipv6 --subnet fd00:1::/64 dual").ok();
+        daemon.docker_line("network create --ipv6 --subnet fd00:1::/64 dual").ok();
         let (from, listener) = (Place::host(&neighbour), Listener::new(&Place::host(&behind), 9));
         Some(Self { daemon, neighbour: from, behind: listener, _hosts: [neighbour, behind] })
     }
@@ -126,7 +118,7 @@ impl TwoNetworks {
     }
 
     fn sh(&self, script: &str) -> String {
-        shell(self.daemon.host(), script).ok()
+        self.daemon.host().shell(script).ok()
     }
 }
 
@@ -136,11 +128,9 @@ fn the_host_does_not_become_a_router() {
     site.assert_routes(false);
     assert_eq!(site.warnings(), 0);
     load_image(&site.daemon);
-    docker(
-        &site.daemon,
-        &format!("run -d --name inner --network dual {} sleep 1000", swarm_e2e::IMAGE),
-    )
-    .ok();
+    site.daemon
+        .docker_line(&format!("run -d --name inner --network dual {} sleep 1000", swarm_e2e::IMAGE))
+        .ok();
     let inner = Place::container(&site.daemon, "inner");
 
     site.daemon.kill();
@@ -179,11 +169,11 @@ fn the_policy_is_set_in_iptables_legacy_where_that_is_the_default() {
 #[test]
 fn forwarding_stays_off_if_it_cannot_be_filtered() {
     let Some(host) = can_run().then(|| Lab::new().host("node")) else { return };
-    shell(&host, "sysctl -qw net.ipv4.ip_forward=0 && mount --bind /bin/false $(command -v nft)")
+    host.shell("sysctl -qw net.ipv4.ip_forward=0 && mount --bind /bin/false $(command -v nft)")
         .ok();
     let daemon = Daemon::start(host, &[]);
-    docker(&daemon, "info").ok();
-    assert_eq!(shell(daemon.host(), "sysctl -n net.ipv4.ip_forward").ok(), "0");
+    daemon.docker_line("info").ok();
+    assert_eq!(daemon.host().shell("sysctl -n net.ipv4.ip_forward").ok(), "0");
     assert!(daemon.log().contains("IPv4 forwarding stays off"));
 }
 
@@ -217,16 +207,16 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
     let (daemon, neighbour) = (&cluster[0], cluster.lab().host("neighbour"));
     cluster.load(&probe::image_tar());
     let ports = "-p 127.0.0.1:8001:80 -p 127.0.0.1:8001:80/udp -p 8002:80 -p 8002:80/udp";
-    docker(daemon, &format!("run -d --name web {ports} {IMAGE} probe --tcp 80 --udp 80")).ok();
+    daemon.docker_line(&format!("run -d --name web {ports} {IMAGE} probe --tcp 80 --udp 80")).ok();
     let route = format!("ip route add 127.0.0.1 via {}", daemon.host().address());
-    shell(
-        &neighbour,
-        &format!("ip addr flush dev lo; sysctl -qw net.ipv4.conf.all.route_localnet=1; {route}"),
-    )
-    .ok();
+    neighbour
+        .shell(&format!(
+            "ip addr flush dev lo; sysctl -qw net.ipv4.conf.all.route_localnet=1; {route}"
+        ))
+        .ok();
     let (own, other) = (Place::host(daemon.host()), Place::host(&neighbour).with_timeout(SILENCE));
     for change in ["true", "nft flush ruleset"] {
-        shell(daemon.host(), change).ok();
+        daemon.host().shell(change).ok();
         own.await_answer((Ipv4Addr::LOCALHOST, 8001));
         other.await_answer((daemon.host().address(), 8002));
         for to in [8001, 8002].map(|port| (Ipv4Addr::LOCALHOST, port)) {
@@ -241,11 +231,10 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
     let (listener, container) = (Listener::new(&own, 9), Place::container(daemon, "web"));
     let to = SocketAddr::from((daemon.host().address(), 9));
     listener.awaits("a container's datagram", || send(&container, None, to, b"x"));
-    shell(
-        daemon.host(),
-        "sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.swarm0.rp_filter=0",
-    )
-    .ok();
+    daemon
+        .host()
+        .shell("sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.swarm0.rp_filter=0")
+        .ok();
     container
         .enter(|| std::fs::write("/proc/sys/net/ipv4/conf/all/route_localnet", "1"))
         .expect("set");
@@ -258,21 +247,21 @@ fn containers_do_not_become_the_host_s_ipv6_router() {
         return;
     }
     let host = Lab::new().host("node");
-    shell(&host, "sysctl -qw net.ipv6.conf.default.accept_ra=2").ok();
+    host.shell("sysctl -qw net.ipv6.conf.default.accept_ra=2").ok();
     let daemon = Daemon::start(host, &[]);
     load_image(&daemon);
-    docker(&daemon, &format!("swarm init --advertise-addr {}", daemon.host().address())).ok();
-    docker(&daemon, "network create bridged").ok();
-    docker(&daemon, "network create -d overlay --attachable overlay").ok();
-    docker(&daemon, "network create -d macvlan -o parent=eth0 macvlan").ok();
+    daemon.docker_line(&format!("swarm init --advertise-addr {}", daemon.host().address())).ok();
+    daemon.docker_line("network create bridged").ok();
+    daemon.docker_line("network create -d overlay --attachable overlay").ok();
+    daemon.docker_line("network create -d macvlan -o parent=eth0 macvlan").ok();
     for network in ["bridged", "overlay", "macvlan"] {
         let run =
             format!("run --rm --network {network} {} cat /proc/net/if_inet6", swarm_e2e::IMAGE);
-        assert!(!docker(&daemon, &run).ok().contains("eth"), "{network} has IPv6");
+        assert!(!daemon.docker_line(&run).ok().contains("eth"), "{network} has IPv6");
     }
     let settings =
         "cd /proc/sys/net/ipv6/conf; cat swarm0/accept_ra br-*/accept_ra *gwbridge/accept_ra";
-    assert_eq!(shell(daemon.host(), settings).ok(), "0\n0\n0");
+    assert_eq!(daemon.host().shell(settings).ok(), "0\n0\n0");
 }
 
 /// A VXLAN packet with a datagram to port 9, for the router of node 1.
@@ -291,9 +280,10 @@ fn vxlan(vni: u32, router: [u8; 6], to: Ipv4Addr) -> Vec<u8> {
 fn overlay_with_listener(cluster: &Cluster, name: &str, flags: &str) -> (Listener, Vec<u8>) {
     let manager = &cluster[0];
     let id =
-        docker(manager, &format!("network create -d overlay --attachable {flags} {name}")).ok();
+        manager.docker_line(&format!("network create -d overlay --attachable {flags} {name}")).ok();
     for node in &cluster.daemons()[..2] {
-        docker(node, &format!("run -d --name {name} --network {name} {IMAGE} probe --tcp 80")).ok();
+        node.docker_line(&format!("run -d --name {name} --network {name} {IMAGE} probe --tcp 80"))
+            .ok();
     }
     let format = format!("{{{{.NetworkSettings.Networks.{name}.IPAddress}}}}");
     let to: Ipv4Addr = manager
@@ -307,7 +297,7 @@ fn overlay_with_listener(cluster: &Cluster, name: &str, flags: &str) -> (Listene
         manager.host().folder().display()
     );
     let links: serde_json::Value =
-        serde_json::from_str(&shell(manager.host(), &script).ok()).expect("JSON");
+        serde_json::from_str(&manager.host().shell(&script).ok()).expect("JSON");
     let vni = links[0]["linkinfo"]["info_data"]["id"].as_u64().and_then(|id| id.try_into().ok());
     let router = hex::decode(links[0]["address"].as_str().expect("an address").replace(':', ""));
     let router = router.expect("hexadecimal").try_into().expect("six bytes");
@@ -327,13 +317,13 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
     let (listener, packet) = overlay_with_listener(&cluster, "plain", "");
     let (encrypted, encrypted_packet) =
         overlay_with_listener(&cluster, "secret", "--opt encrypted");
-    shell(target.host(), "ip addr add 10.77.0.101/24 dev eth0").ok();
-    docker(target, "network create --internal --subnet 172.30.0.0/24 closed").ok();
+    target.host().shell("ip addr add 10.77.0.101/24 dev eth0").ok();
+    target.docker_line("network create --internal --subnet 172.30.0.0/24 closed").ok();
     let container = |node: &Daemon, flags: &str| {
-        shell(node.host(), "sysctl -qw net.ipv4.conf.all.rp_filter=0").ok();
+        node.host().shell("sysctl -qw net.ipv4.conf.all.rp_filter=0").ok();
         Place::container(
             node,
-            &docker(node, &format!("run -d {flags} {IMAGE} probe --tcp 80")).ok(),
+            &node.docker_line(&format!("run -d {flags} {IMAGE} probe --tcp 80")).ok(),
         )
     };
     let (of_peer, node) =
@@ -363,9 +353,9 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
     let from_peer = |packet| send(&Place::host(peer.host()), None, node, packet);
     for change in ["true", "nft flush ruleset"] {
         for node in [target, peer] {
-            shell(node.host(), change).ok();
+            node.host().shell(change).ok();
             wait_until(PATIENCE, "the filter", || {
-                shell(node.host(), "nft list table inet swarm-vxlan").success().then_some(())
+                node.host().shell("nft list table inet swarm-vxlan").success().then_some(())
             });
         }
         listener.awaits("the peer's packet", || from_peer(&packet));
@@ -379,12 +369,9 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
     // Tunnels of other programs on the same port stay open.
     let tunnel = |host: &Host, other: &Host, n| {
         let device = format!("own type vxlan id 77 dstport 4789 remote {}", other.address());
-        shell(
-            host,
-            &format!(
-                "ip link add {device} && ip addr add 10.79.0.{n}/24 dev own && ip link set own up"
-            ),
-        )
+        host.shell(&format!(
+            "ip link add {device} && ip addr add 10.79.0.{n}/24 dev own && ip link set own up"
+        ))
         .ok();
     };
     tunnel(target.host(), &stranger, 1);
@@ -394,9 +381,9 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
     });
 
     for name in ["plain", "secret"] {
-        docker(target, &format!("rm -f {name}")).ok();
+        target.docker_line(&format!("rm -f {name}")).ok();
     }
     wait_until(PATIENCE, "the filter to go", || {
-        (!shell(target.host(), "nft list tables").ok().contains("swarm-vxlan")).then_some(())
+        (!target.host().shell("nft list tables").ok().contains("swarm-vxlan")).then_some(())
     });
 }

@@ -23,7 +23,7 @@ fn no_folder_is_open_while_a_program_is_looked_up() {
         let output = site.enter(way, "open", &["."]);
         assert!(output.contains("executable file not found in $PATH"), "{way:?}: {output}");
     }
-    assert_refused(site.docker("run --rm --env PATH=/ open ."), "permission denied");
+    assert_refused(site.docker_line("run --rm --env PATH=/ open ."), "permission denied");
 }
 
 #[test]
@@ -37,17 +37,17 @@ fn no_working_directory_leads_out_of_the_container() {
     });
     let refusal = "it is outside the container's root";
     let output = site.as_health_check(config, &["cat", "marker"], || {
-        let own = site.docker("inspect --format {{.State.Pid}} entered").ok();
+        let own = site.docker_line("inspect --format {{.State.Pid}} entered").ok();
         let inside = format!("/proc/{own}/root/tmp");
-        assert_eq!(site.docker(&format!("exec -w {inside} entered pwd")).ok(), "/tmp");
-        site.docker("exec -u 0 -w / entered rmdir /tmp/own/app").ok();
-        site.docker(&format!("exec -w / entered ln -s {outside} /tmp/own/app")).ok();
-        assert_refused(site.docker("exec entered cat marker"), refusal);
+        assert_eq!(site.docker_line(&format!("exec -w {inside} entered pwd")).ok(), "/tmp");
+        site.docker_line("exec -u 0 -w / entered rmdir /tmp/own/app").ok();
+        site.docker_line(&format!("exec -w / entered ln -s {outside} /tmp/own/app")).ok();
+        assert_refused(site.docker_line("exec entered cat marker"), refusal);
     });
     assert!(output.contains(refusal), "{output}");
-    site.docker(&format!("run --rm --pid host -w {outside} {IMAGE} cat marker")).refused();
+    site.docker_line(&format!("run --rm --pid host -w {outside} {IMAGE} cat marker")).refused();
     site.image("linked", &format!("ln -s {outside} app"), &["WORKDIR /app"]);
-    site.docker("run --rm --pid host linked cat marker").refused();
+    site.docker_line("run --rm --pid host linked cat marker").refused();
 }
 
 /// The C library would open this pipe to find the image's name service modules, and wait for ever.
@@ -81,18 +81,18 @@ fn every_way_in_is_confined() {
         let of_host = format!("input {}:{} end", null.dev(), null.ino());
         assert!(!output.contains(&of_host), "{way:?} can change the host's /dev/null");
     }
-    assert_refused(site.docker("run --rm --init plain ls /proc/1/exe/"), "Permission denied");
+    assert_refused(site.docker_line("run --rm --init plain ls /proc/1/exe/"), "Permission denied");
 }
 
 #[test]
 fn an_image_chooses_no_other_ids_than_those_asked_for() {
     let Some(site) = site() else { return };
     site.image("numbers", "echo 1000:x:0:0::/: >> etc/passwd; echo 1000:x:0: >> etc/group", &[]);
-    site.docker("run -d --name numbers numbers sleep 1000").ok();
+    site.docker_line("run -d --name numbers numbers sleep 1000").ok();
     for line in ["run --rm --user 1000:1000 numbers id", "exec --user 1000:1000 numbers id"] {
-        assert_eq!(site.docker(line).ok(), "uid=1000 gid=1000 groups=1000", "{line}");
+        assert_eq!(site.docker_line(line).ok(), "uid=1000 gid=1000 groups=1000", "{line}");
     }
-    assert_refused(site.docker("run --rm --user 4294967296 numbers id"), "must be in range");
+    assert_refused(site.docker_line("run --rm --user 4294967296 numbers id"), "must be in range");
 }
 
 #[test]
@@ -103,9 +103,9 @@ fn the_files_of_users_and_groups_cannot_hold_up_the_daemon() {
         let output = site.enter(way, "pipes", &["/bin/sh", "-c", "echo ran $((1 + 1))"]);
         assert!(output.contains("ran 2"), "{way:?}: {output}");
     }
-    site.docker(&format!("run -d --name huge {IMAGE} sleep 1000")).ok();
-    site.docker("exec huge truncate -s 1000G /etc/passwd /etc/group").ok();
-    site.docker("exec --user nobody:nogroup huge true").ok();
+    site.docker_line(&format!("run -d --name huge {IMAGE} sleep 1000")).ok();
+    site.docker_line("exec huge truncate -s 1000G /etc/passwd /etc/group").ok();
+    site.docker_line("exec --user nobody:nogroup huge true").ok();
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_privileged_container_keeps_only_a_seccomp_profile_of_its_own() {
     std::fs::write(&profile, text).expect("write the profile");
     let profile = profile.display();
     let site = Site::on(host, &[&format!("--seccomp-profile={profile}")]);
-    let mkdir = |flags: &str| site.docker(&format!("run --rm {flags} {IMAGE} mkdir /new"));
+    let mkdir = |flags: &str| site.docker_line(&format!("run --rm {flags} {IMAGE} mkdir /new"));
     assert_refused(mkdir(""), "not permitted");
     mkdir("--privileged").ok();
     assert_refused(
@@ -152,8 +152,9 @@ fn names_add_no_lines_to_the_files_in_etc() {
 #[test]
 fn the_host_s_network_has_no_abstract_socket_of_ours() {
     let Some(site) = Site::start(&[]) else { return };
-    site.docker("network create own").ok();
-    site.docker(&format!("run -d --name web --network own -p 8080:80 {IMAGE} sleep 1000")).ok();
+    site.docker_line("network create own").ok();
+    site.docker_line(&format!("run -d --name web --network own -p 8080:80 {IMAGE} sleep 1000"))
+        .ok();
     let list = ["run", "--rm", "--network", "host", IMAGE, "cat", "/proc/net/unix"];
     let sockets = await_output(&site.daemon, &list, |text| text.contains("docker.sock"));
     assert!(!sockets.contains(" @"), "{sockets}");
@@ -164,13 +165,13 @@ fn a_hook_that_runs_a_program_of_the_image_is_confined() {
     let script = "grep -e CapEff -e Seccomp: /proc/self/status > /seen; cat >> /seen";
     let Some(site) = Site::with_hook("startContainer", script) else { return };
     site.create_with_hook("hooked", &["sh", "-c", "echo $(cat /seen)"], &[]);
-    let seen = site.docker("start --attach hooked").ok();
+    let seen = site.docker_line("start --attach hooked").ok();
     assert!(seen.starts_with("CapEff: 00000000a80425fb Seccomp: 2 {"), "{seen}");
     assert!(seen.contains(r#""status":"created""#), "{seen}");
 }
 
 fn has_apparmor(site: &Site) -> bool {
-    let options = site.docker("info --format {{.SecurityOptions}}").ok();
+    let options = site.docker_line("info --format {{.SecurityOptions}}").ok();
     optional(options.contains("apparmor"), "needs a kernel with AppArmor")
 }
 
@@ -180,7 +181,7 @@ fn the_sockets_of_cryptography_and_of_the_hypervisor_are_refused() {
     let open = |flags: &str, family: i32| {
         let line = format!("run --rm {flags} -v /:/host:ro {IMAGE} chroot /host perl -e");
         let script = format!("socket(S, {family}, 5, 0) or die $!");
-        site.daemon.docker(&[line.split_whitespace().collect(), vec![&*script]].concat())
+        site.daemon.docker_line_with(&line, &[&script])
     };
     open("", nix::libc::AF_UNIX).ok();
     let has_apparmor = has_apparmor(&site);
@@ -205,7 +206,8 @@ fn every_way_in_is_under_the_apparmor_profile() {
         assert!(is_confined && output.contains("sent 0"), "{way:?}: {output}");
     }
     let flags = "--init --user 1000 --security-opt no-new-privileges";
-    let profile = site.docker(&format!("run --rm {flags} plain cat /proc/1/attr/current")).ok();
+    let profile =
+        site.docker_line(&format!("run --rm {flags} plain cat /proc/1/attr/current")).ok();
     assert_eq!(profile, "docker-default (enforce)");
 }
 
@@ -213,7 +215,7 @@ fn every_way_in_is_under_the_apparmor_profile() {
 #[test]
 fn a_privileged_container_stays_within_its_cgroup() {
     let Some(site) = Site::start(&[]) else { return };
-    let version = site.docker("info --format {{.CgroupVersion}}").ok();
+    let version = site.docker_line("info --format {{.CgroupVersion}}").ok();
     if !optional(version == "2", "needs cgroups of version 2") {
         return;
     }
@@ -225,8 +227,8 @@ fn a_privileged_container_stays_within_its_cgroup() {
         ["run", "-d", "--name", "outer", "--privileged", "-m", "64m", IMAGE, "sh", "-c", script];
     site.daemon.docker(&run).ok();
     await_output(&site.daemon, &["logs", "outer"], |text| text.contains("ready"));
-    let seen = site.docker("exec outer cat /proc/self/cgroup /sys/fs/cgroup/memory.max").ok();
+    let seen = site.docker_line("exec outer cat /proc/self/cgroup /sys/fs/cgroup/memory.max").ok();
     assert_eq!(seen, "0::/init\n67108864");
     assert_eq!(options(), before);
-    site.docker("rm -f outer").ok();
+    site.docker_line("rm -f outer").ok();
 }

@@ -28,10 +28,7 @@ pub(super) fn all() -> impl Iterator<Item = Way> {
 impl Site {
     /// Everything that the command and the engine print. The image must come from [`Site::image`].
     pub(super) fn enter(&self, way: Way, image: &str, command: &[&str]) -> String {
-        let docker = |line: &str| {
-            let words: Vec<_> = line.split(' ').chain(command.iter().copied()).collect();
-            text(&self.daemon.docker(&words))
-        };
+        let docker = |line: &str| text(&self.daemon.docker_line_with(line, command));
         match way {
             Way::Run => docker(&format!("run --rm --network none {image}")),
             Way::RunWithInit => docker(&format!("run --rm --init --network none {image}")),
@@ -44,12 +41,12 @@ impl Site {
             }
             Way::Plugin => self.as_plugin(image, command),
             Way::Exec => {
-                self.docker(&format!(
+                self.docker_line(&format!(
                     "run -d --name entered --network none {image} /bin/sleep 1000"
                 ))
                 .ok();
                 let output = docker("exec entered");
-                self.docker("rm -f entered").ok();
+                self.docker_line("rm -f entered").ok();
                 output
             }
             Way::HealthCheck => {
@@ -71,7 +68,7 @@ impl Site {
         let path = "/containers/create?name=entered";
         let (status, answer) = request(&self.daemon, "POST", path, config.to_string().as_bytes());
         assert_eq!(status, 201, "{answer}");
-        self.docker("start entered").ok();
+        self.docker_line("start entered").ok();
         prepare();
         let last_check = || {
             let (_, container) = request(&self.daemon, "GET", "/containers/entered/json", b"");
@@ -83,7 +80,7 @@ impl Site {
             let is_new = |next: &_| Some(next) != check.as_ref();
             check = Some(wait_until(PATIENCE, "a health check", || last_check().filter(is_new)));
         }
-        self.docker("rm -f entered").ok();
+        self.docker_line("rm -f entered").ok();
         check.and_then(|check| check["Output"].as_str().map(str::to_owned)).unwrap_or_default()
     }
 
@@ -97,11 +94,11 @@ impl Site {
         let config = json!({ "entrypoint": command, "env": env, "interface": interface });
         std::fs::write(self.path(&format!("{image}/config.json")), config.to_string())
             .expect("write the config");
-        self.docker(&format!("plugin create entered {}", self.path(image))).ok();
+        self.docker_line(&format!("plugin create entered {}", self.path(image))).ok();
         // It fails, since it never listens.
-        let error = self.docker("plugin enable entered").refused();
+        let error = self.docker_line("plugin enable entered").refused();
         let log = self.sh("find data/plugins -maxdepth 2 -name '*-json.log' -exec cat {} +");
-        self.docker("plugin rm -f entered").ok();
+        self.docker_line("plugin rm -f entered").ok();
         error + &log
     }
 }

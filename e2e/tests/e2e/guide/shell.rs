@@ -73,7 +73,7 @@ impl Site {
     }
 
     /// Runs a line of a scene, which fails with the first of its commands.
-    pub(super) fn run(&mut self, host: usize, script: &str) -> Result<Outcome, String> {
+    pub(super) fn run_scene_line(&mut self, host: usize, script: &str) -> Result<Outcome, String> {
         self.spawn(host, &format!("set -e; {script}")).finish()
     }
 

@@ -10,7 +10,6 @@ use swarm_e2e::{PATIENCE, can_run};
 use swarm_testkit::{Engine, Host, wait_until};
 
 use super::{address_of, client, seen_by, serve, task_on};
-use crate::networks::{docker, shell};
 use crate::probe::{self, Connection, Place};
 
 const PORTS: &str = "-p 8080:80 -p 8080:80/udp";
@@ -25,9 +24,9 @@ fn the_server_sees_the_client_on_every_node() {
     let cluster = probe::swarm(1, 2);
     let (manager, server) = (&cluster[0], &cluster[1]);
     for node in cluster.daemons() {
-        shell(node.host(), "sysctl -q net.ipv4.conf.all.rp_filter=1").ok();
+        node.host().shell("sysctl -q net.ipv4.conf.all.rp_filter=1").ok();
     }
-    docker(manager, "network create -d overlay --subnet 10.9.0.0/24 net").ok();
+    manager.docker_line("network create -d overlay --subnet 10.9.0.0/24 net").ok();
     serve(manager, "web", 1, &format!("{PORTS} --network net --constraint node.hostname==node2"));
     let outside = cluster.lab().host("outside");
     let (from, own) = (Place::host(&outside), IpAddr::from(outside.address()));
@@ -76,14 +75,11 @@ fn the_server_sees_the_client_on_every_node() {
 /// Makes a host use another source address for what it sends to a node.
 fn call_from(host: &Host, address: Ipv4Addr, node: &Host) {
     let (own, other) = (host.address(), node.address());
-    shell(
-        host,
-        &format!(
-            "ip addr replace {address} dev eth0; ip route replace {other} dev eth0 src {address}"
-        ),
-    )
+    host.shell(&format!(
+        "ip addr replace {address} dev eth0; ip route replace {other} dev eth0 src {address}"
+    ))
     .ok();
-    shell(node, &format!("ip route replace {address} via {own}")).ok();
+    node.shell(&format!("ip route replace {address} via {own}")).ok();
 }
 
 /// At the task's node, these connections have the same addresses and ports.
@@ -124,7 +120,7 @@ fn ports_come_and_go() {
     let flags = format!("{PORTS} -p 9000-9001:79-80 -p 80 -p mode=host,published=7000,target=80");
     serve(manager, "web", 1, &format!("{flags} --constraint node.role==manager"));
     serve(manager, "many", 5, "-p 8090:80 --hostname {{.Task.Slot}}");
-    let ports = docker(manager, "service ls --filter name=web --format {{.Ports}}").ok();
+    let ports = manager.docker_line("service ls --filter name=web --format {{.Ports}}").ok();
     assert!(ports.contains("*:30000->80/tcp"), "{ports}");
     for port in [8080, 9001, 30000] {
         from.await_answer((address, port));
@@ -137,25 +133,25 @@ fn ports_come_and_go() {
     assert!(is_refused(7000) && is_refused(9000) && is_refused(80));
 
     let disconnect = format!("network disconnect ingress {}", task_on(manager, "web"));
-    assert!(docker(manager, &disconnect).refused().contains("update the service instead"));
+    assert!(manager.docker_line(&disconnect).refused().contains("update the service instead"));
 
     let mut slots = BTreeSet::new();
     wait_until(PATIENCE, "answers of all tasks", || {
         slots.extend(from.ask((address, 8090)).map(|answer| answer.host));
         (slots.len() == 5).then_some(())
     });
-    docker(manager, "service scale -d many=0").ok();
+    manager.docker_line("service scale -d many=0").ok();
     wait_until(PATIENCE, "a port without tasks to refuse", || is_refused(8090).then_some(()));
 
-    docker(manager, "service scale -d web=0").ok();
+    manager.docker_line("service scale -d web=0").ok();
     early.0.set_read_timeout(Some(Duration::from_millis(200))).expect("an option");
     wait_until(PATIENCE, "no answer to the early client", || early.ask(1).err());
-    docker(manager, "service scale -d web=1").ok();
+    manager.docker_line("service scale -d web=1").ok();
     wait_until(PATIENCE, "another answer to the early client", || early.ask(1).ok());
 
-    docker(manager, "service rm web many").ok();
+    manager.docker_line("service rm web many").ok();
     wait_until(PATIENCE, "the host's side to go", || {
-        let left = shell(worker.host(), "nft list tables; ip link").ok();
+        let left = worker.host().shell("nft list tables; ip link").ok();
         (!left.contains("ingress")).then_some(())
     });
     assert!(is_refused(8080));

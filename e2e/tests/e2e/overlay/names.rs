@@ -9,7 +9,7 @@ use swarm_e2e::{PATIENCE, assert_networks_agree, await_output, can_run};
 use swarm_testkit::{Engine, require_command, wait_until};
 
 use super::{address_of, await_addresses, client, seen_by, serve, task_on};
-use crate::networks::{dig, docker, pid, shell};
+use crate::networks::{dig, pid};
 use crate::probe::{self, IMAGE, Place};
 
 #[test]
@@ -19,7 +19,7 @@ fn services_have_names_and_virtual_ips() {
     }
     let cluster = probe::swarm(1, 2);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    docker(manager, "network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
+    manager.docker_line("network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
     serve(manager, "web", 3, "--network name=net,alias=www --hostname web-{{.Node.Hostname}}");
     serve(
         manager,
@@ -33,7 +33,7 @@ fn services_have_names_and_virtual_ips() {
 
     let tasks = await_addresses(&caller, "tasks.web", 3);
     let vip = await_addresses(&caller, "web", 1)[0];
-    let inspected = docker(manager, "service inspect -f {{.Endpoint.VirtualIPs}} web").ok();
+    let inspected = manager.docker_line("service inspect -f {{.Endpoint.VirtualIPs}} web").ok();
     assert!(inspected.contains(&format!("{vip}/24")) && !tasks.contains(&vip), "{inspected}");
     for name in ["www", "WEB", "web.net"] {
         assert_eq!(caller.resolve(name).expect(name), [vip]);
@@ -44,7 +44,7 @@ fn services_have_names_and_virtual_ips() {
     // The names of a container on another node.
     let remote = task_on(&cluster[2], "web");
     let address = address_of(&cluster[2], &remote, "net");
-    let short_id = docker(&cluster[2], &format!("ps -q --filter name={remote}")).ok();
+    let short_id = cluster[2].docker_line(&format!("ps -q --filter name={remote}")).ok();
     for name in [&remote, &short_id, "web-node3"] {
         assert_eq!(caller.resolve(name).expect(name), [address]);
     }
@@ -67,7 +67,7 @@ fn services_have_names_and_virtual_ips() {
     // A UDP socket that was refused reaches the first task.
     let early = caller.udp((idle, 80)).expect("a socket");
     assert_eq!(early.ask(1).expect_err("no task").kind(), ErrorKind::ConnectionRefused);
-    docker(manager, "service scale -d idle=1").ok();
+    manager.docker_line("service scale -d idle=1").ok();
     let hasty = Some(Duration::from_millis(200));
     early.0.set_read_timeout(hasty).expect("an option");
     wait_until(PATIENCE, "an answer to the early socket", || early.ask(1).ok());
@@ -78,7 +78,7 @@ fn services_have_names_and_virtual_ips() {
         .map(|node| (node, task_on(node, "pool")))
         .find(|(_, task)| !task.is_empty())
         .expect("a task");
-    let files = docker(node, &format!("exec {task} cat /etc/hosts /etc/resolv.conf")).ok();
+    let files = node.docker_line(&format!("exec {task} cat /etc/hosts /etc/resolv.conf")).ok();
     for line in ["192.0.2.7\tdb", "search example.test", "nameserver 127.0.0.11"] {
         assert!(files.contains(line), "{files}");
     }
@@ -98,7 +98,7 @@ fn a_task_has_names_only_while_it_is_healthy() {
     }
     let cluster = probe::swarm(1, 1);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    docker(manager, "network create -d overlay --attachable net").ok();
+    manager.docker_line("network create -d overlay --attachable net").ok();
     let caller = client(manager, "caller", "--network net");
     let create = "service create -d --no-resolve-image --name web --network net --constraint node.role==worker \
                   --stop-grace-period 1h --health-interval 100ms --health-start-period 1h --health-cmd";
@@ -116,12 +116,12 @@ fn a_task_has_names_only_while_it_is_healthy() {
     assert!(caller.resolve("tasks.web").expect("no error").is_empty());
     assert!(caller.ask((vip, 80)).is_err());
 
-    docker(worker, &format!("exec {task} touch /tmp/ok")).ok();
+    worker.docker_line(&format!("exec {task} touch /tmp/ok")).ok();
     assert_eq!(await_addresses(&caller, "tasks.web", 1), [address]);
     caller.ask((vip, 80)).expect("an answer");
 
     // Its shell ignores the stop signal, so it keeps running while it is unhealthy.
-    docker(worker, &format!("exec {task} rm /tmp/ok")).ok();
+    worker.docker_line(&format!("exec {task} rm /tmp/ok")).ok();
     await_addresses(&caller, "tasks.web", 0);
     assert!(caller.ask((vip, 80)).is_err());
     caller.ask((address, 80)).expect("an answer");
@@ -134,8 +134,8 @@ fn networks_are_kept_apart() {
     }
     let cluster = probe::swarm(1, 1);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    docker(manager, "network create -d overlay --attachable front").ok();
-    docker(manager, "network create -d overlay --attachable --internal back").ok();
+    manager.docker_line("network create -d overlay --attachable front").ok();
+    manager.docker_line("network create -d overlay --attachable --internal back").ok();
     let hasty = |place: Place| place.with_timeout(Duration::from_millis(500));
     let on_worker = "--constraint node.role==worker";
     serve(manager, "db", 1, &format!("--network back {on_worker}"));
@@ -156,12 +156,12 @@ fn networks_are_kept_apart() {
     // Not even with a route of its own making.
     let add_route = |container: &str, route: &str| {
         let script = format!("nsenter -n -t {} ip route add {route}", pid(worker, container));
-        shell(worker.host(), &script).ok();
+        worker.host().shell(&script).ok();
     };
     add_route("outsider", &format!("{db_address} via 10.0.0.1 dev eth0 onlink"));
     assert!(outsider.ask((db_address, 80)).is_err());
     let script = format!("nsenter -n -t {} ip -4 -o route get 192.0.2.1", pid(worker, &admin));
-    let route = shell(worker.host(), &script).ok();
+    let route = worker.host().shell(&script).ok();
     let on_gateway_bridge: IpAddr = route
         .split_whitespace()
         .skip_while(|word| *word != "src")
@@ -172,7 +172,7 @@ fn networks_are_kept_apart() {
     Place::host(worker.host()).await_answer((on_gateway_bridge, 80));
     for setting in [0, 1] {
         // The setting exists only if the kernel has br_netfilter.
-        shell(worker.host(), &format!("sysctl -q net.bridge.bridge-nf-call-iptables={setting}"));
+        worker.host().shell(&format!("sysctl -q net.bridge.bridge-nf-call-iptables={setting}"));
         outsider.await_answer((worker.host().address(), 81));
         assert!(outsider.ask((on_gateway_bridge, 80)).is_err());
     }
@@ -199,8 +199,8 @@ fn the_networks_of_a_containers_own_project_answer_first() {
         ("a", "b", "-d overlay --attachable", "--label com.docker.stack.namespace"),
         ("c", "d", "", "--label com.docker.compose.project"),
     ] {
-        docker(node, &format!("network create {label}=other {driver} {shared}")).ok();
-        docker(node, &format!("network create {label}=own {driver} {own}")).ok();
+        node.docker_line(&format!("network create {label}=other {driver} {shared}")).ok();
+        node.docker_line(&format!("network create {label}=own {driver} {own}")).ok();
         for network in [shared, own] {
             client(
                 node,
@@ -210,7 +210,7 @@ fn the_networks_of_a_containers_own_project_answer_first() {
         }
         let name = format!("app-{own}");
         let app = client(node, &name, &format!("--network {shared} {label}=own"));
-        docker(node, &format!("network connect {own} {name}")).ok();
+        node.docker_line(&format!("network connect {own} {name}")).ok();
         assert_eq!(await_addresses(&app, "db", 1), [address_of(node, &format!("db-{own}"), own)]);
         let other = address_of(node, &format!("db-{shared}"), shared);
         assert_eq!(await_addresses(&app, &format!("db.{shared}"), 1), [other]);
@@ -224,15 +224,15 @@ fn tasks_find_their_peers_before_they_are_healthy() {
     }
     let cluster = probe::swarm(1, 1);
     let manager = &cluster[0];
-    docker(manager, "network create -d overlay --attachable net").ok();
+    manager.docker_line("network create -d overlay --attachable net").ok();
     let caller = client(manager, "caller", "--network net");
     let health = "--health-cmd=false --health-interval 1s --health-start-period 10m";
     let flags = format!("-d --no-resolve-image --name db --mode global --network net {health}");
-    docker(manager, &format!("service create {flags} {IMAGE} probe --tcp 80")).ok();
+    manager.docker_line(&format!("service create {flags} {IMAGE} probe --tcp 80")).ok();
     for address in await_addresses(&caller, "peers.db", 2) {
         caller.await_answer((address, 80));
     }
     assert!(caller.resolve("tasks.db").expect("the name exists").is_empty());
-    docker(manager, "node update --availability drain node2").ok();
+    manager.docker_line("node update --availability drain node2").ok();
     await_addresses(&caller, "peers.db", 1);
 }

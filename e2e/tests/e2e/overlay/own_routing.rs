@@ -8,7 +8,7 @@ use swarm_e2e::{PATIENCE, assert_networks_agree, can_run};
 use swarm_testkit::{Daemon, Engine, Output, wait_until};
 
 use super::{address_of, client, seen_by, serve, task_on};
-use crate::networks::{docker, pid};
+use crate::networks::pid;
 use crate::probe::{self, Place};
 
 /// Runs a script with the host's programs in a container's network namespace.
@@ -26,8 +26,8 @@ fn a_container_is_the_gateway_of_others_and_has_a_second_address() {
     }
     let mut cluster = probe::swarm(1, 1);
     let manager = &cluster[0];
-    docker(manager, "network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
-    docker(manager, "network create -d overlay --attachable other").ok();
+    manager.docker_line("network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
+    manager.docker_line("network create -d overlay --attachable other").ok();
     client(manager, "gateway", "--network net --ip 10.9.0.50");
     client(manager, "stranger", "--network other");
     inside(
@@ -63,7 +63,7 @@ fn a_container_is_the_gateway_of_others_and_has_a_second_address() {
     );
     assert_eq!(near.await_answer(([10, 9, 0, 201], 80)).host, "gateway");
     assert_eq!(near.await_answer((far, 80)).host, "far");
-    docker(manager, "rm -f gateway").ok();
+    manager.docker_line("rm -f gateway").ok();
     assert_networks_agree(manager);
 }
 

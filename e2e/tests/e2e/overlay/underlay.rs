@@ -7,7 +7,7 @@ use swarm_e2e::{PATIENCE, await_output, await_running, can_run};
 use swarm_testkit::{Cluster, Daemon, Engine, Host, Output, require_command, wait_until};
 
 use super::{address_of, await_addresses, client, seen_by, serve};
-use crate::networks::{dig, docker, pid, shell};
+use crate::networks::{dig, pid};
 use crate::probe::{self, Place};
 
 fn ipv6_of(host: &Host) -> Ipv6Addr {
@@ -16,10 +16,10 @@ fn ipv6_of(host: &Host) -> Ipv6Addr {
 
 /// Gives a host IPv6, and an MTU at both ends of its cable.
 fn prepare(cluster: &Cluster, host: &Host, mtu: u32) {
-    shell(
-        host,
-        &format!("ip link set eth0 mtu {mtu}; ip addr add {}/64 dev eth0 nodad", ipv6_of(host)),
-    )
+    host.shell(&format!(
+        "ip link set eth0 mtu {mtu}; ip addr add {}/64 dev eth0 nodad",
+        ipv6_of(host)
+    ))
     .ok();
     let (switch, port) = (cluster.lab().folder().join("switch"), host.address().octets()[3]);
     let script = format!("nsenter --net={} ip link set port{port} mtu {mtu}", switch.display());
@@ -29,9 +29,9 @@ fn prepare(cluster: &Cluster, host: &Host, mtu: u32) {
 /// Makes a swarm of two daemons, each with its own flags.
 fn form(cluster: &Cluster, init: &str, join: &str) {
     let address = cluster[0].host().address();
-    docker(&cluster[0], &format!("swarm init --advertise-addr {address} {init}")).ok();
-    let token = docker(&cluster[0], "swarm join-token -q worker").ok();
-    docker(&cluster[1], &format!("swarm join {join} --token {token} {address}")).ok();
+    cluster[0].docker_line(&format!("swarm init --advertise-addr {address} {init}")).ok();
+    let token = cluster[0].docker_line("swarm join-token -q worker").ok();
+    cluster[1].docker_line(&format!("swarm join {join} --token {token} {address}")).ok();
     cluster.load(&probe::image_tar());
 }
 
@@ -63,8 +63,12 @@ fn dual_stack(underlay_mtu: u32, over_ipv6: bool, options: &str, expected_mtu: u
     };
     form(&cluster, &flag(manager), &flag(&cluster[1]));
     manager.docker_given(&["network", "rm", "ingress"], "y\n").ok();
-    docker(manager, &format!("network create -d overlay --ipv6 {options} --ingress ingress")).ok();
-    docker(manager, &format!("network create -d overlay --ipv6 {options} --attachable net")).ok();
+    manager
+        .docker_line(&format!("network create -d overlay --ipv6 {options} --ingress ingress"))
+        .ok();
+    manager
+        .docker_line(&format!("network create -d overlay --ipv6 {options} --attachable net"))
+        .ok();
     serve(
         manager,
         "web",
@@ -72,7 +76,7 @@ fn dual_stack(underlay_mtu: u32, over_ipv6: bool, options: &str, expected_mtu: u
         "--network net -p 8080:80 -p 8080:80/udp --constraint node.role==worker",
     );
     let caller = client(manager, "caller", "--network net");
-    let mtu = docker(manager, "exec caller cat /sys/class/net/eth0/mtu").ok();
+    let mtu = manager.docker_line("exec caller cat /sys/class/net/eth0/mtu").ok();
     assert_eq!(mtu, expected_mtu.to_string());
 
     for name in ["tasks.web", "web"] {
@@ -116,16 +120,16 @@ fn tunnels_use_their_address_and_port() {
     }
     let cluster = Cluster::start(2);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    shell(worker.host(), "ip addr add 10.77.0.102/24 dev eth0").ok();
+    worker.host().shell("ip addr add 10.77.0.102/24 dev eth0").ok();
     form(&cluster, "--data-path-port 7789", "--data-path-addr 10.77.0.102");
     let drop = |node: &Daemon, packets: &str| {
         let chain =
             "add table ip test; add chain ip test in { type filter hook input priority 0; }";
-        shell(node.host(), &format!("nft '{chain}; add rule ip test in {packets} drop'")).ok();
+        node.host().shell(&format!("nft '{chain}; add rule ip test in {packets} drop'")).ok();
     };
     drop(manager, "ip saddr != 10.77.0.102 udp dport 7789");
     let [plain, secret] = [("plain", ""), ("secret", "--opt encrypted")].map(|(name, flags)| {
-        docker(manager, &format!("network create -d overlay --attachable {flags} {name}")).ok();
+        manager.docker_line(&format!("network create -d overlay --attachable {flags} {name}")).ok();
         client(worker, name, &format!("--network {name}"));
         let (from, to) = (
             client(manager, &format!("to-{name}"), &format!("--network {name}")),
@@ -148,13 +152,13 @@ fn a_node_that_returns_to_an_encrypted_network_gets_the_first_packet() {
     }
     let cluster = probe::swarm(1, 1);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    docker(manager, "network create -d overlay --attachable --opt encrypted net").ok();
+    manager.docker_line("network create -d overlay --attachable --opt encrypted net").ok();
     client(manager, "caller", "--network net");
     for name in ["first", "second"] {
         let to = await_addresses(&client(worker, name, "--network net"), name, 1);
         assert_eq!(await_addresses(&Place::container(manager, "caller"), name, 1), to);
-        docker(manager, &format!("exec caller ping -c 1 -W 10 {name}")).ok();
-        docker(worker, &format!("rm -f {name}")).ok();
+        manager.docker_line(&format!("exec caller ping -c 1 -W 10 {name}")).ok();
+        worker.docker_line(&format!("rm -f {name}")).ok();
         await_output(worker, &["network", "ls"], |text| !text.contains("overlay"));
     }
 }
@@ -166,16 +170,16 @@ fn a_node_says_what_it_lacks_and_gets_no_such_task() {
     }
     let cluster = Cluster::start(2);
     let (manager, worker) = (&cluster[0], &cluster[1]);
-    shell(worker.host(), "mount -t tmpfs none /dev/net").ok();
+    worker.host().shell("mount -t tmpfs none /dev/net").ok();
     form(&cluster, "", "");
     await_output(worker, &["info"], |text| {
         text.contains("WARNING: encrypted overlay networks do not work on this node")
     });
     assert!(!manager.docker(&["info"]).stderr.contains("overlay"));
-    docker(manager, "network create -d overlay plain").ok();
-    docker(manager, "network create -d overlay --opt encrypted secret").ok();
+    manager.docker_line("network create -d overlay plain").ok();
+    manager.docker_line("network create -d overlay --opt encrypted secret").ok();
     serve(manager, "web", 1, "--network plain --constraint node.role==worker");
-    docker(manager, "service update -d --network-add secret web").ok();
+    manager.docker_line("service update -d --network-add secret web").ok();
     await_output(manager, &["service", "ps", "--no-trunc", "web"], |text| {
         text.contains("encrypted networks not available on 1 node") && text.contains("/dev/net/tun")
     });
@@ -189,9 +193,9 @@ fn a_port_that_another_program_has_is_named() {
     let cluster = probe::swarm(1, 0);
     let node = &cluster[0];
     let socket = node.host().in_network(|| UdpSocket::bind("0.0.0.0:4789")).expect("a free port");
-    docker(node, "network create -d overlay net").ok();
+    node.docker_line("network create -d overlay net").ok();
     let flags = "-d --no-resolve-image --name web --network net";
-    docker(node, &format!("service create {flags} {} probe", probe::IMAGE)).ok();
+    node.docker_line(&format!("service create {flags} {} probe", probe::IMAGE)).ok();
     await_output(node, &["service", "ps", "--no-trunc", "web"], |text| {
         text.contains("another program uses UDP port 4789")
     });

@@ -4,9 +4,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use swarm_e2e::{PATIENCE, can_run};
-use swarm_testkit::{Daemon, Engine, wait_until};
+use swarm_testkit::{Daemon, Engine, wait_until, words};
 
-use super::site::{Site, create, ensure, eventually, in_router, run, shell, words};
+use super::site::{Site, create_probes, ensure, eventually, in_router};
 use super::truth::get;
 use crate::probe::IMAGE;
 
@@ -20,11 +20,15 @@ fn a_crash_during_starts_leaks_nothing() {
     }
     // The subnet has 13 addresses besides the gateway. The two callers and the virtual IP leave 10.
     let mut site = Site::start(1, 1, "--subnet 10.9.0.0/28");
-    create(&site.cluster[0], "web", "--constraint node.role==worker -p 8080:80");
+    create_probes(&site.cluster[0], "web", "--constraint node.role==worker -p 8080:80");
     site.await_service("web", 1);
     let count_links = |node: &Daemon| {
-        [shell(node, LINKS), in_router(node, "net", LINKS), in_router(node, "ingress", LINKS)]
-            .map(|links| links.lines().count())
+        [
+            node.host().strict_shell(LINKS).ok(),
+            in_router(node, "net", LINKS),
+            in_router(node, "ingress", LINKS),
+        ]
+        .map(|links| links.lines().count())
     };
     let before = count_links(&site.cluster[1]);
 
@@ -38,7 +42,7 @@ fn a_crash_during_starts_leaks_nothing() {
         };
         let count = || get(node, "/containers/json?all=1").ok()?.as_array().map(Vec::len);
         let known = count();
-        site.run("service scale --detach web=4");
+        site.on_manager("service scale --detach web=4");
         let clients: Vec<_> = (0..3).map(start).collect();
         wait_until(PATIENCE, "a new container", || (count() > known).then_some(()));
         std::thread::sleep(Duration::from_millis(delay_ms));
@@ -49,10 +53,10 @@ fn a_crash_during_starts_leaks_nothing() {
         site.await_agreement();
 
         let node = &site.cluster[1];
-        for container in run(node, "ps --all --quiet --filter label=extra").lines() {
-            run(node, &format!("rm --force {container}"));
+        for container in node.docker_line("ps --all --quiet --filter label=extra").ok().lines() {
+            node.docker_line(&format!("rm --force {container}")).ok();
         }
-        site.run("service scale --detach web=1");
+        site.on_manager("service scale --detach web=1");
         site.await_service("web", 1);
         eventually(|| {
             let after = count_links(node);
@@ -60,10 +64,10 @@ fn a_crash_during_starts_leaks_nothing() {
         });
     }
 
-    site.run("service scale --detach web=10");
+    site.on_manager("service scale --detach web=10");
     site.await_service("web", 10);
-    site.run("service rm web");
-    site.cluster.daemons().iter().for_each(|node| drop(run(node, "rm --force caller")));
+    site.on_manager("service rm web");
+    site.cluster.daemons().iter().for_each(|node| drop(node.docker_line("rm --force caller").ok()));
     // An attachment would keep the network in use.
     eventually(|| {
         let removed = site.cluster[0].docker(&["network", "rm", "net"]);
@@ -78,14 +82,14 @@ fn a_node_that_leaves_keeps_nothing() {
         return;
     }
     let mut site = Site::start(1, 2, "--opt encrypted");
-    create(&site.cluster[0], "web", "--mode global -p 8080:80 -p 8080:80/udp");
+    create_probes(&site.cluster[0], "web", "--mode global -p 8080:80 -p 8080:80/udp");
     site.await_service("web", 3);
     assert!(remains(&site.cluster[2]).lines().count() >= 6, "{}", remains(&site.cluster[2]));
     // This daemon must also remove what its predecessor made.
     site.cluster[1].kill();
     site.cluster[1].restart();
     for node in site.cluster.daemons().iter().rev() {
-        run(node, "swarm leave --force");
+        node.docker_line("swarm leave --force").ok();
         await_no_remains(node);
     }
 }
@@ -107,5 +111,5 @@ fn remains(node: &Daemon) -> String {
         ss --no-header --all --numeric --tcp --udp | grep ':\\(4789\\|4790\\|8080\\) ' | grep -v TIME-WAIT || true",
         node.host().folder().display()
     );
-    shell(node, &script)
+    node.host().strict_shell(&script).ok()
 }

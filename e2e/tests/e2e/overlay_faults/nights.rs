@@ -10,11 +10,11 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use swarm_e2e::{can_run, nodes};
-use swarm_testkit::Engine;
+use swarm_testkit::{Daemon, Engine};
 
 use super::load::{Load, PAUSE, Route};
 use super::setting;
-use super::site::{Site, create, ensure, eventually, run, shell, start_caller};
+use super::site::{Site, create_probes, ensure, eventually, start_caller};
 use crate::recovery::swarm;
 
 const NODES: usize = 4;
@@ -61,7 +61,7 @@ fn two_faults_at_a_time_misroute_nothing_and_heal() {
     let mut rng = StdRng::seed_from_u64(setting("CHAOS_SEED").unwrap_or(1) as u64);
     let mut site = Site::start(1, NODES - 1, "--opt encrypted --subnet 10.9.0.0/27");
     for ((name, count), port) in SERVICES.into_iter().zip([8080, 8081]) {
-        create(
+        create_probes(
             &site.cluster[0],
             name,
             &format!("--replicas {count} -p {port}:80 --update-parallelism 0"),
@@ -86,7 +86,7 @@ fn two_faults_at_a_time_misroute_nothing_and_heal() {
         let victims = || faults.iter().copied().zip(CLIENT + 1..);
         victims().for_each(|(fault, node)| begin(&mut site, fault, node));
         for (name, _) in SERVICES.iter().filter(|_| !faults.contains(&Fault::NoQuorum)) {
-            site.run(&format!("service update --detach --force {name}"));
+            site.on_manager(&format!("service update --detach --force {name}"));
         }
         std::thread::sleep(length);
         if faults == [Fault::Restore, Fault::NoQuorum] {
@@ -118,13 +118,15 @@ fn begin(site: &mut Site, fault: Fault, node: usize) {
         Fault::Unplugged => victim.host().cut_off(),
         Fault::NewAddress => move_address(site, node, 0, 100),
         Fault::KilledTasks => {
-            for task in run(victim, "ps --quiet --filter label=com.docker.swarm.task").lines() {
-                run(victim, &format!("kill {task}"));
+            for task in
+                victim.docker_line("ps --quiet --filter label=com.docker.swarm.task").ok().lines()
+            {
+                victim.docker_line(&format!("kill {task}")).ok();
             }
         }
         Fault::Rejoin => {
-            run(victim, "rm --force caller");
-            run(victim, "swarm leave");
+            victim.docker_line("rm --force caller").ok();
+            victim.docker_line("swarm leave").ok();
         }
     }
 }
@@ -134,8 +136,8 @@ fn heal(site: &mut Site, fault: Fault, node: usize) {
     let victim = &site.cluster[node];
     match fault {
         Fault::Restore => {
-            site.run("rm --force caller");
-            site.run("swarm leave --force");
+            site.on_manager("rm --force caller");
+            site.on_manager("swarm leave --force");
             let restore = ["restore", "--advertise-addr", &manager, &backup_path(site)];
             swarm(&site.cluster[0], &restore).expect("a restore");
             site.callers[0] = start_caller(&site.cluster[0]);
@@ -147,8 +149,8 @@ fn heal(site: &mut Site, fault: Fault, node: usize) {
         Fault::NewAddress => move_address(site, node, 100, 0),
         Fault::KilledTasks => {}
         Fault::Rejoin => {
-            let token = site.run("swarm join-token --quiet worker");
-            run(victim, &format!("swarm join --token {token} {manager}"));
+            let token = site.on_manager("swarm join-token --quiet worker");
+            victim.docker_line(&format!("swarm join --token {token} {manager}")).ok();
             site.callers[node] = start_caller(victim);
         }
     }
@@ -161,15 +163,18 @@ fn backup_path(site: &Site) -> String {
 /// Replaces a node's address. Both arguments are added to its usual one.
 fn move_address(site: &Site, node: usize, from: usize, to: usize) {
     let [from, to] = [from, to].map(|offset| format!("10.77.0.{}/24 dev eth0", node + 1 + offset));
-    shell(&site.cluster[node], &format!("ip address delete {from}; ip address add {to}"));
+    site.cluster[node]
+        .host()
+        .strict_shell(&format!("ip address delete {from}; ip address add {to}"))
+        .ok();
 }
 
 /// Waits until every machine is ready, and removes the nodes that a restore or a rejoin has left.
 fn remove_former_nodes(site: &Site) {
-    let id = |node| run(node, "info --format {{.Swarm.NodeID}}");
+    let id = |node: &Daemon| node.docker_line("info --format {{.Swarm.NodeID}}").ok();
     let present: Vec<String> = site.cluster.daemons().iter().map(id).collect();
     eventually(|| {
-        let all = site.run("node ls --quiet");
+        let all = site.on_manager("node ls --quiet");
         for former in all.lines().filter(|node| !present.iter().any(|id| id == node)) {
             // A node can be removed once it is down.
             site.cluster[0].docker(&["node", "rm", former]);

@@ -8,7 +8,7 @@ use swarm_e2e::{await_nodes, can_run};
 use swarm_testkit::{Daemon, Engine};
 
 use super::load::{Load, PAUSE, Route};
-use super::site::{Site, create, ensure, eventually, run, shell, start_caller};
+use super::site::{Site, create_probes, ensure, eventually, start_caller};
 use super::truth::Service;
 
 const THIRD_IS_DOWN: [&str; 3] = ["node1: Ready Leader", "node2: Ready", "node3: Down"];
@@ -21,7 +21,7 @@ fn a_node_without_managers_works_with_what_it_knows() {
     }
     let mut site = Site::start(1, 2, "");
     let flags = "--mode global --constraint node.role==worker -p 8080:80 -p 8080:80/udp";
-    create(&site.cluster[0], "web", flags);
+    create_probes(&site.cluster[0], "web", flags);
     let mut web = site.await_service("web", 2);
     let (mut packets, mut names) = (Load::new(PAUSE), Load::new(PAUSE));
     for route in Route::through(&site, 2, &web) {
@@ -49,9 +49,11 @@ fn a_node_without_managers_works_with_what_it_knows() {
     packets.finish("packets on a node without managers");
 
     let node = &site.cluster[2];
-    let task = run(node, "ps --quiet --filter name=^web\\.");
-    web.tasks.remove(&run(node, &format!("inspect --format {{{{.Config.Hostname}}}} {task}")));
-    run(node, &format!("stop {task}"));
+    let task = node.docker_line("ps --quiet --filter name=^web\\.").ok();
+    web.tasks.remove(
+        &node.docker_line(&format!("inspect --format {{{{.Config.Hostname}}}} {task}")).ok(),
+    );
+    node.docker_line(&format!("stop {task}")).ok();
     eventually(|| web.compare(&site, 2));
 
     site.separate(2, &[]);
@@ -66,13 +68,13 @@ fn a_task_that_became_healthy_without_managers_keeps_its_name() {
     }
     let mut site = Site::start(1, 1, "");
     let health = "--health-cmd=test\t-e\t/tmp/ready --health-interval 1s --health-retries 1000";
-    create(&site.cluster[0], "web", &format!("--constraint node.role==worker {health}"));
+    create_probes(&site.cluster[0], "web", &format!("--constraint node.role==worker {health}"));
     let task = eventually(|| {
-        let task = run(&site.cluster[1], "ps --quiet --filter name=^web\\.");
+        let task = site.cluster[1].docker_line("ps --quiet --filter name=^web\\.").ok();
         ensure(!task.is_empty(), || "no container yet".to_owned()).map(|()| task)
     });
     site.separate(1, &[0]);
-    run(&site.cluster[1], &format!("exec {task} touch /tmp/ready"));
+    site.cluster[1].docker_line(&format!("exec {task} touch /tmp/ready")).ok();
     eventually(|| {
         let found = site.callers[1].resolve("tasks.web");
         ensure(found.as_ref().is_ok_and(|found| found.len() == 1), || format!("{found:?}"))
@@ -82,7 +84,7 @@ fn a_task_that_became_healthy_without_managers_keeps_its_name() {
     site.cluster[1].kill();
     site.cluster[1].restart();
     // The API answers when the daemon has restored its networks.
-    run(&site.cluster[1], "ps");
+    site.cluster[1].docker_line("ps").ok();
     load.finish("the name of a task that no manager has seen running");
 }
 
@@ -92,7 +94,7 @@ fn a_dead_node_leaves_names_and_virtual_ips_until_it_has_rebooted() {
         return;
     }
     let mut site = Site::start(1, 2, "--opt encrypted");
-    create(&site.cluster[0], "web", "--mode global -p 8080:80");
+    create_probes(&site.cluster[0], "web", "--mode global -p 8080:80");
     site.await_service("web", 3);
 
     site.cluster[2].kill_machine();
@@ -108,7 +110,7 @@ fn a_dead_node_leaves_names_and_virtual_ips_until_it_has_rebooted() {
     // The worker is dead already. The manager's reboot is over before anyone misses it.
     for node in [2, 0] {
         reboot(&mut site.cluster[node]);
-        run(&site.cluster[node], "rm caller");
+        site.cluster[node].docker_line("rm caller").ok();
         site.callers[node] = start_caller(&site.cluster[node]);
         site.await_service("web", 3);
         site.await_agreement();
@@ -127,7 +129,7 @@ fn reboot(node: &mut Daemon) {
             ip link delete $link || true
         done"
     );
-    shell(node, &script);
+    node.host().strict_shell(&script).ok();
     node.restart();
 }
 

@@ -14,7 +14,7 @@ use swarm_testkit::Engine;
 use super::load::Load;
 use super::restarts::await_other_leader;
 use super::setting;
-use super::site::{Site, create, ensure, eventually, run};
+use super::site::{Site, create_probes, ensure, eventually};
 use super::truth::Service;
 use crate::managers::leader;
 
@@ -99,8 +99,8 @@ fn names_and_virtual_ips_are_right_soon_after_a_partition() {
 /// Returns the time that each recovery took.
 fn run_swarm(rounds: &[(usize, Round)]) -> Vec<Duration> {
     let mut site = Site::start(MANAGERS, NODES - MANAGERS, "--subnet 10.9.0.0/27");
-    create(&site.cluster[0], "web", &format!("--replicas {NODES} -p 8080:80"));
-    create(&site.cluster[0], &format!("round{}", rounds[0].0), "");
+    create_probes(&site.cluster[0], "web", &format!("--replicas {NODES} -p 8080:80"));
+    create_probes(&site.cluster[0], &format!("round{}", rounds[0].0), "");
     let web = site.await_service("web", NODES);
     let mut names = Load::new(QUERY_PAUSE);
     for node in 0..NODES {
@@ -164,8 +164,8 @@ fn partition(site: &Site, number: usize, round: &Round) -> (Duration, String) {
         let written = manager.docker(&["node", "update", "--label-add", &new, host.name()]);
         ensure(written.success(), || written.to_string())
     });
-    create(manager, &new, &elsewhere);
-    run(manager, &format!("service rm {old}"));
+    create_probes(manager, &new, &elsewhere);
+    manager.docker_line(&format!("service rm {old}")).ok();
     std::thread::sleep(end.saturating_duration_since(Instant::now()));
     let read = |name: &str, count: usize| {
         let service = Service::read(manager, name)?;

@@ -3,7 +3,7 @@
 use swarm_e2e::{can_run, check_networks};
 use swarm_testkit::Engine;
 
-use super::site::{Site, create};
+use super::site::{Site, create_probes};
 
 #[test]
 fn the_check_names_the_pair_the_port_and_the_cause() {
@@ -11,7 +11,7 @@ fn the_check_names_the_pair_the_port_and_the_cause() {
         return;
     }
     let site = Site::start(1, 1, "--opt encrypted");
-    create(&site.cluster[0], "web", "-p 8080:80");
+    create_probes(&site.cluster[0], "web", "-p 8080:80");
     site.await_service("web", 1);
     site.await_agreement();
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use swarm_e2e::{can_run, file};
+use swarm_testkit::Engine;
 
 use super::load::{Load, PAUSE, Route};
 use super::setting;
-use super::site::{HEALTH, PORT, Site, create, ensure, eventually, run};
+use super::site::{HEALTH, PORT, Site, create_probes, ensure, eventually};
 use super::truth::Service;
 use crate::probe::{IMAGE, Place};
 
@@ -27,7 +28,7 @@ fn a_reused_address_leads_to_its_new_task() {
     let mut services = [("red", 2, 8080), ("blue", 3, 8081)].map(|(name, replicas, port)| {
         let all_at_once = "--update-order start-first --update-parallelism 0";
         let flags = format!("--replicas {replicas} -p {port}:80 {all_at_once} {HEALTH}");
-        create(&site.cluster[0], name, &flags);
+        create_probes(&site.cluster[0], name, &flags);
         let service = site.await_service(name, replicas);
         Route::all(&site, &service).iter().for_each(|route| load.connections(route));
         service
@@ -35,7 +36,7 @@ fn a_reused_address_leads_to_its_new_task() {
     let (mut owners, mut started, mut reused) = (BTreeMap::new(), 0, 0);
     while started < setting("REDEPLOY_TASKS").unwrap_or(TASKS) {
         for service in &services {
-            site.run(&format!("service update --detach --force {}", service.name));
+            site.on_manager(&format!("service update --detach --force {}", service.name));
         }
         for service in &mut services {
             *service = site.await_replaced(service);
@@ -75,7 +76,7 @@ networks:
     );
     let path = file(&site.cluster, "stack.yml", stack.as_bytes());
     let deploy = format!("stack deploy --resolve-image never -c {} shop", path.display());
-    site.run(&deploy);
+    site.on_manager(&deploy);
     // Some removals meet running tasks, and some meet tasks that are starting.
     let (rounds, mut done) = (setting("CHAOS_ROUNDS").unwrap_or(STACK_ROUNDS), 0);
     for removals in [0, 1, 2, 1, 3].into_iter().cycle() {
@@ -85,18 +86,19 @@ networks:
         let removals = removals.min(rounds - done);
         done += removals;
         for _ in 0..removals {
-            site.run("stack rm shop");
-            site.run(&deploy);
+            site.on_manager("stack rm shop");
+            site.on_manager(&deploy);
         }
         let web = eventually(|| {
             let web = Service::read(&site.cluster[0], "shop_web")?;
-            ensure(web.tasks.len() == 2, || site.run("stack ps --no-trunc shop")).map(|()| web)
+            ensure(web.tasks.len() == 2, || site.on_manager("stack ps --no-trunc shop"))
+                .map(|()| web)
         });
         // `stack ps` may still list tasks of the removed service that are stopping.
-        let tasks = site.run("service ps --quiet shop_web");
+        let tasks = site.on_manager("service ps --quiet shop_web");
         assert_eq!(tasks.lines().count(), 2, "no task has failed");
         for (node, entrance) in site.cluster.daemons().iter().zip(site.entrances(8080)) {
-            let task = Place::container(node, &run(node, "ps --quiet --latest"));
+            let task = Place::container(node, &node.docker_line("ps --quiet --latest").ok());
             eventually(|| {
                 let found = task.resolve("tasks.web").map_err(|error| error.to_string())?;
                 ensure(found == web.addresses(), || format!("{found:?} for {web:?}"))

@@ -3,10 +3,10 @@
 use std::net::TcpStream;
 
 use swarm_e2e::{await_output, can_run, nodes};
-use swarm_testkit::{Daemon, Engine, Output, swarm_binary};
+use swarm_testkit::{Daemon, Engine, Output, swarm_binary, words};
 
 use super::load::{Load, PAUSE, Route};
-use super::site::{Site, create, ensure, eventually, words};
+use super::site::{Site, create_probes, ensure, eventually};
 use crate::managers::leader;
 
 #[test]
@@ -27,8 +27,8 @@ fn restarts_drop_nothing_on_an_encrypted_network() {
 fn restart_under_load(managers: usize, network_flags: &str) {
     let mut site = Site::start(managers, 1, network_flags);
     // A slow restart must not count as a node's failure, which would move its tasks.
-    site.run("swarm update --dispatcher-heartbeat 20s");
-    create(&site.cluster[0], "web", "--mode global -p 8080:80 -p 8080:80/udp");
+    site.on_manager("swarm update --dispatcher-heartbeat 20s");
+    create_probes(&site.cluster[0], "web", "--mode global -p 8080:80 -p 8080:80/udp");
     let web = site.await_service("web", managers + 1);
     let mut load = Load::new(PAUSE);
     for route in Route::all(&site, &web) {
@@ -65,7 +65,7 @@ fn restart_under_load(managers: usize, network_flags: &str) {
     load.finish(&format!("six restarts with {managers} managers {network_flags}"));
 
     // The restarted daemons still follow changes.
-    site.run("service update --detach --force --update-parallelism 0 web");
+    site.on_manager("service update --detach --force --update-parallelism 0 web");
     site.await_replaced(&web);
     site.await_agreement();
 }
@@ -77,7 +77,7 @@ fn the_shutdown_of_a_worker_or_the_leader_drops_nothing() {
         return;
     }
     let mut site = Site::start(3, 1, "");
-    create(&site.cluster[0], "web", "--mode global -p 8080:80");
+    create_probes(&site.cluster[0], "web", "--mode global -p 8080:80");
     let web = site.await_service("web", 4);
     let leader = leader(&site.cluster, 0);
     let staying = (leader + 1) % 3;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarm_e2e::{await_nodes, await_spread, can_run};
 use swarm_testkit::Engine;
 
-use super::site::{Site, create, ensure, eventually, run, start_caller};
+use super::site::{Site, create_probes, ensure, eventually, start_caller};
 use crate::probe::IMAGE;
 use crate::recovery::swarm;
 
@@ -16,9 +16,9 @@ fn a_node_with_heartbeats_but_no_connection_is_down() {
     }
     let site = Site::start(1, 1, "");
     site.cluster[0].host().drop_packets("tcp dport 2377 drop");
-    create(&site.cluster[0], "web", "--replicas 2");
+    create_probes(&site.cluster[0], "web", "--replicas 2");
     await_nodes(&site.cluster[0], &["node1: Ready Leader", "node2: Down"]);
-    let message = site.run("node inspect --format {{.Status.Message}} node2");
+    let message = site.on_manager("node inspect --format {{.Status.Message}} node2");
     assert!(message.contains("no TCP connection"), "{message}");
     await_spread(&site.cluster[0], "web", &[("node1", 2)]);
 }
@@ -30,16 +30,20 @@ fn after_a_restore_the_managers_learn_what_has_changed_on_a_worker() {
     }
     let mut site = Site::start(1, 1, "--subnet 10.9.0.0/24");
     let (manager, worker) = (&site.cluster[0], &site.cluster[1]);
-    create(manager, "web", "-p 8080:80 --constraint node.role==worker");
+    create_probes(manager, "web", "-p 8080:80 --constraint node.role==worker");
     let before = site.await_service("web", 1);
     let backup = site.cluster.lab().folder().join("backup").display().to_string();
     swarm(manager, &["backup", &backup]).expect("a backup");
-    site.run("service update --detach --force web");
+    site.on_manager("service update --detach --force web");
     site.await_replaced(&before);
-    run(worker, &format!("run -d --name late --network net --ip 10.9.0.99 {IMAGE} probe --tcp 80"));
+    worker
+        .docker_line(&format!(
+            "run -d --name late --network net --ip 10.9.0.99 {IMAGE} probe --tcp 80"
+        ))
+        .ok();
 
-    site.run("rm --force caller");
-    site.run("swarm leave --force");
+    site.on_manager("rm --force caller");
+    site.on_manager("swarm leave --force");
     let address = manager.host().address().to_string();
     swarm(manager, &["restore", "--advertise-addr", &address, &backup]).expect("a restore");
     site.callers[0] = start_caller(&site.cluster[0]);
@@ -59,14 +63,14 @@ fn a_manager_that_is_forced_to_continue_alone_learns_what_it_has_missed() {
         return;
     }
     let mut site = Site::start(3, 1, "");
-    create(&site.cluster[0], "web", "--constraint node.role==worker");
+    create_probes(&site.cluster[0], "web", "--constraint node.role==worker");
     site.await_service("web", 1);
     let task = "ps --no-trunc --filter name=web --format {{.Names}}";
-    let forgotten = run(&site.cluster[3], task);
+    let forgotten = site.cluster[3].docker_line(task).ok();
     site.cluster[2].kill();
-    site.run("service update --detach --force web");
+    site.on_manager("service update --detach --force web");
     eventually(|| {
-        let names = run(&site.cluster[3], task);
+        let names = site.cluster[3].docker_line(task).ok();
         ensure(!names.is_empty() && !names.contains(&forgotten), || names.clone())
     });
 
@@ -75,13 +79,12 @@ fn a_manager_that_is_forced_to_continue_alone_learns_what_it_has_missed() {
     site.cluster[2].restart();
     let survivor = &site.cluster[2];
     let address = survivor.host().address();
-    run(survivor, &format!("swarm init --force-new-cluster --advertise-addr {address}"));
+    survivor
+        .docker_line(&format!("swarm init --force-new-cluster --advertise-addr {address}"))
+        .ok();
     eventually(|| {
-        let reported = run(
-            survivor,
-            "service ps --no-trunc --filter desired-state=running --format {{.Name}}.{{.ID}} web",
-        );
-        let running = run(&site.cluster[3], task);
+        let reported = survivor.docker_line("service ps --no-trunc --filter desired-state=running --format {{.Name}}.{{.ID}} web").ok();
+        let running = site.cluster[3].docker_line(task).ok();
         ensure(!running.is_empty() && reported == running, || format!("{reported} and {running}"))
     });
     site.callers[3].await_answer((site.callers[3].resolve("web").expect("a name")[0], 80));
@@ -95,11 +98,15 @@ fn a_node_without_its_daemon_reaches_no_other_service_at_a_reused_address() {
     // The gateway, two callers and a virtual IP leave two addresses for tasks.
     let mut site = Site::start(1, 1, "--subnet 10.9.0.0/29");
     let here = "--constraint node.role==manager";
-    create(&site.cluster[0], "shop", &format!("{here} -p 8080:80"));
+    create_probes(&site.cluster[0], "shop", &format!("{here} -p 8080:80"));
     let shop = site.await_service("shop", 1);
     site.cluster[1].kill();
-    site.run("service scale --detach shop=0");
-    create(&site.cluster[0], "billing", &format!("{here} --endpoint-mode dnsrr --replicas 2"));
+    site.on_manager("service scale --detach shop=0");
+    create_probes(
+        &site.cluster[0],
+        "billing",
+        &format!("{here} --endpoint-mode dnsrr --replicas 2"),
+    );
     let reused = (shop.addresses()[0], 80);
     eventually(|| {
         let answer = site.callers[0].with_timeout(Duration::from_secs(1)).ask(reused);
@@ -122,15 +129,17 @@ fn a_node_that_joins_again_reaches_an_encrypted_network() {
         return;
     }
     let mut site = Site::start(1, 1, "--opt encrypted");
-    create(&site.cluster[0], "web", "--constraint node.role==manager");
+    create_probes(&site.cluster[0], "web", "--constraint node.role==manager");
     site.await_service("web", 1);
     // The old node stays ready for most of the test.
-    site.run("swarm update --dispatcher-heartbeat 10m");
+    site.on_manager("swarm update --dispatcher-heartbeat 10m");
     let worker = &site.cluster[1];
-    run(worker, "rm --force caller");
-    run(worker, "swarm leave");
-    let token = site.run("swarm join-token --quiet worker");
-    run(worker, &format!("swarm join --token {token} {}", site.cluster[0].host().address()));
+    worker.docker_line("rm --force caller").ok();
+    worker.docker_line("swarm leave").ok();
+    let token = site.on_manager("swarm join-token --quiet worker");
+    worker
+        .docker_line(&format!("swarm join --token {token} {}", site.cluster[0].host().address()))
+        .ok();
     site.callers[1] = start_caller(&site.cluster[1]);
     site.await_service("web", 1);
 }

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use swarm_e2e::{PATIENCE, check_networks};
-use swarm_testkit::{Cluster, Daemon, Engine, Host, Output};
+use swarm_testkit::{Cluster, Daemon, Engine, Host};
 
 use crate::probe::{self, IMAGE, Place};
 
@@ -25,15 +25,17 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn start(managers: usize, workers: usize, network_flags: &str) -> Self {
         let cluster = probe::swarm(managers, workers);
-        run(&cluster[0], &format!("network create -d overlay --attachable {network_flags} net"));
+        cluster[0]
+            .docker_line(&format!("network create -d overlay --attachable {network_flags} net"))
+            .ok();
         let callers = cluster.daemons().iter().map(start_caller).collect();
         Self { outside: cluster.lab().host("outside"), cluster, callers }
     }
 
-    /// Runs `docker` on the first manager.
+    /// Runs `docker` with the words of a line on the first manager, where it must succeed.
     #[track_caller]
-    pub(super) fn run(&self, line: &str) -> String {
-        run(&self.cluster[0], line)
+    pub(super) fn on_manager(&self, line: &str) -> String {
+        self.cluster[0].docker_line(line).ok()
     }
 
     /// A published port's address on each node.
@@ -61,43 +63,28 @@ impl Site {
     }
 }
 
-/// Splits a command line at its spaces. A tab stays within its argument.
-pub(super) fn words(line: &str) -> Vec<&str> {
-    line.split(' ').filter(|word| !word.is_empty()).collect()
-}
-
-/// Runs `docker`, which must succeed.
-#[track_caller]
-pub(super) fn run(node: &Daemon, line: &str) -> String {
-    node.docker(&words(line)).ok()
-}
-
-/// Runs a shell script on a node's host.
-#[track_caller]
-pub(super) fn shell(node: &Daemon, script: &str) -> String {
-    Output::of(node.host().command("sh").args(["-ec", script])).ok()
-}
-
 /// Runs a command in a node's router of a network.
 #[track_caller]
 pub(super) fn in_router(node: &Daemon, network: &str, command: &str) -> String {
-    let id = run(node, &format!("network inspect --format {{{{.Id}}}} {network}"));
+    let id = node.docker_line(&format!("network inspect --format {{{{.Id}}}} {network}")).ok();
     let folder = node.host().folder().display();
-    shell(node, &format!("nsenter --net={folder}/exec/routers/{id}/netns {command}"))
+    node.host()
+        .strict_shell(&format!("nsenter --net={folder}/exec/routers/{id}/netns {command}"))
+        .ok()
 }
 
 pub(super) fn start_caller(node: &Daemon) -> Place {
-    run(node, &format!("run --detach --name caller --network net {IMAGE} probe"));
+    node.docker_line(&format!("run --detach --name caller --network net {IMAGE} probe")).ok();
     Place::container(node, "caller")
 }
 
 /// Creates a service of probes on `net`. The host name of each task is `SERVICE-TASKID`.
 #[track_caller]
-pub(super) fn create(manager: &Daemon, name: &str, flags: &str) {
+pub(super) fn create_probes(manager: &Daemon, name: &str, flags: &str) {
     let usual = "--detach --no-resolve-image --network net --update-monitor 1ms --restart-delay 100ms \
                  --hostname {{.Service.Name}}-{{.Task.ID}}";
     let command = format!("{IMAGE} probe --tcp {PORT} --udp {PORT}");
-    run(manager, &format!("service create --name {name} {usual} {flags} {command}"));
+    manager.docker_line(&format!("service create --name {name} {usual} {flags} {command}")).ok();
 }
 
 /// Repeats an attempt until it succeeds. Panics with its last error if that takes too long.

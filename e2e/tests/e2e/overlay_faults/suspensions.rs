@@ -8,14 +8,14 @@ use swarm_testkit::Engine;
 
 use super::load::Route;
 use super::setting;
-use super::site::{Site, create, eventually, in_router, run};
+use super::site::{Site, create_probes, eventually, in_router};
 use super::truth::Service;
 
 /// The host name of the service's task on a node.
 fn task_on(site: &Site, node: usize) -> String {
     let node = &site.cluster[node];
-    let id = run(node, "ps --quiet --filter name=^web\\.");
-    run(node, &format!("inspect --format {{{{.Config.Hostname}}}} {id}"))
+    let id = node.docker_line("ps --quiet --filter name=^web\\.").ok();
+    node.docker_line(&format!("inspect --format {{{{.Config.Hostname}}}} {id}")).ok()
 }
 
 /// Waits until a node sends connections to all tasks but these.
@@ -32,7 +32,11 @@ fn without_managers_dead_nodes_and_ended_tasks_get_no_connections() {
         return;
     }
     let mut site = Site::start(1, 3, "--opt encrypted");
-    create(&site.cluster[0], "web", "--mode global --constraint node.role==worker -p 8080:80");
+    create_probes(
+        &site.cluster[0],
+        "web",
+        "--mode global --constraint node.role==worker -p 8080:80",
+    );
     let web = site.await_service("web", 3);
     let [second, third] = [2, 3].map(|node| task_on(&site, node));
     site.cluster[0].kill_machine();
@@ -41,7 +45,7 @@ fn without_managers_dead_nodes_and_ended_tasks_get_no_connections() {
     await_without(&site, 1, &web, &[&third]);
     site.cluster[1].kill();
     site.cluster[1].restart();
-    run(&site.cluster[1], "ps");
+    site.cluster[1].docker_line("ps").ok();
     await_without(&site, 1, &web, &[&third]);
 
     // Its kernel answers for a node that has no daemon.
@@ -49,8 +53,8 @@ fn without_managers_dead_nodes_and_ended_tasks_get_no_connections() {
     site.cluster[3].host().reconnect();
     await_without(&site, 1, &web, &[]);
 
-    let task = run(&site.cluster[2], "ps --quiet --filter name=^web\\.");
-    run(&site.cluster[2], &format!("kill {task}"));
+    let task = site.cluster[2].docker_line("ps --quiet --filter name=^web\\.").ok();
+    site.cluster[2].docker_line(&format!("kill {task}")).ok();
     await_without(&site, 1, &web, &[&second]);
 }
 
@@ -60,7 +64,7 @@ fn a_cut_of_the_data_path_alone_takes_the_backends_behind_it_out() {
         return;
     }
     let site = Site::start(1, 1, "");
-    create(&site.cluster[0], "web", "--mode global -p 8080:80");
+    create_probes(&site.cluster[0], "web", "--mode global -p 8080:80");
     let web = site.await_service("web", 2);
     let tasks = [0, 1].map(|node| task_on(&site, node));
     site.cluster[1].host().drop_packets("udp dport 4789 drop");
@@ -80,7 +84,11 @@ fn backends_are_suspended_soon_and_living_ones_never_for_long() {
     let is_long = setting("CHAOS_ROUNDS").is_some();
     let strain = Duration::from_secs(if is_long { 60 } else { 5 });
     let mut site = Site::start(1, 3, "--opt encrypted");
-    create(&site.cluster[0], "web", "--mode global --constraint node.role==worker -p 8080:80");
+    create_probes(
+        &site.cluster[0],
+        "web",
+        "--mode global --constraint node.role==worker -p 8080:80",
+    );
     let web = site.await_service("web", 3);
     println!("at rest, a node sends {} packets a second", packets_per_second(&site));
     site.cluster[0].kill_machine();
@@ -106,8 +114,8 @@ fn backends_are_suspended_soon_and_living_ones_never_for_long() {
         }
         back.push(start.elapsed());
     }
-    let task = run(&site.cluster[2], "ps --quiet --filter name=^web\\.");
-    run(&site.cluster[2], &format!("kill {task}"));
+    let task = site.cluster[2].docker_line("ps --quiet --filter name=^web\\.").ok();
+    site.cluster[2].docker_line(&format!("kill {task}")).ok();
     let ended = last_failure(&site, &web);
     gone.sort();
     back.sort();

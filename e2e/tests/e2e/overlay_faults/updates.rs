@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use swarm_e2e::{can_run, spread};
+use swarm_testkit::Engine;
 
 use super::load::{Load, PAUSE, Route};
-use super::site::{HEALTH, Site, create, ensure, eventually, in_router, shell};
+use super::site::{HEALTH, Site, create_probes, ensure, eventually, in_router};
 
 /// moby#30321: connections are refused or reset during a rolling update.
 #[test]
@@ -17,7 +18,7 @@ fn no_request_fails_while_tasks_are_replaced() {
         return;
     }
     let site = Site::start(1, 2, "");
-    create(&site.cluster[0], "web", &format!("--replicas 3 -p 8080:80 {HEALTH}"));
+    create_probes(&site.cluster[0], "web", &format!("--replicas 3 -p 8080:80 {HEALTH}"));
     let mut web = site.await_service("web", 3);
     let mut load = Load::new(PAUSE);
     Route::all(&site, &web).iter().for_each(|route| load.connections(route));
@@ -28,21 +29,21 @@ fn no_request_fails_while_tasks_are_replaced() {
         "service update --detach --env-add VERSION=3 --update-order start-first web",
         "service rollback --detach web",
     ] {
-        site.run(step);
+        site.on_manager(step);
         web = site.await_replaced(&web);
         load.assert_clean(step);
     }
 
     let busy = spread(&site.cluster[0], "web").into_keys().next_back().expect("a node");
-    site.run(&format!("node update --availability drain {busy}"));
+    site.on_manager(&format!("node update --availability drain {busy}"));
     site.await_where("web", |new| new.tasks.len() == 3 && new.tasks != web.tasks);
     load.assert_clean("a drain");
 
-    site.run("service scale --detach web=1");
+    site.on_manager("service scale --detach web=1");
     web = site.await_service("web", 1);
     load.assert_clean("a scale-down");
 
-    site.run("service update --detach --force --update-order start-first web");
+    site.on_manager("service update --detach --force --update-order start-first web");
     site.await_replaced(&web);
     load.finish("three updates, a rollback, a drain and a scale-down");
     site.await_agreement();
@@ -55,7 +56,7 @@ fn one_udp_socket_follows_a_service() {
         return;
     }
     let site = Site::start(1, 1, "");
-    create(&site.cluster[0], "web", &format!("-p 8080:80 -p 8080:80/udp {HEALTH}"));
+    create_probes(&site.cluster[0], "web", &format!("-p 8080:80 -p 8080:80/udp {HEALTH}"));
     let mut web = site.await_service("web", 1);
     let (mut load, mut latest) = (Load::new(PAUSE), Vec::new());
     for route in Route::all(&site, &web) {
@@ -70,7 +71,7 @@ fn one_udp_socket_follows_a_service() {
         });
     }
     for order in ["start-first", "stop-first", "start-first"] {
-        site.run(&format!("service update --detach --force --update-order {order} web"));
+        site.on_manager(&format!("service update --detach --force --update-order {order} web"));
         web = site.await_replaced(&web);
         for (name, host) in &latest {
             eventually(|| {
@@ -91,12 +92,12 @@ fn an_added_port_answers_beside_the_old_one() {
     }
     let site = Site::start(1, 1, "");
     let flags = format!("--replicas 2 --update-order start-first -p 8080:80 {HEALTH}");
-    create(&site.cluster[0], "web", &flags);
+    create_probes(&site.cluster[0], "web", &flags);
     let mut web = site.await_service("web", 2);
     let mut load = Load::new(PAUSE);
     Route::all(&site, &web).iter().for_each(|route| load.connections(route));
 
-    site.run("service update --detach --publish-add 8081:80 web");
+    site.on_manager("service update --detach --publish-add 8081:80 web");
     web = site.await_replaced(&web);
     assert_eq!(web.published, [8080, 8081].into());
     load.finish("--publish-add");
@@ -111,7 +112,7 @@ fn an_idle_connection_is_kept_for_days() {
         return;
     }
     let site = Site::start(1, 1, "");
-    create(&site.cluster[0], "web", "-p 8080:80 --constraint node.role==worker");
+    create_probes(&site.cluster[0], "web", "-p 8080:80 --constraint node.role==worker");
     let web = site.await_service("web", 1);
     for route in Route::through(&site, 0, &web) {
         let connection = route.from.connect(route.to).expect("a connection");
@@ -122,7 +123,9 @@ fn an_idle_connection_is_kept_for_days() {
         let (read, is_vip) = ("cat /proc/net/nf_conntrack", route.to.ip() == web.vip);
         let network = if is_vip { "net" } else { "ingress" };
         let routers = site.cluster.daemons().iter().map(|node| in_router(node, network, read));
-        for flows in routers.chain((!is_vip).then(|| shell(&site.cluster[0], read))) {
+        for flows in
+            routers.chain((!is_vip).then(|| site.cluster[0].host().strict_shell(read).ok()))
+        {
             let is_own = |line: &&str| {
                 line.contains(&address) && line.contains(&port) && line.contains(" ESTABLISHED ")
             };

@@ -83,7 +83,7 @@ fn every_key_takes_effect_with_every_client() {
         assert_eq!(swarm_e2e::services(node).len(), 4);
         client.deploy_text(&smaller, "--prune k").ok();
         assert_eq!(swarm_e2e::services(node), ["k_other"]);
-        client.run("stack rm k").ok();
+        client.docker_line("stack rm k").ok();
         await_output(node, &["ps", "--all", "--quiet"], str::is_empty);
         assert!(
             std::fs::remove_file(folder.join("signal")).is_ok(),
@@ -91,7 +91,7 @@ fn every_key_takes_effect_with_every_client() {
         );
         for kind in ["network", "secret", "config"] {
             let left = format!("{kind} ls --quiet --filter label=com.docker.stack.namespace");
-            assert_eq!(client.run(&left).ok(), "", "{kind}");
+            assert_eq!(client.docker_line(&left).ok(), "", "{kind}");
         }
         if client.major() >= 28 {
             check_newer_keys(&client, node);
@@ -106,7 +106,7 @@ fn check_effects(node: &Daemon) {
     }
     let all = container(node, "k_all");
     for (format, expect) in INSPECTED {
-        assert_eq!(node.docker(&["inspect", "--format", format, &all]).ok(), expect);
+        assert_eq!(node.inspect(&all, format), expect);
     }
     let format = "{{.HostConfig.Privileged}} {{.State.Health}} {{.HostConfig.LogConfig.Config}}";
     let ignored = node.docker(&["inspect", "--format", format, &container(node, "k_ignored")]);
@@ -115,39 +115,44 @@ fn check_effects(node: &Daemon) {
 }
 
 fn check_lists(client: &Client<'_>) {
-    assert_eq!(client.run("stack ls --format {{.Name}}:{{.Services}}").ok(), "k:3");
-    let services = client.run("stack services k --format {{.Name}}:{{.Mode}}:{{.Replicas}}").ok();
+    assert_eq!(client.docker_line("stack ls --format {{.Name}}:{{.Services}}").ok(), "k:3");
+    let services =
+        client.docker_line("stack services k --format {{.Name}}:{{.Mode}}:{{.Replicas}}").ok();
     let expect = [
         "k_all:replicated:1/1 (max 1 per node)",
         "k_elsewhere:global:0/0",
         "k_ignored:replicated:1/1",
     ];
     assert_eq!(sorted(&services), expect);
-    let ports = client.run("stack services k --filter label=of=service --format {{.Ports}}").ok();
+    let ports =
+        client.docker_line("stack services k --filter label=of=service --format {{.Ports}}").ok();
     assert!(
         ports.contains("*:8080->80/tcp") && ports.contains("*:8090-8091->90-91/udp"),
         "{ports}"
     );
-    let tasks = client.run("stack ps k --filter name=k_all --format {{.Name}}:{{.Node}}").ok();
+    let tasks =
+        client.docker_line("stack ps k --filter name=k_all --format {{.Name}}:{{.Node}}").ok();
     assert_eq!(tasks, "k_all.1:node1");
     for (kind, name) in [("network", "named-front"), ("volume", "k_data"), ("secret", "k_password")]
     {
-        let listed =
-            client.run(&format!("{kind} ls --filter label=of={kind} --format {{{{.Name}}}}"));
+        let listed = client
+            .docker_line(&format!("{kind} ls --filter label=of={kind} --format {{{{.Name}}}}"));
         assert_eq!(listed.ok(), name);
     }
 }
 
 fn check_newer_keys(client: &Client<'_>, node: &Daemon) {
-    assert!(client.run("stack config -c newer-keys.yml").ok().contains("start_interval: 100ms"));
+    assert!(
+        client.docker_line("stack config -c newer-keys.yml").ok().contains("start_interval: 100ms")
+    );
     client.deploy("newer-keys.yml", "--detach=false n").ok();
-    let tasks = client.run("stack ps n --format {{.CurrentState}}").ok();
+    let tasks = client.docker_line("stack ps n --format {{.CurrentState}}").ok();
     let states: Vec<&str> = tasks.lines().filter_map(|task| task.split(' ').next()).collect();
     assert_eq!(sorted(&states.join("\n")), ["Complete", "Complete", "Complete", "Running"]);
     let script = "cat /proc/sys/net/ipv4/conf/eth0/log_martians";
     assert_eq!(inside(node, "n_newer", script).ok(), "1");
-    client.run("stack rm --detach=false n").ok();
-    assert_eq!(client.run("ps --quiet").ok(), "");
+    client.docker_line("stack rm --detach=false n").ok();
+    assert_eq!(client.docker_line("ps --quiet").ok(), "");
 }
 
 #[test]

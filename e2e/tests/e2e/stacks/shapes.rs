@@ -19,7 +19,7 @@ fn popular_shapes_run() {
         refusal.contains("\"public\" is declared as external, but could not be found"),
         "{refusal}"
     );
-    client.run("network create --driver overlay public").ok();
+    client.docker_line("network create --driver overlay public").ok();
     client.deploy("shapes.yml", "s").ok();
     await_stack(manager, "s", 8);
 
@@ -39,6 +39,6 @@ fn popular_shapes_run() {
     let tasks = client.tasks("s");
     client.deploy("shapes.yml", "s").ok();
     assert_eq!(client.tasks("s"), tasks);
-    client.run("stack rm s").ok();
-    client.run("network inspect public").ok();
+    client.docker_line("stack rm s").ok();
+    client.docker_line("network inspect public").ok();
 }

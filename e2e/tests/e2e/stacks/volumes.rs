@@ -40,7 +40,7 @@ fn local_volumes_follow_their_options() {
     // All three tasks find `seeded` empty, and need what the image has there.
     client.deploy_text(STACK.replace("SLEEPS", SLEEPS), "v").ok();
     await_stack(node, "v", 3);
-    let volumes = client.run("volume ls --filter label=slot=2 --format {{.Name}}").ok();
+    let volumes = client.docker_line("volume ls --filter label=slot=2 --format {{.Name}}").ok();
     assert_eq!(volumes, "v_db-2");
     inside(node, "v_db.2", "echo own >/slot/file; echo shared >/memory/file").ok();
     let seen = inside(
@@ -56,7 +56,7 @@ fn local_volumes_follow_their_options() {
     let error = await_output(node, &errors, |error| error.contains("failed to mount local volume"));
     assert!(error.contains("flags: 0x1, data: addr=127.0.0.1,nfsvers=4,soft"), "{error}");
 
-    client.run("stack rm v").ok();
+    client.docker_line("stack rm v").ok();
     await_output(node, &["ps", "--all", "--quiet"], str::is_empty);
     client.deploy_text(STACK.replace("SLEEPS", SLEEPS), "v").ok();
     let kept = inside(node, "v_db.2", "cat /slot/file; ls /memory").ok();

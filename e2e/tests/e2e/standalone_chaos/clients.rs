@@ -132,7 +132,7 @@ impl<'d> Client<'d> {
             };
             // Until the request succeeds, the container's state is unknown.
             self.diary.wish(&name, new);
-            let is_there = old != Wish::Absent || self.create(&name, new);
+            let is_there = old != Wish::Absent || self.create_container(&name, new);
             match new {
                 Wish::Runs => self.start(&name, is_there),
                 Wish::Stopped => self.stop(&name),
@@ -152,9 +152,9 @@ impl<'d> Client<'d> {
                 Some((204 | 304, _)) => return,
                 Some((_, told)) if told.contains(STUCK) => {
                     self.remove(name, true);
-                    is_there = self.create(name, Wish::Runs);
+                    is_there = self.create_container(name, Wish::Runs);
                 }
-                Some((404, _)) if !is_there => is_there = self.create(name, Wish::Runs),
+                Some((404, _)) if !is_there => is_there = self.create_container(name, Wish::Runs),
                 _ => {}
             }
             assert!(begun.elapsed() < PATIENCE, "start {name}:\n{}", self.diary.history(name));
@@ -172,7 +172,7 @@ impl<'d> Client<'d> {
 
     /// Creates a container. Returns false if the existing one may be left from an attempt that was reported as failed,
     /// because managers remove those.
-    fn create(&mut self, name: &str, wish: Wish) -> bool {
+    fn create_container(&mut self, name: &str, wish: Wish) -> bool {
         let moves = "on-node-failure";
         let mut body = json!({"Image": IMAGE, "Cmd": ["sleep", "100000"], "StopTimeout": 1});
         match self.rng.random() {
