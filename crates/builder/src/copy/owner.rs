@@ -13,20 +13,26 @@ pub(super) fn look_up(root: &Path, owner: &str) -> Result<(u32, u32)> {
     Ok((uid, if group.is_empty() { primary } else { ids(root, group, "group", "group")?.0 }))
 }
 
-/// The first two numbers of a name's line in `/etc/FILE`.
+/// The first two numbers of a name's line in `/etc/FILE`. Numbers and `root` need no such line.
 fn ids(root: &Path, name: &str, kind: &str, file: &str) -> Result<(u32, u32)> {
-    // For the kernel, the greatest number means "do not change".
-    let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id < u32::MAX);
-    if let Some(id) = number(name).or(["", "root"].contains(&name).then_some(0)) {
+    if let Some(id) = parse_id(name).or(["", "root"].contains(&name).then_some(0)) {
         return Ok((id, id));
     }
     let text = read_small(root, &format!("/etc/{file}"))?.unwrap_or_default();
-    let found = String::from_utf8_lossy(&text).lines().find_map(|line| {
-        let mut fields = line.trim().strip_prefix(name)?.strip_prefix(':')?.split(':').skip(1);
-        let id = number(fields.next()?)?;
-        Some((id, fields.next().and_then(number).unwrap_or(id)))
-    });
+    let found = String::from_utf8_lossy(&text).lines().find_map(|line| ids_in_line(line, name));
     found.ok_or_else(|| {
         Error::invalid(format!("unable to find {kind} {name}: no matching entries in {file} file"))
     })
+}
+
+/// The two numbers after the password, if the line is this name's. If there is only one, it stands for both.
+fn ids_in_line(line: &str, name: &str) -> Option<(u32, u32)> {
+    let mut fields = line.trim().strip_prefix(name)?.strip_prefix(':')?.split(':').skip(1);
+    let id = parse_id(fields.next()?)?;
+    Some((id, fields.next().and_then(parse_id).unwrap_or(id)))
+}
+
+fn parse_id(text: &str) -> Option<u32> {
+    // For the kernel, the greatest number means "do not change".
+    text.parse().ok().filter(|id| *id < u32::MAX)
 }
