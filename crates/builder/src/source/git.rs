@@ -143,20 +143,8 @@ impl Repository<'_> {
         let listed = self
             .git(&["ls-remote", "--", self.remote, reference, &format!("{reference}^{{}}")])
             .await?;
-        let object = |name: &str| {
-            let mut lines = listed.lines().filter_map(|line| line.split_once('\t'));
-            lines
-                .find(|(id, listed)| *listed == name && is_object_id(id))
-                .map(|(id, _)| id.to_owned())
-        };
-        let found = ["", "refs/", "refs/tags/", "refs/heads/"].iter().find_map(|prefix| {
-            let named = object(&format!("{prefix}{reference}"))?;
-            Some((
-                object(&format!("{prefix}{reference}^{{}}")).unwrap_or_else(|| named.clone()),
-                named,
-            ))
-        });
-        found.ok_or_else(|| Error::invalid(format!("repository does not contain ref {reference}")))
+        find_reference(&listed, reference)
+            .ok_or_else(|| Error::invalid(format!("repository does not contain ref {reference}")))
     }
 
     async fn fetch(&self, reference: &str, commit: &str, with_submodules: bool) -> Result<()> {
@@ -210,6 +198,26 @@ impl Repository<'_> {
         group.0 = None;
         if status.success() { Ok(output) } else { Err(self.failure(&errors)) }
     }
+}
+
+/// Finds the commit of a reference, and the object that it names, in the output of `git ls-remote`.
+fn find_reference(listing: &str, reference: &str) -> Option<(String, String)> {
+    // If a tag and a branch have the same name, the tag wins.
+    for prefix in ["", "refs/", "refs/tags/", "refs/heads/"] {
+        let name = format!("{prefix}{reference}");
+        if let Some(object) = listed_id(listing, &name) {
+            // An annotated tag has a second line, `NAME^{}`, with the commit that it points at.
+            let commit = listed_id(listing, &format!("{name}^{{}}")).unwrap_or(object);
+            return Some((commit.to_owned(), object.to_owned()));
+        }
+    }
+    None
+}
+
+/// The first well-formed ID that the output of `git ls-remote` has for exactly this name.
+fn listed_id<'a>(listing: &'a str, name: &str) -> Option<&'a str> {
+    let mut lines = listing.lines().filter_map(|line| line.split_once('\t'));
+    lines.find(|(id, listed)| *listed == name && is_object_id(id)).map(|(id, _)| id)
 }
 
 fn is_object_id(text: &str) -> bool {
