@@ -19,6 +19,12 @@ pub(crate) struct Step<'a> {
     pub(crate) snapshot: Option<(u64, bool)>,
 }
 
+impl Step<'_> {
+    fn has_layer(&self) -> bool {
+        self.snapshot.is_some_and(|(_, is_empty)| !is_empty)
+    }
+}
+
 /// Adds the steps to the base's history. `layers` counts those of the whole image. `epoch` replaces the times of the
 /// steps, in seconds.
 pub(crate) fn complete(
@@ -34,16 +40,16 @@ pub(crate) fn complete(
         Some(Value::Array(entries)) => entries,
         _ => Vec::new(),
     };
-    let has_layer = |step: &Step<'_>| step.snapshot.is_some_and(|(_, is_empty)| !is_empty);
     // Entries belong to layers by their order, and a base may lack them.
     let described = history.iter().filter(|entry| entry["empty_layer"] != true).count()
-        + steps.iter().filter(|step| has_layer(step)).count();
+        + steps.iter().filter(|step| step.has_layer()).count();
     history.extend(std::iter::repeat_n(json!({}), layers.saturating_sub(described)));
 
     let fixed = epoch.map(|seconds| seconds.saturating_mul(1_000_000_000));
     let time =
         |step: &Step<'_>| fixed.or(step.snapshot.map(|(made, _)| made)).map(timestamp::format);
     let of_base = config.get("created").and_then(Value::as_str).map(str::to_owned);
+    // A step without a snapshot gets the time of the step before it. At the start, it gets that of the first snapshot.
     let mut created = steps.iter().find_map(time).or(of_base);
     for step in &steps {
         created = time(step).or(created);
@@ -51,7 +57,7 @@ pub(crate) fn complete(
         if let Some(created) = &created {
             entry["created"] = json!(created);
         }
-        if !has_layer(step) {
+        if !step.has_layer() {
             entry["empty_layer"] = json!(true);
         }
         history.push(entry);

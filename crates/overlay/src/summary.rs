@@ -42,27 +42,37 @@ pub struct TaskSummary {
 
 impl Summary {
     pub(crate) fn of(plan: &Plan<'_>) -> Self {
-        let task = |record: &EndpointRecord| TaskSummary {
-            name: record.names.first().cloned().unwrap_or_default(),
-            address: record.address.into(),
-            host: plan
-                .peers
-                .get(&NodeNumber::of(record.node))
-                .map(|peer| peer.address.clone())
-                .unwrap_or_default(),
-        };
-        let service = |service: &ServiceRecord| ServiceSummary {
-            name: if service.name.is_empty() { &service.id } else { &service.name }.clone(),
-            virtual_ip: (service.virtual_ip != 0).then(|| service.virtual_ip.into()),
-            ports: Port::published(&service.ports).map(|(port, to)| (to, port.number)).collect(),
-            tasks: plan.serving(&service.id).into_iter().map(task).collect(),
-        };
+        let service = |service: &ServiceRecord| ServiceSummary::of(plan, service);
+        // Attached containers have an empty service ID, as the default record does.
         let attached = Some(service(&ServiceRecord::default())).filter(|all| !all.tasks.is_empty());
         let peers =
             plan.peers.iter().filter(|(number, _)| **number == plan.own || plan.needs(**number));
         Self {
             peers: peers.map(|(number, peer)| (number.0, peer.address.clone())).collect(),
             services: plan.network.services.values().map(service).chain(attached).collect(),
+        }
+    }
+}
+
+impl ServiceSummary {
+    fn of(plan: &Plan<'_>, service: &ServiceRecord) -> Self {
+        let serving = plan.serving(&service.id);
+        Self {
+            name: if service.name.is_empty() { &service.id } else { &service.name }.clone(),
+            virtual_ip: (service.virtual_ip != 0).then(|| service.virtual_ip.into()),
+            ports: Port::published(&service.ports).map(|(port, to)| (to, port.number)).collect(),
+            tasks: serving.into_iter().map(|record| TaskSummary::of(plan, record)).collect(),
+        }
+    }
+}
+
+impl TaskSummary {
+    fn of(plan: &Plan<'_>, record: &EndpointRecord) -> Self {
+        let peer = plan.peers.get(&NodeNumber::of(record.node));
+        Self {
+            name: record.names.first().cloned().unwrap_or_default(),
+            address: record.address.into(),
+            host: peer.map(|peer| peer.address.clone()).unwrap_or_default(),
         }
     }
 }

@@ -31,6 +31,12 @@ impl Prune {
         Filters::parse(&self.filters).map(drop)
     }
 
+    /// Whether the rule may remove an entry, apart from its filters and sizes.
+    fn allows(&self, entry: &Usage, now: SystemTime) -> bool {
+        let is_old = |least| now.duration_since(entry.last_used).is_ok_and(|age| age >= least);
+        !entry.is_in_use && (self.all || !entry.is_shared) && self.unused_for.is_none_or(is_old)
+    }
+
     /// The size to which a cache of `bytes` must shrink; `None` if the rule has no size.
     fn bytes_to_keep(&self, bytes: u64, free_bytes: u64) -> Option<u64> {
         let lacking = self.free_bytes_min.saturating_sub(free_bytes);
@@ -39,6 +45,7 @@ impl Prune {
             .into_iter()
             .flatten()
             .min();
+        // The reserved size wins over both limits.
         most.max(Some(self.reserved_bytes).filter(|least| *least > 0))
     }
 }
@@ -54,19 +61,15 @@ pub(super) fn choose(
     let size = |entry: &Usage| if entry.is_shared { 0 } else { entry.size_bytes };
     let mut bytes: u64 = entries.iter().map(size).sum();
     let keep = rule.bytes_to_keep(bytes, free_bytes);
-    let is_candidate = |entry: &Usage| {
-        let is_old = |least| now.duration_since(entry.last_used).is_ok_and(|age| age >= least);
-        !entry.is_in_use
-            && (rule.all || !entry.is_shared)
-            && rule.unused_for.is_none_or(is_old)
-            && filters.matches(entry)
-    };
+    let is_candidate = |entry: &Usage| rule.allows(entry, now) && filters.matches(entry);
+
     let index: HashMap<&str, usize> =
         entries.iter().enumerate().map(|(at, it)| (it.id.as_str(), at)).collect();
     let parent = |entry: &Usage| entry.parent.as_deref().and_then(|id| index.get(id)).copied();
     let mut children = vec![0usize; entries.len()];
     entries.iter().filter_map(parent).for_each(|at| children[at] += 1);
 
+    // Only entries without children wait in the queue, so that none is removed before those that build on it.
     let queued =
         |at: usize| is_candidate(&entries[at]).then(|| Reverse((entries[at].last_used, at)));
     let mut leaves: BinaryHeap<_> =
