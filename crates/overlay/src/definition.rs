@@ -101,3 +101,96 @@ impl Definition {
         self.families().map(move |is_ipv6| self.address(address, is_ipv6))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::network::ENCRYPTED_OPTION;
+    use swarm_proto::v1::{Driver, IpamConfig, IpamOptions, NetworkSpec};
+
+    use super::*;
+
+    const VNI: (&str, &str) = (VNI_OPTION, "4097");
+    const IPV4: (&str, &str) = ("10.0.0.0/24", "10.0.0.1");
+    const IPV6: (&str, &str) = ("fd00::/64", "fd00::1");
+
+    /// A network with these subnets and their gateways, and these options of the driver.
+    fn network(subnets: &[(&str, &str)], options: &[(&str, &str)], ipv6_enabled: bool) -> Network {
+        let configs = subnets.iter().map(|&(subnet, gateway)| IpamConfig {
+            subnet: subnet.into(),
+            gateway: gateway.into(),
+            ..IpamConfig::default()
+        });
+        let options = options.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+        Network {
+            spec: Some(NetworkSpec { ipv6_enabled, ..NetworkSpec::default() }),
+            driver_state: Some(Driver { name: "overlay".into(), options }),
+            ipam: Some(IpamOptions { configs: configs.collect(), driver: None }),
+            ..Network::default()
+        }
+    }
+
+    fn joined(items: impl Iterator<Item = impl ToString>) -> String {
+        items.map(|item| item.to_string()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_network_has_all_ipv4_gateways_and_the_first_usable_ipv6_one() {
+        let second = ("10.1.0.0/16", "10.1.0.9");
+        let smallest = ("fd01::/96", "fd01::1");
+        let too_small = ("fd02::/97", "fd02::1");
+        for (subnets, ipv6_enabled, expect) in [
+            (vec![IPV4, second], false, "10.0.0.1/24 10.1.0.9/16"),
+            (vec![IPV6, IPV4], true, "10.0.0.1/24 fd00::1/64"),
+            (vec![IPV4, IPV6], false, "10.0.0.1/24"),
+            (vec![IPV4, smallest, IPV6], true, "10.0.0.1/24 fd01::1/96"),
+            (vec![IPV4, too_small], true, "10.0.0.1/24"),
+            (vec![IPV4, too_small, IPV6], true, "10.0.0.1/24 fd00::1/64"),
+        ] {
+            let definition = Definition::of(&network(&subnets, &[VNI], ipv6_enabled)).unwrap();
+            assert_eq!(joined(definition.all_gateways()), expect, "{subnets:?}");
+        }
+    }
+
+    #[test]
+    fn an_unusable_network_is_refused_with_what_it_lacks() {
+        for (subnets, options, lacking) in [
+            (vec![], vec![VNI], "IPv4 subnet"),
+            (vec![IPV6], vec![VNI], "IPv4 subnet"),
+            (vec![("10.0.0.0", "10.0.0.1")], vec![VNI], "subnet"),
+            (vec![("10.0.0.0/24", "")], vec![VNI], "gateway"),
+            (vec![("10.0.0.0/24", "10.0.1.1")], vec![VNI], "gateway"),
+            (vec![("10.0.0.0/24", "fd00::1")], vec![VNI], "gateway"),
+            (vec![IPV4], vec![], "VXLAN identifier"),
+            (vec![IPV4], vec![(VNI_OPTION, "x,4097")], "VXLAN identifier"),
+        ] {
+            let error = Definition::of(&network(&subnets, &options, true)).unwrap_err();
+            let expect = format!("the network has no valid {lacking}");
+            assert_eq!(error.to_string(), expect, "{subnets:?} {options:?}");
+        }
+    }
+
+    #[test]
+    fn options_give_the_identifier_the_mtu_and_the_path() {
+        for (options, expect) in [
+            (vec![(VNI_OPTION, "5000,5001")], (5000, None, Path::Plain)),
+            (vec![VNI, (MTU_OPTION, "1400")], (4097, Some(1400), Path::Plain)),
+            (vec![VNI, (MTU_OPTION, "0")], (4097, None, Path::Plain)),
+            (vec![VNI, (MTU_OPTION, "large")], (4097, None, Path::Plain)),
+            (vec![VNI, (ENCRYPTED_OPTION, "")], (4097, None, Path::Encrypted)),
+        ] {
+            let definition = Definition::of(&network(&[IPV4], &options, false)).unwrap();
+            assert_eq!((definition.vni, definition.mtu, definition.path()), expect, "{options:?}");
+        }
+    }
+
+    #[test]
+    fn an_ipv6_address_ends_with_the_ipv4_address() {
+        for (ipv6_enabled, addresses, gateway) in
+            [(true, "10.0.0.17 fd00::a00:11", "fd00::1"), (false, "10.0.0.17", "10.0.0.1")]
+        {
+            let definition = Definition::of(&network(&[IPV4, IPV6], &[VNI], ipv6_enabled)).unwrap();
+            assert_eq!(joined(definition.addresses(Ipv4Addr::new(10, 0, 0, 17))), addresses);
+            assert_eq!(definition.gateway(true).to_string(), gateway);
+        }
+    }
+}

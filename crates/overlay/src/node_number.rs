@@ -45,3 +45,42 @@ impl NodeNumber {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_that_is_too_large_names_no_node() {
+        for (number, expect) in [(1, 1), (65_535, 65_535), (65_536, 0), (65_537, 0)] {
+            assert_eq!(NodeNumber::of(number), NodeNumber(expect), "{number}");
+        }
+    }
+
+    #[test]
+    fn addresses_end_with_the_number() {
+        for (number, encrypted_end, next_hop_v4, next_hop_v6) in [
+            (1, "169.254.0.1", "240.0.0.1", "fe80::5357:1"),
+            (258, "169.254.1.2", "240.0.1.2", "fe80::5357:102"),
+            (65_535, "169.254.255.255", "240.0.255.255", "fe80::5357:ffff"),
+        ] {
+            let node = NodeNumber(number);
+            assert_eq!(node.encrypted_end().to_string(), encrypted_end);
+            assert_eq!(node.next_hop(false).to_string(), next_hop_v4);
+            assert_eq!(node.next_hop(true).to_string(), next_hop_v6);
+            assert_eq!(NodeNumber::of_mac(node.mac()), Some(node));
+        }
+    }
+
+    #[test]
+    fn only_the_ethernet_addresses_of_tunnels_name_a_node() {
+        for (mac, expect) in [
+            ([0x02, 0x53, 0x57, 0, 1, 2], Some(NodeNumber(258))),
+            ([0x02, 0x53, 0x57, 1, 1, 2], None),
+            ([0x02, 0x42, 10, 0, 1, 2], None),
+            ([0xff; 6], None),
+        ] {
+            assert_eq!(NodeNumber::of_mac(MacAddress(mac)), expect, "{mac:?}");
+        }
+    }
+}

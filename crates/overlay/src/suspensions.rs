@@ -63,3 +63,58 @@ impl Suspended<'_> {
 pub(crate) fn is_backend(record: &EndpointRecord) -> bool {
     record.state() == State::Serving && !record.service_id.is_empty()
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_proto::endpoints::{Frame, NetworkUpdate};
+    use swarm_proto::v1::Network;
+
+    use super::*;
+
+    fn task(node: u32) -> EndpointRecord {
+        EndpointRecord { address: 7, node, ..EndpointRecord::default() }
+    }
+
+    #[test]
+    fn backends_on_silent_nodes_are_left_out_unless_none_would_remain() {
+        let silent = [(Path::Plain, NodeNumber(2)), (Path::Plain, NodeNumber(3))].into();
+        let suspensions = Suspensions { silent, ..Suspensions::default() };
+        for (path, nodes, expect) in [
+            (Path::Plain, vec![1, 2, 3, 4], vec![1, 4]),
+            (Path::Plain, vec![2, 3], vec![2, 3]),
+            (Path::Plain, vec![], vec![]),
+            (Path::Encrypted, vec![1, 2], vec![1, 2]),
+        ] {
+            let mut backends = nodes.clone();
+            suspensions.on("net", path).keep_reachable(&mut backends, |node| *node);
+            assert_eq!(backends, expect, "{path:?} {nodes:?}");
+        }
+    }
+
+    #[test]
+    fn an_ended_task_is_remembered_until_the_managers_change_its_record() {
+        for (id, endpoints, is_remembered) in [
+            ("net", vec![task(2)], true),
+            ("net", vec![task(3)], false),
+            ("net", vec![], false),
+            ("other", vec![task(2)], false),
+        ] {
+            let update = NetworkUpdate {
+                id: id.into(),
+                definition: Some(Network::default()),
+                endpoints,
+                ..NetworkUpdate::default()
+            };
+            let mut view = View::default();
+            view.apply(Frame { networks: vec![update], ..Frame::default() });
+            let mut suspensions = Suspensions::default();
+            suspensions.ended.insert("net".into(), [(task(2).address.into(), task(2))].into());
+
+            suspensions.follow(&view);
+            let suspended = suspensions.on("net", Path::Plain);
+            assert_eq!(suspended.has_ended(&task(2)), is_remembered, "{view:?}");
+            assert!(!suspended.has_ended(&task(3)), "another task has the address now");
+            assert_eq!(suspensions.ended.is_empty(), !is_remembered);
+        }
+    }
+}

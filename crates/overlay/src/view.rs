@@ -218,3 +218,105 @@ impl NetworkView {
 pub(crate) fn is_valid_id(id: &str) -> bool {
     (1..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peer(number: u32, address: &str) -> Peer {
+        Peer { number, address: address.into(), ..Peer::default() }
+    }
+
+    fn endpoint(address: u32, service: &str, node: u32) -> EndpointRecord {
+        EndpointRecord { address, service_id: service.into(), node, ..EndpointRecord::default() }
+    }
+
+    fn with_endpoints(id: &str, endpoints: Vec<EndpointRecord>) -> NetworkUpdate {
+        NetworkUpdate { id: id.into(), endpoints, ..NetworkUpdate::default() }
+    }
+
+    fn frame_of(update: NetworkUpdate) -> Frame {
+        Frame { networks: vec![update], ..Frame::default() }
+    }
+
+    /// The view of node 1. On the network `net`, the service `web` has the address 7 on node 2.
+    fn view() -> View {
+        let update = with_endpoints("net", vec![endpoint(7, "web", 2)]);
+        let mut view = View::default();
+        view.apply(Frame {
+            is_snapshot: true,
+            own_number: 1,
+            vxlan_port: 4789,
+            peers: vec![peer(1, "192.0.2.1"), peer(2, "192.0.2.2")],
+            ..frame_of(NetworkUpdate { definition: Some(Network::default()), ..update })
+        });
+        view
+    }
+
+    #[test]
+    fn a_frame_outdates_only_what_depends_on_it() {
+        let parts = |parts: &[Part]| Some(Outdated::Parts(parts.iter().cloned().collect()));
+        let address = || Part::Endpoint(7.into());
+        let node = |number| Part::Peer(NodeNumber(number));
+        let service = |id: &str| Part::Service(id.into());
+        let with_peer = |peer| Frame { peers: vec![peer], ..Frame::default() };
+        let removal = NetworkUpdate { removed_endpoints: vec![7], ..with_endpoints("net", vec![]) };
+        for (frame, expect) in [
+            (Frame::default(), None),
+            (Frame { vxlan_port: 4789, ..Frame::default() }, None),
+            (Frame { vxlan_port: 70_000, ..Frame::default() }, None),
+            (Frame { vxlan_port: 4790, ..Frame::default() }, Some(Outdated::All)),
+            (with_peer(peer(1, "192.0.2.9")), Some(Outdated::All)),
+            (with_peer(peer(2, "192.0.2.9")), parts(&[node(2), address()])),
+            (with_peer(peer(3, "192.0.2.3")), parts(&[node(3)])),
+            (Frame { removed_peers: vec![2], ..Frame::default() }, parts(&[node(2), address()])),
+            (frame_of(removal), parts(&[node(2), address(), service("web")])),
+            (
+                frame_of(with_endpoints("net", vec![endpoint(7, "db", 3)])),
+                parts(&[node(2), node(3), address(), service("web"), service("db")]),
+            ),
+            (frame_of(with_endpoints("unknown", vec![endpoint(7, "db", 3)])), None),
+        ] {
+            let mut changes = view().apply(frame.clone()).0;
+            assert_eq!(changes.remove("net"), expect, "{frame:?}");
+            assert!(changes.is_empty(), "{frame:?}");
+        }
+    }
+
+    #[test]
+    fn a_reused_address_leaves_its_former_service_and_node() {
+        let mut view = view();
+        view.apply(frame_of(with_endpoints("net", vec![endpoint(7, "db", 4)])));
+        let network = &view.networks["net"];
+        assert_eq!(network.endpoints_of("web").count(), 0);
+        assert_eq!(network.endpoints_of("db").count(), 1);
+        assert!(!network.has_endpoints_on(NodeNumber(2)));
+        for (from, expect) in [(0, Some(4)), (4, Some(4)), (5, None)] {
+            assert_eq!(network.first_node_from(NodeNumber(from)), expect.map(NodeNumber));
+        }
+    }
+
+    #[test]
+    fn a_network_that_the_managers_drop_is_retired_with_its_endpoints() {
+        for (frame, is_retired) in [
+            (Frame { removed_networks: vec!["net".into()], ..Frame::default() }, true),
+            (Frame { removed_networks: vec!["other".into()], ..Frame::default() }, false),
+            (Frame { is_snapshot: true, ..Frame::default() }, true),
+        ] {
+            let mut view = view();
+            view.apply(frame.clone());
+            assert_eq!(view.networks["net"].is_retired, is_retired, "{frame:?}");
+            assert_eq!(view.networks["net"].endpoints.len(), 1, "{frame:?}");
+        }
+    }
+
+    #[test]
+    fn an_id_is_a_plain_name() {
+        for id in ["a", "Net9", &"a".repeat(64)] {
+            assert!(is_valid_id(id), "{id}");
+        }
+        for id in ["", "..", "a/b", "a b", "é", &"a".repeat(65)] {
+            assert!(!is_valid_id(id), "{id}");
+        }
+    }
+}

@@ -54,3 +54,24 @@ fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
     let [_, _, first, b, c, d, e, f] = (recipient ^ u64::from(address.to_bits())).to_be_bytes();
     MacAddress([first & 0xf8 | 0b110, b, c, d, e, f])
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ethernet_address_mixes_recipient_and_address_and_is_no_nodes() {
+        for (recipient, expect) in [
+            (0, [0x06, 0, 10, 0, 0, 17]),
+            (1, [0x06, 0, 10, 0, 0, 16]),
+            (0xffff_0000_0000_0000, [0x06, 0, 10, 0, 0, 17]),
+            (u64::MAX, [0xfe, 0xff, 0xf5, 0xff, 0xff, 0xee]),
+            // Without the fixed bits, this would be the address of node 17.
+            (0x0253_5d00_0000, [0x06, 0x53, 0x57, 0, 0, 17]),
+        ] {
+            let mac = mac(recipient, Ipv4Addr::new(10, 0, 0, 17));
+            assert_eq!(mac, MacAddress(expect), "{recipient:x}");
+            assert_eq!(NodeNumber::of_mac(mac), None);
+        }
+    }
+}
