@@ -115,3 +115,66 @@ fn condition(text: &str) -> Result<(Field, Test)> {
     };
     Ok((field, test))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(filters: &[&str]) -> Result<bool> {
+        let usage = Usage {
+            id: "abc".to_owned(),
+            parent: None,
+            kind: "regular",
+            description: "mount / from exec a=b".to_owned(),
+            size_bytes: 10,
+            created: UNIX_EPOCH,
+            last_used: UNIX_EPOCH,
+            use_count: 1,
+            is_in_use: true,
+            is_shared: false,
+            is_mutable: false,
+        };
+        let filters: Vec<String> = filters.iter().map(ToString::to_string).collect();
+        usage.matches(&filters)
+    }
+
+    #[test]
+    fn all_conditions_of_any_one_filter_must_hold() {
+        for (filters, expect) in [
+            (&[][..], true),
+            (&[""], true),
+            (&["id==abc"], true),
+            (&["id==\"abc\""], true),
+            (&["id==ab"], false),
+            (&["id!=abc"], false),
+            (&["id~=b"], true),
+            (&["id~=^b"], false),
+            (&["description~=a=b$"], true),
+            (&["parent"], false),
+            (&["parents~=.*"], false),
+            (&["parent!=abc"], true),
+            (&["inuse,private,immutable"], true),
+            (&["shared==false,inuse==true"], true),
+            (&["type==regular,mutable"], false),
+            (&["mutable", "type==regular"], true),
+            (&["mutable", "shared"], false),
+        ] {
+            assert_eq!(check(filters).unwrap(), expect, "{filters:?}");
+        }
+    }
+
+    #[test]
+    fn a_malformed_filter_is_refused_even_beside_one_that_matches() {
+        for (filter, why) in [
+            ("size==1", "no such field"),
+            ("==abc", "no such field"),
+            ("id=abc", "the operators are ==, != and ~="),
+            ("id=", "the operators are ==, != and ~="),
+            ("id=é", "the operators are ==, != and ~="),
+            ("id~=(", "no regular expression"),
+        ] {
+            let error = check(&["inuse", filter]).unwrap_err();
+            assert_eq!(error.to_string(), format!("invalid filter {filter:?}: {why}"));
+        }
+    }
+}

@@ -36,3 +36,49 @@ fn parse_id(text: &str) -> Option<u32> {
     // For the kernel, the greatest number means "do not change".
     text.parse().ok().filter(|id| *id < u32::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_line_counts_only_with_the_whole_name_and_a_valid_id() {
+        for (line, expect) in [
+            ("app:x:1000:100::/home/app:/bin/sh", Some((1000, 100))),
+            ("  app::7:8\r", Some((7, 8))),
+            ("app:x:50:ann,bob", Some((50, 50))),
+            ("app:x:7:4294967295", Some((7, 7))),
+            ("app:x:4294967295:1", None),
+            ("app:x:-1:1", None),
+            ("app:x", None),
+            ("apple:x:1:1", None),
+            ("#app:x:1:1", None),
+        ] {
+            assert_eq!(ids_in_line(line, "app"), expect, "{line}");
+        }
+    }
+
+    #[test]
+    fn owners_are_numbers_or_names_of_the_image() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("etc")).unwrap();
+        fs::write(root.path().join("etc/passwd"), "app:x:1000:100\napp:x:1:1\n").unwrap();
+        fs::write(root.path().join("etc/group"), "staff:x:50:app\n").unwrap();
+        for (owner, expect) in [
+            ("root", Some((0, 0))),
+            ("app", Some((1000, 100))),
+            ("app:", Some((1000, 100))),
+            ("1000", Some((1000, 1000))),
+            ("app:staff", Some((1000, 50))),
+            ("7:root", Some((7, 0))),
+            (":staff", Some((0, 50))),
+            ("staff", None),
+            ("app:app", None),
+            ("4294967295", None),
+        ] {
+            assert_eq!(look_up(root.path(), owner).ok(), expect, "{owner}");
+        }
+    }
+}

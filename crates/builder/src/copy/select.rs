@@ -120,3 +120,35 @@ fn expand(
     paths.dedup_by(|path, earlier| path.starts_with(earlier));
     Ok(paths)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcards_expand_to_sorted_paths_of_which_none_is_below_another() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("src/deep")).unwrap();
+        for file in ["b.txt", "a.txt", "src/c.txt", "src/deep/d.txt"] {
+            fs::write(root.path().join(file), "").unwrap();
+        }
+        for (pattern, is_recursive, expect) in [
+            ("*.txt", false, "a.txt b.txt"),
+            ("*/*.txt", false, "src/c.txt"),
+            ("*.rs", false, ""),
+            ("missing", false, "missing"),
+            ("missing/*", false, ""),
+            ("a.txt/*", false, ""),
+            ("src/../?.txt", false, "a.txt b.txt"),
+            ("../../a.txt", false, "a.txt"),
+            ("**/*.txt", false, "src/c.txt"),
+            ("**/*.txt", true, "a.txt b.txt src/c.txt src/deep/d.txt"),
+            ("**/*", true, "a.txt b.txt src"),
+        ] {
+            let parts: Vec<&str> = pattern.split('/').collect();
+            let paths = expand(root.path(), &parts, &wildcard::is_pattern, is_recursive).unwrap();
+            let paths: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+            assert_eq!(paths.join(" "), expect, "{pattern}, recursive: {is_recursive}");
+        }
+    }
+}

@@ -259,3 +259,49 @@ fn keep(checkout: &Path, git: &Git, target: &Path) -> Result<()> {
     }
     fs::rename(folder, target).map_err(failed)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(digit: &str) -> String {
+        digit.repeat(40)
+    }
+
+    #[test]
+    fn a_reference_gives_its_commit_and_the_object_that_it_names() {
+        let listing = [
+            (id("1"), "HEAD"),
+            (id("2"), "refs/heads/main"),
+            (id("3"), "refs/heads/v1"),
+            (id("4"), "refs/tags/v1"),
+            (id("5"), "refs/tags/v1^{}"),
+            (id("6"), "refs/pull/7/head"),
+            (id("7"), "refs/heads/team/topic"),
+            (id("A"), "refs/heads/upper"),
+            ("abc123".to_owned(), "refs/heads/short"),
+        ];
+        let listing = listing.map(|(id, name)| format!("{id}\t{name}\n")).concat();
+        for (reference, expect) in [
+            ("HEAD", Some(("1", "1"))),
+            ("main", Some(("2", "2"))),
+            ("refs/heads/main", Some(("2", "2"))),
+            ("v1", Some(("5", "4"))),
+            ("heads/v1", Some(("3", "3"))),
+            ("pull/7/head", Some(("6", "6"))),
+            ("topic", None),
+            ("upper", None),
+            ("short", None),
+        ] {
+            let expect = expect.map(|(commit, object)| (id(commit), id(object)));
+            assert_eq!(find_reference(&listing, reference), expect, "{reference}");
+        }
+    }
+
+    #[test]
+    fn an_object_id_is_a_whole_sha1_or_sha256() {
+        for (length, expect) in [(0, false), (39, false), (40, true), (41, false), (64, true)] {
+            assert_eq!(is_object_id(&"a".repeat(length)), expect, "{length}");
+        }
+    }
+}
