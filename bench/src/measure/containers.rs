@@ -4,9 +4,8 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::{Goal, Samples};
 use crate::api::Client;
@@ -157,7 +156,7 @@ fn check_samples(stats: &Value) -> Result<()> {
         let usage = stats[cpu]["cpu_usage"]["total_usage"].as_u64();
         ensure!(usage > Some(0), "{cpu} is empty: {stats}");
         let text = stats[when].as_str().unwrap_or_default();
-        Ok(OffsetDateTime::parse(text, &Rfc3339)?.unix_timestamp_nanos())
+        Ok(text.parse::<Timestamp>()?.as_nanosecond())
     };
     let gap = sampled_at("read", "cpu_stats")? - sampled_at("preread", "precpu_stats")?;
     ensure!(gap >= SAMPLE_GAP_NANOS, "the samples are only {gap} ns apart");

@@ -23,8 +23,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::Filters;
 use crate::error::ApiError;
-use crate::http::filters::Filters;
 
 /// The engine's result, or its error.
 pub type EngineResult<T> = Result<T, ApiError>;

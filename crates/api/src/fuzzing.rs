@@ -5,8 +5,8 @@ use swarm_http::json;
 use swarm_proto::v1;
 use swarm_proto::v1::task_spec::Runtime;
 
+use crate::Filters;
 use crate::convert::service;
-use crate::http::filters::Filters;
 use crate::wire;
 
 /// A check that must hold for any bytes, and panics if it does not.
@@ -53,8 +53,8 @@ fn container_config(body: &[u8]) {
 fn filters(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if let Ok(filters) = Filters::parse(text) {
-        let written = serde_json::to_string(&filters.to_map()).expect("JSON");
-        assert_eq!(Filters::parse(&written), Ok(filters));
+        let written = serde_json::to_string(&*filters).expect("JSON");
+        assert_eq!(Filters::parse(&written).ok(), Some(filters));
     }
 }
 

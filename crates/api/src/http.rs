@@ -1,11 +1,10 @@
-//! The HTTP parts that all resources share: bodies, query parameters, filters, versions, and streams of logs.
+//! The HTTP parts that all resources share: bodies, query parameters, versions, and streams of logs.
 //!
 //! This module knows no resources.
 
 pub(crate) mod body;
 pub(crate) mod completion;
 pub(crate) mod detach_keys;
-pub(crate) mod filters;
 pub(crate) mod hijack;
 pub(crate) mod json;
 pub(crate) mod list;

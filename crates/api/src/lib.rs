@@ -46,7 +46,6 @@ pub mod fuzzing;
 #[cfg(test)]
 mod testing;
 
-pub use crate::http::filters::Filters;
 pub use crate::http::version::{ApiVersion, DOCKER_VERSION, MAX_VERSION, MIN_VERSION};
 pub use build::backend::{BuildBackend, BuildConnection, BuildOptions, PruneBuildCache};
 pub use cluster::{
@@ -61,4 +60,5 @@ pub use networks::global::GlobalNetworks;
 pub use plugins::backend::{PluginBackend, PullPlugin};
 pub use server::Server;
 pub use state::{ApiState, DaemonInfo};
+pub use swarm_syntax::filter::FilterArgs as Filters;
 pub use tls::{ClientCertificates, TlsError, TlsFiles, server_config};

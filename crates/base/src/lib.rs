@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 mod backoff;
+pub mod calendar;
 mod class;
 mod duration;
 pub mod file;

@@ -7,8 +7,6 @@ use std::fmt::{self, Write as _};
 use std::io::IsTerminal as _;
 use std::time::{Instant, SystemTime};
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -67,8 +65,8 @@ pub fn fatal(message: &str) {
 /// Formats a time in UTC, in whole seconds.
 #[must_use]
 pub fn rfc3339(at: SystemTime) -> String {
-    let at = OffsetDateTime::from(at);
-    at.replace_nanosecond(0).unwrap_or(at).format(&Rfc3339).unwrap_or_default()
+    let at = crate::calendar::utc(at).filter(|at| at.year() >= 0);
+    at.map(|at| format!("{at:.0}Z")).unwrap_or_default()
 }
 
 /// Formats an error with its causes.

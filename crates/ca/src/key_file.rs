@@ -86,18 +86,17 @@ impl KeyFile {
         let label = if cipher.is_some() { LOCKED } else { "PRIVATE KEY" };
         let mut headers = Vec::new();
         if self.lock != Lock::default() {
-            headers.push(format!("{KEK_VERSION}: {}", self.lock.version));
+            headers.push((KEK_VERSION, self.lock.version.to_string()));
         }
         for (name, key) in [(DEK, &self.raft.current), (DEK_PENDING, &self.raft.pending)] {
             if let Some(key) = key {
-                headers.push(format!("{name}: {}", STANDARD.encode(sealed(key.as_bytes()))));
+                headers.push((name, STANDARD.encode(sealed(key.as_bytes()))));
             }
         }
         if self.raft.needs_rotation {
-            headers.push(format!("{DEK_NEEDS_ROTATION}: true"));
+            headers.push((DEK_NEEDS_ROTATION, "true".to_owned()));
         }
-        let block = pem::encode(label, &sealed(key.secret_pkcs8_der()));
-        Ok(with_headers(block, &headers))
+        Ok(pem::encode_with_headers(label, &headers, &sealed(key.secret_pkcs8_der())))
     }
 }
 
@@ -124,16 +123,6 @@ fn body(text: &str) -> Result<Vec<u8>, CaError> {
     let lines = text.lines().filter(|line| !line.starts_with("-----") && !line.contains(':'));
     let joined: String = lines.map(str::trim).collect();
     STANDARD.decode(joined).map_err(|_| CaError::MalformedKey)
-}
-
-/// Inserts headers, and the blank line that ends them, after the first line.
-fn with_headers(block: Vec<u8>, headers: &[String]) -> Vec<u8> {
-    if headers.is_empty() {
-        return block;
-    }
-    let end = block.iter().position(|byte| *byte == b'\n').map_or(block.len(), |end| end + 1);
-    let (first, rest) = block.split_at(end);
-    [first, headers.join("\n").as_bytes(), b"\n\n", rest].concat()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod chain;
 mod cipher;
 pub mod clock;
 mod cross_sign;
+mod der;
 mod disk;
 mod error;
 mod external;

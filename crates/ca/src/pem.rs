@@ -1,25 +1,26 @@
 //! Reads and writes PEM certificates and private keys, including the two forms in which Go programs write EC keys.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use ::pem::{EncodeConfig, LineEnding, Pem};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use x509_parser::asn1_rs::Tag;
+use x509_parser::oid_registry::{OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::CaError;
-
-const LINE_LENGTH: usize = 64;
+use crate::{CaError, der};
 
 /// Writes one PEM block.
 pub(crate) fn encode(label: &str, der: &[u8]) -> Vec<u8> {
-    let body = STANDARD.encode(der);
-    let mut text = format!("-----BEGIN {label}-----\n");
-    for line in body.as_bytes().chunks(LINE_LENGTH) {
-        text.extend(line.iter().copied().map(char::from));
-        text.push('\n');
+    encode_with_headers(label, &[], der)
+}
+
+/// Writes one PEM block with the headers of RFC 1421.
+pub(crate) fn encode_with_headers(label: &str, headers: &[(&str, String)], der: &[u8]) -> Vec<u8> {
+    let mut block = Pem::new(label, der);
+    for (name, value) in headers {
+        block.headers_mut().add(name, value).expect("our headers have no colons or line breaks");
     }
-    text.push_str(&format!("-----END {label}-----\n"));
-    text.into_bytes()
+    ::pem::encode_config(&block, EncodeConfig::new().set_line_ending(LineEnding::LF)).into_bytes()
 }
 
 /// Writes certificates as one PEM bundle, without headers or stray whitespace.
@@ -69,45 +70,24 @@ fn without_headers(text: &[u8]) -> Vec<u8> {
         .collect()
 }
 
-// AlgorithmIdentifiers of RFC 5480: id-ecPublicKey with the curve as its parameter.
-const P256: &[u8] = &[
-    0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48,
-    0xce, 0x3d, 0x03, 0x01, 0x07,
-];
-const P384: &[u8] = &[
-    0x30, 0x10, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x05, 0x2b, 0x81, 0x04,
-    0x00, 0x22,
-];
-
 /// Wraps an RFC 5915 EC key, as older SwarmKit roots have, in the PKCS#8 that our libraries read.
 fn pkcs8_of_sec1(key: &PrivateSec1KeyDer<'_>) -> Result<PrivatePkcs8KeyDer<'static>, CaError> {
     let sec1 = key.secret_sec1_der();
     // The key contains the curve's OID as an explicit parameter.
-    let algorithm = match sec1 {
-        _ if contains(sec1, &P256[11..]) => P256,
-        _ if contains(sec1, &P384[11..]) => P384,
-        _ => return Err(CaError::MalformedKey),
-    };
-    let mut body = vec![0x02, 0x01, 0x00];
-    body.extend_from_slice(algorithm);
-    body.extend(der_element(0x04, sec1));
-    Ok(PrivatePkcs8KeyDer::from(der_element(0x30, &body)))
+    let curve = [OID_EC_P256, OID_NIST_EC_P384]
+        .map(|curve| der::primitive(Tag::Oid, curve.as_bytes()))
+        .into_iter()
+        .find(|curve| contains(sec1, curve))
+        .ok_or(CaError::MalformedKey)?;
+    let key_type = der::primitive(Tag::Oid, OID_KEY_TYPE_EC_PUBLIC_KEY.as_bytes());
+    let version = der::primitive(Tag::Integer, &[0]);
+    let algorithm = der::sequence(&[key_type, curve].concat());
+    let key = der::primitive(Tag::OctetString, sec1);
+    Ok(PrivatePkcs8KeyDer::from(der::sequence(&[version, algorithm, key].concat())))
 }
 
 fn contains(haystack: &[u8], needle: &[u8]) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle)
-}
-
-/// A DER element: tag, length and value. Supports lengths up to 64 KiB, more than any key needs.
-pub(crate) fn der_element(tag: u8, value: &[u8]) -> Vec<u8> {
-    let mut out = vec![tag];
-    match value.len() {
-        short @ 0..=0x7f => out.push(short as u8),
-        medium @ 0x80..=0xff => out.extend([0x81, medium as u8]),
-        long => out.extend([0x82, (long >> 8) as u8, long as u8]),
-    }
-    out.extend_from_slice(value);
-    out
 }
 
 #[cfg(test)]

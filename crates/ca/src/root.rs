@@ -27,7 +27,7 @@ impl RootDigest {
 
     /// The digest in hexadecimal.
     pub fn to_hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.0)
     }
 }
 

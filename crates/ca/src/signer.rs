@@ -10,7 +10,6 @@ use rcgen::{
 };
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
-use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
@@ -63,8 +62,8 @@ impl Validity {
     }
 
     fn apply(self, params: &mut CertificateParams) {
-        params.not_before = OffsetDateTime::from(self.not_before);
-        params.not_after = OffsetDateTime::from(self.not_after);
+        params.not_before = self.not_before.into();
+        params.not_after = self.not_after.into();
     }
 }
 

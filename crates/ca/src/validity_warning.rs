@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use rustls_pki_types::CertificateDer;
-use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use swarm_base::calendar;
 use swarm_base::log::rfc3339;
 
 /// What a file of certificates is for.
@@ -45,13 +45,14 @@ fn problem(
 fn problem_of(certificate: &CertificateDer<'_>, now: SystemTime) -> Option<String> {
     // What can't be read is told by whoever uses it.
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let at = |seconds| OffsetDateTime::from_unix_timestamp(seconds).ok().map(SystemTime::from);
-    let begin = at(certificate.validity().not_before.timestamp())?;
-    let end = at(certificate.validity().not_after.timestamp())?;
-    match () {
-        () if now < begin => Some(format!("is not valid before {}", rfc3339(begin))),
-        () if now > end => Some(format!("has expired at {}", rfc3339(end))),
-        () => None,
+    let begin = calendar::from_unix(certificate.validity().not_before.timestamp(), 0)?;
+    let end = calendar::from_unix(certificate.validity().not_after.timestamp(), 0)?;
+    if now < begin {
+        Some(format!("is not valid before {}", rfc3339(begin)))
+    } else if now > end {
+        Some(format!("has expired at {}", rfc3339(end)))
+    } else {
+        None
     }
 }
 

@@ -223,7 +223,7 @@ impl EngineBackend for EmbeddedEngine {
 
     async fn list_containers(&self, options: ListContainers) -> EngineResult<Vec<u8>> {
         let ListContainers { all, limit, size, annotations, filters } = options;
-        let filters = filters.to_map();
+        let filters = filters.into_map();
         self.engine
             .list_json(&ListOptions { all, limit, size, annotations, filters })
             .map_err(refused)
@@ -305,7 +305,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn prune_containers(&self, filters: Filters) -> EngineResult<ContainerPruneResponse> {
-        let options = ListOptions { filters: filters.to_map(), ..Default::default() };
+        let options = ListOptions { filters: filters.into_map(), ..Default::default() };
         let report = self.engine.prune(&options).await.map_err(refused)?;
         Ok(ContainerPruneResponse {
             containers_deleted: Some(report.deleted).filter(|deleted| !deleted.is_empty()),
@@ -314,7 +314,8 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn list_images(&self, options: ListImages) -> EngineResult<Vec<ImageSummary>> {
-        let selection = image::ListOptions { all: options.all, filters: options.filters.to_map() };
+        let selection =
+            image::ListOptions { all: options.all, filters: options.filters.into_map() };
         let mut images = self.engine.images().list(&selection).map_err(refused)?;
         if options.shared_size {
             self.engine.images().add_shared_sizes(&mut images);
@@ -371,7 +372,7 @@ impl EngineBackend for EmbeddedEngine {
     async fn prune_images(&self, filters: Filters) -> EngineResult<ImagePruneResponse> {
         self.engine
             .images()
-            .prune(&filters.to_map(), &|image| self.engine.image_users(image))
+            .prune(&filters, &|image| self.engine.image_users(image))
             .map_err(refused)
     }
 
@@ -462,7 +463,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn prune_networks(&self, filters: Filters) -> EngineResult<Vec<String>> {
-        self.engine.prune_networks(&filters.to_map()).await.map_err(refused)
+        self.engine.prune_networks(&filters).await.map_err(refused)
     }
 
     async fn connect_network(
@@ -498,7 +499,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn list_volumes(&self, filters: Filters) -> EngineResult<Vec<Volume>> {
-        self.engine.list_volumes(&filters.to_map()).await.map_err(refused)
+        self.engine.list_volumes(&filters).await.map_err(refused)
     }
 
     async fn volume_usage(&self) -> EngineResult<Vec<Volume>> {
@@ -515,9 +516,7 @@ impl EngineBackend for EmbeddedEngine {
     async fn prune_volumes(&self, filters: Filters) -> EngineResult<VolumePruneResponse> {
         self.engine
             .volumes()
-            .prune(&filters.to_map(), &volume_users(&self.engine), &|name| {
-                self.engine.volume_users(name)
-            })
+            .prune(&filters, &volume_users(&self.engine), &|name| self.engine.volume_users(name))
             .map_err(refused)
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct ZooKeeper {
 impl ZooKeeper {
     pub(super) fn new(url: &StoreAddress) -> Self {
         let mark: [u8; 16] = rand::random();
-        let mark: String = mark.iter().map(|byte| format!("{byte:02x}")).collect();
+        let mark = hex::encode(mark);
         Self {
             hosts: url.hosts.join(","),
             mark: format!("_c_{mark}{LOCK_MARK}"),

@@ -10,7 +10,6 @@ mod config;
 mod container_spec;
 mod defaults;
 mod endpoint_spec;
-mod image_reference;
 mod membership;
 mod methods;
 mod names;

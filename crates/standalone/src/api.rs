@@ -261,7 +261,8 @@ fn cleaned(path: &str) -> Option<String> {
 /// Whether a query's filters are valid for the list of containers.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn read_filters(query: &str) -> bool {
-    Query::read(query).filters(accepted::CONTAINERS).is_ok()
+    let filters = Query::read(query).filters(accepted::CONTAINERS);
+    filters.inspect(|filters| drop(query::expressions(filters, "name"))).is_ok()
 }
 
 /// The JSON object in a request's body; empty if there is no body. Fields that are not read keep their original text.

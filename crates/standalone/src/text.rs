@@ -1,30 +1,11 @@
-//! Formatting for people: sizes, times, and names in natural order.
+//! Formatting for people: times, and names in natural order.
 
 use std::cmp::Ordering;
 use std::time::SystemTime;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
+use swarm_base::calendar;
 use swarm_base::log::steers;
 pub(crate) use swarm_base::log::{causes, rfc3339};
-
-/// Formats a size as Docker does: four significant digits, in steps of 1024.
-pub(crate) fn size(bytes: i64) -> String {
-    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let (mut amount, mut unit) = (bytes as f64, 0);
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    let whole_digits = (amount.max(1.0).log10().floor() as usize) + 1;
-    let text = format!("{amount:.*}", 4_usize.saturating_sub(whole_digits));
-    let text = match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.'),
-        false => &text,
-    };
-    format!("{text} {}", UNITS[unit])
-}
 
 /// Formats a time in UTC, as at the start of a line from Go's standard logger.
 pub(crate) fn log_time(at: SystemTime) -> String {
@@ -34,8 +15,8 @@ pub(crate) fn log_time(at: SystemTime) -> String {
 /// Parses a time as engines write it. Returns `None` for an invalid or zero time, such as the start of a container that
 /// never ran.
 pub(crate) fn parse_rfc3339(text: &str) -> Option<SystemTime> {
-    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    (at.year() > 1).then(|| at.into())
+    let is_zero = text.starts_with("0000-") || text.starts_with("0001-");
+    calendar::parse_rfc3339(text).filter(|_| !is_zero)
 }
 
 /// Makes text from elsewhere safe to show: on one line, without terminal control characters, and truncated.
@@ -77,20 +58,6 @@ fn part(text: &str) -> (&str, &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_have_four_digits() {
-        for (bytes, expect) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (20 << 20, "20 MiB"),
-            (2_204_200_000, "2.053 GiB"),
-            (1536, "1.5 KiB"),
-            (12 << 30, "12 GiB"),
-        ] {
-            assert_eq!(size(bytes), expect);
-        }
-    }
 
     #[test]
     fn plain_lines_begin_with_the_time() {

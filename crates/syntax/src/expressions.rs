@@ -18,9 +18,14 @@ pub struct Expressions<'a> {
 impl<'a> Expressions<'a> {
     /// Compiles a filter's values.
     pub fn new(values: &'a [String]) -> Self {
+        Self::with_limit(values, usize::MAX)
+    }
+
+    /// Compiles only the first `count` values. The others can only equal the whole text.
+    pub fn with_limit(values: &'a [String], count: usize) -> Self {
         let compile =
             |value: &String| RegexBuilder::new(value).size_limit(COMPILED_BYTES_MAX).build().ok();
-        Self { values, compiled: values.iter().filter_map(compile).collect() }
+        Self { values, compiled: values.iter().take(count).filter_map(compile).collect() }
     }
 
     /// Whether a value equals the text or matches a part of it.

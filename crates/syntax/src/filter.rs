@@ -2,6 +2,8 @@
 //!
 //! Mirrors moby's `filters.Args`. Patterns of image names are in `pattern`.
 
+mod args;
+
 use std::collections::HashMap;
 
 use jiff::Timestamp;
@@ -10,6 +12,8 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 use crate::{filter_keys, timestamp};
+
+pub use args::FilterArgs;
 
 /// Filters in the API's form: values by key.
 pub type Filters = HashMap<String, Vec<String>>;
@@ -44,9 +48,18 @@ pub fn boolean(filters: &Filters, key: &str) -> Result<Option<bool>> {
 
 /// Matches `key` or `key=value`.
 pub fn has_label(labels: &HashMap<String, String>, wanted: &str) -> bool {
+    finds_label(|name| labels.get(name).map(String::as_str), wanted)
+}
+
+fn allows_labels<'a>(filters: &Filters, lookup: impl Fn(&str) -> Option<&'a str>) -> bool {
+    let has = |wanted: &String| finds_label(&lookup, wanted);
+    values(filters, "label").iter().all(has) && !values(filters, "label!").iter().any(has)
+}
+
+fn finds_label<'a>(lookup: impl Fn(&str) -> Option<&'a str>, wanted: &str) -> bool {
     match wanted.split_once('=') {
-        Some((key, value)) => labels.get(key).is_some_and(|got| got == value),
-        None => labels.contains_key(wanted),
+        Some((name, value)) => lookup(name) == Some(value),
+        None => lookup(wanted).is_some(),
     }
 }
 
@@ -97,10 +110,8 @@ impl<'a> PruneSelection<'a> {
 
     /// Whether an object with this time of creation (RFC 3339) and these labels is to be removed.
     pub fn admits(&self, created: &str, labels: &HashMap<String, String>) -> bool {
-        let values = |key| self::values(self.filters, key).iter();
         self.until.is_none_or(|until| timestamp::parse(created).unwrap_or(0) <= until)
-            && values("label").all(|wanted| has_label(labels, wanted))
-            && !values("label!").any(|wanted| has_label(labels, wanted))
+            && allows_labels(self.filters, |name| labels.get(name).map(String::as_str))
     }
 }
 

@@ -23,11 +23,18 @@ pub(super) fn is_domain(text: &str) -> bool {
             None => (text, ""),
         },
     };
-    let port_fits = port.is_empty()
-        || port
-            .strip_prefix(':')
-            .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()));
+    let port_fits = port.is_empty() || port.strip_prefix(':').is_some_and(is_port);
     port_fits && host.split('.').all(is_domain_component)
+}
+
+/// Whether the first part of a name is a registry: it contains a dot, a port or upper case, or is `localhost`.
+pub(super) fn looks_like_domain(first: &str) -> bool {
+    first.contains(['.', ':']) || first == "localhost" || first.chars().any(char::is_uppercase)
+}
+
+/// The digits of a port.
+pub(super) fn is_port(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit())
 }
 
 fn is_ipv6(text: &str) -> bool {
@@ -68,7 +75,10 @@ pub(super) fn looks_like_digest(text: &str) -> bool {
         part.bytes().next().is_some_and(|b| b.is_ascii_alphabetic())
             && part.bytes().all(|b| b.is_ascii_alphanumeric())
     };
-    algorithm.split(['-', '_', '+', '.']).all(is_part)
-        && hex.len() >= 32
-        && hex.bytes().all(|b| b.is_ascii_hexdigit())
+    algorithm.split(['-', '_', '+', '.']).all(is_part) && is_digest_value(hex)
+}
+
+/// The part of a digest after its algorithm.
+pub(super) fn is_digest_value(text: &str) -> bool {
+    text.len() >= 32 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }

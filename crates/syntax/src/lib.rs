@@ -12,10 +12,12 @@ mod grammar;
 mod human_duration;
 pub mod pattern;
 pub mod reference;
+mod service_image;
 pub mod signal;
 mod size;
 pub mod timestamp;
 
 pub use error::Error;
 pub use human_duration::human_duration;
-pub use size::parse_size;
+pub use service_image::is_service_image;
+pub use size::{format_size, parse_size, unit_bytes};

@@ -5,7 +5,9 @@
 use std::fmt;
 
 use super::digest::Digest;
-use super::grammar::{is_domain, is_identifier, is_path_component, is_tag, looks_like_digest};
+use super::grammar::{
+    is_domain, is_identifier, is_path_component, is_tag, looks_like_digest, looks_like_domain,
+};
 use crate::error::{Error, Result};
 
 /// The registry of a name that does not specify one.
@@ -161,11 +163,17 @@ impl fmt::Display for Reference {
     }
 }
 
-/// Splits off the registry: the first part is one if it contains a dot, a port or upper case, or is `localhost`.
+/// Splits the tag off a name, and validates neither. A colon before the last slash belongs to the registry's port.
+pub fn split_tag(text: &str) -> (&str, Option<&str>) {
+    match text.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
+        _ => (text, None),
+    }
+}
+
+/// Splits off the registry, and fills in the defaults.
 fn split_domain(text: &str) -> (&str, String) {
-    let split = text.split_once('/').filter(|(first, _)| {
-        first.contains(['.', ':']) || *first == "localhost" || first.chars().any(char::is_uppercase)
-    });
+    let split = text.split_once('/').filter(|(first, _)| looks_like_domain(first));
     let (domain, remainder) = match split {
         Some((LEGACY_DOMAIN, remainder)) => (DEFAULT_DOMAIN, remainder),
         Some(split) => split,

@@ -1,4 +1,4 @@
-//! Sizes in options, such as `10m`, as docker/go-units reads them.
+//! Sizes in options, such as `10m`, as docker/go-units reads and prints them.
 
 /// Parses a positive size with an optional unit, in powers of 1024: `512`, `1.5g`, `64 MiB`.
 pub fn parse_size(text: &str) -> Option<u64> {
@@ -6,18 +6,53 @@ pub fn parse_size(text: &str) -> Option<u64> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_at);
     let unit = unit.strip_prefix(' ').unwrap_or(unit);
-    let unit = unit
+    let bytes = number.parse::<f64>().ok()? * unit_bytes(unit)? as f64;
+    (1.0..i64::MAX as f64).contains(&bytes).then_some(bytes as u64)
+}
+
+/// The number of bytes that a unit in lower case stands for: `k`, `kb` and `kib` are all 1024.
+pub fn unit_bytes(unit: &str) -> Option<u64> {
+    let prefix = unit
         .strip_suffix("ib")
-        .filter(|unit| !unit.is_empty())
+        .filter(|prefix| !prefix.is_empty())
         .or(unit.strip_suffix('b'))
         .unwrap_or(unit);
-    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == unit)?;
-    let bytes = number.parse::<f64>().ok()? * (1_u64 << (10 * power)) as f64;
-    (1.0..i64::MAX as f64).contains(&bytes).then_some(bytes as u64)
+    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == prefix)?;
+    Some(1 << (10 * power))
+}
+
+/// Formats a size as Docker does: four significant digits, in steps of 1024.
+pub fn format_size(bytes: i64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let mut amount = bytes as f64;
+    let mut unit = 0;
+    while amount >= 1024.0 && unit + 1 < UNITS.len() {
+        amount /= 1024.0;
+        unit += 1;
+    }
+    let whole_digits = (amount.max(1.0).log10().floor() as usize) + 1;
+    let text = format!("{amount:.*}", 4_usize.saturating_sub(whole_digits));
+    let text =
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
+    format!("{text} {}", UNITS[unit])
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn sizes_have_four_digits() {
+        for (bytes, expect) in [
+            (0, "0 B"),
+            (1023, "1023 B"),
+            (20 << 20, "20 MiB"),
+            (2_204_200_000, "2.053 GiB"),
+            (1536, "1.5 KiB"),
+            (12 << 30, "12 GiB"),
+        ] {
+            assert_eq!(super::format_size(bytes), expect);
+        }
+    }
+
     #[test]
     fn reads_sizes() {
         for (text, expect) in

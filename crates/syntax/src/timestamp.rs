@@ -58,9 +58,8 @@ pub fn format_into(nanos: u64, out: &mut [u8; 30]) -> usize {
 
 /// Parses an RFC 3339 time; `None` if it is malformed or before the epoch.
 pub fn parse(text: &str) -> Option<u64> {
-    let parsed =
-        time::OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok()?;
-    u64::try_from(parsed.unix_timestamp_nanos()).ok()
+    let since = swarm_base::calendar::parse_rfc3339(text)?.duration_since(UNIX_EPOCH).ok()?;
+    u64::try_from(since.as_nanos()).ok()
 }
 
 fn put(out: &mut [u8], mut value: u64) {

@@ -67,7 +67,7 @@ impl Directive {
         let text = match (verb, value) {
             ('v' | 's', Value::Text(text)) => text.to_string(),
             ('q', Value::Text(text)) => format!("{text:?}"),
-            ('x', Value::Text(text)) => text.bytes().map(|byte| format!("{byte:02x}")).collect(),
+            ('x', Value::Text(text)) => hex::encode(text.as_bytes()),
             ('v' | 'd', Value::Int(number)) => return number.to_string(),
             ('x', Value::Int(number)) => return format!("{number:x}"),
             ('o', Value::Int(number)) => return format!("{number:o}"),

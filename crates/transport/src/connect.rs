@@ -198,7 +198,7 @@ fn is_unreached(error: &(dyn Error + 'static)) -> bool {
 /// The error for a closed connection of a node whose certificate has expired. In TLS 1.3 the server refuses the
 /// certificate after the handshake, and the client only sees that the connection is closed.
 fn expired(peer: &str, at: SystemTime) -> Status {
-    let date = time::OffsetDateTime::from(at).date();
+    let date = swarm_base::calendar::utc(at).unwrap_or_default().date();
     Status::unauthenticated(format!(
         "this node's certificate expired on {date}, and {peer} no longer accepts it: run \"docker swarm leave\", and \
          join again"

@@ -7,9 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::names::resolve;
 use super::{Overlay, Place};
@@ -27,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// What a task on one node saw of the new task.
 struct Sighting {
     /// When both the name and the virtual IP had led to it.
-    at: OffsetDateTime,
+    at: Timestamp,
     addresses: BTreeSet<Ipv4Addr>,
     /// The server's answer, which ends with its host name.
     answer: String,
@@ -71,9 +70,9 @@ fn milliseconds(overlay: &Overlay<'_>, observers: &[Place], round: usize) -> Res
     }
     let started = container["State"]["StartedAt"].as_str().context("no time of the start")?;
     let last = sightings.iter().map(|sighting| sighting.at).max().context("no observer")?;
-    let elapsed = last - OffsetDateTime::parse(started, &Rfc3339)?;
+    let elapsed = last.duration_since(started.parse()?);
     service.remove(&mut manager)?;
-    Ok(elapsed.as_seconds_f64() * 1000.0)
+    Ok(elapsed.as_secs_f64() * 1000.0)
 }
 
 /// A node changes its kernel before its DNS server, so the virtual IP is tried once the task has its name.
@@ -83,7 +82,8 @@ fn watch(service: &str) -> Result<Sighting> {
     let mut stream = wait("a connection through the virtual IP", TIMEOUT, INTERVAL, || {
         Ok(TcpStream::connect_timeout(&SocketAddr::from((virtual_ip, 80)), TIMEOUT).ok())
     })?;
-    let (at, mut answer) = (OffsetDateTime::now_utc(), String::new());
+    let at = Timestamp::now();
+    let mut answer = String::new();
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut answer)?;

@@ -70,7 +70,7 @@ pub(super) async fn prune(
     let bytes = |key| params.number::<u64>(key).map(Option::unwrap_or_default);
     let options = PruneBuildCache {
         all: params.flag("all"),
-        filters: params.filters(&PRUNE_FILTERS)?.to_map().into_iter().collect(),
+        filters: params.filters(&PRUNE_FILTERS)?.into_map().into_iter().collect(),
         reserved_bytes: bytes("reserved-space")?.max(bytes("keep-storage")?),
         used_bytes_max: bytes("max-used-space")?,
         free_bytes_min: bytes("min-free-space")?,

@@ -1,9 +1,8 @@
 //! Converts times, durations, versions and drivers, which all the other conversions need.
 
 use prost_types::{Duration, Timestamp};
+use swarm_base::calendar;
 use swarm_proto::v1;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::wire;
 
@@ -42,8 +41,7 @@ pub(crate) fn set_time_json(timestamp: Option<&Timestamp>) -> Option<String> {
 }
 
 fn format_time(timestamp: &Timestamp) -> Option<String> {
-    let nanos = i128::from(timestamp.seconds) * i128::from(NANOS) + i128::from(timestamp.nanos);
-    OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format(&Rfc3339).ok()
+    calendar::format_rfc3339(calendar::from_unix(timestamp.seconds, timestamp.nanos.into())?)
 }
 
 /// Converts nanoseconds, which JSON uses for durations, to the message.

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::files::ArchiveStream;
 use super::{EngineResult, ProgressStream};
-use crate::http::filters::Filters;
+use crate::Filters;
 
 /// The parameters of `docker commit`.
 #[derive(Debug, Clone, Default)]

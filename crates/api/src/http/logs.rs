@@ -3,10 +3,12 @@
 //! Without a terminal, a header of 8 bytes precedes each line: the number of the stream, three zeros, and the length in
 //! big endian. Mirrors moby's `httputils/logstream` and `stdcopy`.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use axum::response::Response;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{Stream, StreamExt};
-use time::OffsetDateTime;
+use swarm_base::calendar;
 
 use super::params::Params;
 use super::stream::streaming;
@@ -135,14 +137,8 @@ fn frame(stream: u8, data: &[u8]) -> Bytes {
 
 /// Formats a time in RFC 3339, always with nine digits, so that columns align.
 fn timestamp(nanos: u64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(nanos))
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second, nano) = time.to_hms_nano();
-    format!(
-        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{nano:09}Z",
-        u8::from(month)
-    )
+    let time = calendar::utc(UNIX_EPOCH + Duration::from_nanos(nanos));
+    format!("{:.9}Z", time.expect("64 bits of nanoseconds end in the year 2554"))
 }
 
 /// The attributes as `key=value` pairs, sorted by key and escaped as in a query.

@@ -4,8 +4,9 @@
 
 use axum::extract::{FromRequestParts, Query};
 use http::request::Parts;
+use swarm_syntax::filter::check_keys;
 
-use super::filters::Filters;
+use crate::Filters;
 use crate::error::ApiError;
 
 /// The query parameters of a request, in their order.
@@ -84,8 +85,9 @@ impl Params {
 
     /// Parses the `filters` parameter. Refuses keys that are not in `accepted`.
     pub(crate) fn filters(&self, accepted: &[&str]) -> Result<Filters, ApiError> {
-        let filters = Filters::parse(self.get("filters"))?;
-        filters.validate(accepted)?;
+        let invalid = |error: swarm_syntax::Error| ApiError::invalid(error.to_string());
+        let filters = Filters::parse(self.get("filters")).map_err(invalid)?;
+        check_keys(&filters, accepted).map_err(invalid)?;
         Ok(filters)
     }
 }

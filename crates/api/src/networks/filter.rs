@@ -5,8 +5,8 @@
 use bollard_stubs::models::NetworkInspect;
 use swarm_syntax::expressions::Expressions;
 
+use crate::Filters;
 use crate::error::ApiError;
-use crate::http::filters::Filters;
 
 /// Networks that exist on every node and can't be created or removed.
 pub(super) const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
@@ -50,7 +50,7 @@ impl<'a> Selection<'a> {
             && self.filters.allows("driver", network.driver.as_deref().unwrap_or_default())
             && self.filters.allows("scope", network.scope.as_deref().unwrap_or_default())
             && self.filters.allows("type", kind)
-            && self.filters.allow_labels("label", network.labels.as_ref())
+            && self.filters.allows_label_map(network.labels.as_ref())
             && self.dangling.is_none_or(|dangling| dangling != used)
     }
 }

@@ -244,10 +244,9 @@ pub(super) async fn prune(
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
     let filters = params.filters(&["label", "label!", "until"])?;
-    let by_key = filters.to_map();
     let selection =
-        PruneSelection::new(&by_key).map_err(|error| ApiError::invalid(error.to_string()))?;
-    let mut deleted = state.engine.prune_networks(filters).await?;
+        PruneSelection::new(&filters).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let mut deleted = state.engine.prune_networks(filters.clone()).await?;
     for network in of_cluster(&state).await {
         let labels = network.labels.clone().unwrap_or_default();
         let is_selected = selection.admits(network.created.as_deref().unwrap_or_default(), &labels);

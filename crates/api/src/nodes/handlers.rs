@@ -6,11 +6,11 @@ use swarm_proto::v1::NodeRole;
 use swarm_proto::v1::list_nodes_request::Filters as ListFilters;
 use swarm_proto::v1::node_spec::Membership;
 
+use crate::Filters;
 use crate::control;
 use crate::convert::node;
 use crate::error::ApiError;
 use crate::http::body::JsonBody;
-use crate::http::filters::Filters;
 use crate::http::json::Json;
 use crate::http::list::JsonList;
 use crate::http::params::Params;

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use serde_json::{Map, Value};
 
+use crate::Filters;
 use crate::engine_backend::{BodyReader, EngineResult, ProgressStream};
-use crate::http::filters::Filters;
 
 /// What to install or to upgrade to.
 #[derive(Debug, Clone)]

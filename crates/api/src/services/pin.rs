@@ -36,8 +36,8 @@ pub(super) async fn pin(
 }
 
 fn with_tag(image: &str) -> String {
-    let last = image.rsplit('/').next().unwrap_or(image);
-    if last.contains(':') { image.to_owned() } else { format!("{image}:latest") }
+    let (_, tag) = swarm_syntax::reference::split_tag(image);
+    if tag.is_some() { image.to_owned() } else { format!("{image}:latest") }
 }
 
 fn warning(image: &str) -> String {

@@ -6,7 +6,7 @@ use bollard_stubs::models::EventMessage;
 use serde_json::{Value, json};
 use swarm_syntax::reference::Reference;
 
-use crate::http::filters::Filters;
+use crate::Filters;
 
 /// The keys that the endpoint supports.
 pub(super) const ACCEPTED: [&str; 15] = [
@@ -40,7 +40,7 @@ pub(super) fn wants(filters: &Filters, event: &EventMessage) -> bool {
     filters.allows("type", &kind)
         && filters.allows("scope", &scope)
         && wants_action(filters, event)
-        && filters.allow_labels("label", event.actor.as_ref().and_then(|a| a.attributes.as_ref()))
+        && filters.allows_label_map(event.actor.as_ref().and_then(|a| a.attributes.as_ref()))
         && OBJECTS.iter().all(|key| wants_object(filters, key, event))
         && wants_image(filters, &kind, event)
 }

@@ -7,10 +7,10 @@ use swarm_proto::v1::TaskState;
 use swarm_proto::v1::list_tasks_request::Filters as ListFilters;
 use swarm_proto::v1::task_spec::Runtime;
 
+use crate::Filters;
 use crate::control::Control;
 use crate::convert::task;
 use crate::error::{ApiError, Class};
-use crate::http::filters::Filters;
 use crate::http::json::Json;
 use crate::http::list::JsonList;
 use crate::http::logs::{Layout, respond};

@@ -18,13 +18,13 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
 
+use crate::Filters;
 use crate::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
     ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, OutputStream,
     ProgressStream, ReadLogs, WaitUntil,
 };
 use crate::error::{ApiError, Class};
-use crate::http::filters::Filters;
 
 #[derive(Default)]
 pub(crate) struct FakeEngine {

@@ -4,11 +4,11 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::engine::FakeEngine;
+use crate::Filters;
 use crate::engine_backend::files::ArchiveStream;
 use crate::engine_backend::transfer::{CommitContainer, Credentials, ImageTransfer};
 use crate::engine_backend::{EngineResult, ProgressStream};
 use crate::error::ApiError;
-use crate::http::filters::Filters;
 
 #[async_trait]
 impl ImageTransfer for FakeEngine {

@@ -7,11 +7,11 @@ use swarm_proto::v1;
 use swarm_syntax::expressions::Expressions;
 use swarm_syntax::filter::boolean;
 
+use crate::Filters;
 use crate::control::{self, expected};
 use crate::convert::volume::{availability, volume_json, volume_spec};
 use crate::error::{ApiError, Class};
 use crate::http::body::JsonBody;
-use crate::http::filters::Filters;
 use crate::http::params::Params;
 use crate::http::version::ApiVersion;
 use crate::state::ApiState;
@@ -30,7 +30,7 @@ pub(super) async fn list(
     state: &ApiState,
     filters: &Filters,
 ) -> Result<Vec<wire::Volume>, ApiError> {
-    if matches!(boolean(&filters.to_map(), "dangling"), Ok(Some(true))) {
+    if matches!(boolean(filters, "dangling"), Ok(Some(true))) {
         return Ok(Vec::new());
     }
     let volumes = match state.control()?.list_volumes(v1::ListVolumesRequest::default()).await {
@@ -42,7 +42,7 @@ pub(super) async fn list(
     let is_wanted = |volume: &wire::Volume| {
         names.admit(&volume.name)
             && filters.allows("driver", &volume.driver)
-            && filters.allow_labels("label", Some(&volume.labels))
+            && filters.allows_label_map(Some(&volume.labels))
     };
     Ok(volumes.into_iter().map(volume_json).filter(is_wanted).collect())
 }

@@ -17,19 +17,17 @@ use rustls_pki_types::{
 };
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
-use crate::pem::der_element;
+use crate::der::{self, EXTENSIONS, VERSION, read_sequence};
 
-const SEQUENCE: u8 = 0x30;
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-const VERSION_3: &[u8] = &[VERSION, 3, 2, 1, 2];
+/// The whole field with the version.
+const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 /// The serial number, the algorithm, the issuer, the validity, the subject and the key.
 const REQUIRED_FIELDS: usize = 6;
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
 const POLICIES: &[u8] = &[0x55, 0x1d, 32];
 const PURPOSES: &[u8] = &[0x55, 0x1d, 37];
 const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 37, 0];
-/// `der_element` and webpki handle 64 KiB, and a restated certificate may be a few bytes longer than its original.
+/// webpki handles 64 KiB, and a restated certificate may be a few bytes longer than its original.
 const CERTIFICATE_BYTES_MAX: usize = 65_000;
 
 /// The certificates of a peer, restated.
@@ -57,15 +55,6 @@ enum Role {
 struct OnOriginal<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     contents: &'a [Content],
-}
-
-/// An element of DER.
-#[derive(Clone, Copy)]
-struct Element<'a> {
-    tag: u8,
-    value: &'a [u8],
-    /// With the tag and the length.
-    whole: &'a [u8],
 }
 
 /// The certificate without its extensions, for checks that need only its key.
@@ -172,10 +161,10 @@ fn restate(certificate: &[u8], role: Role) -> Option<(CertificateDer<'static>, C
     if certificate.len() > CERTIFICATE_BYTES_MAX {
         return None;
     }
-    let [content, algorithm, signature] = sequence(certificate)?[..] else { return None };
-    let mut fields = sequence(content.whole)?;
+    let [content, algorithm, signature] = read_sequence(certificate)?[..] else { return None };
+    let mut fields = read_sequence(content.whole)?;
     let is_version_3 = fields.first()?.whole == VERSION_3;
-    if fields.first()?.tag == VERSION {
+    if fields.first()?.is_field(VERSION) {
         fields.remove(0);
     }
     let (required, optional) = fields.split_at_checked(REQUIRED_FIELDS)?;
@@ -184,27 +173,29 @@ fn restate(certificate: &[u8], role: Role) -> Option<(CertificateDer<'static>, C
         restated.extend(field.whole);
     }
     // The other optional fields are unique IDs, which nobody reads.
-    for field in optional.iter().filter(|field| field.tag == EXTENSIONS) {
+    for field in optional.iter().filter(|field| field.is_field(EXTENSIONS)) {
         if !is_version_3 {
             return None;
         }
         restated.extend(extensions(field.value, role)?);
     }
-    let restated = der_element(SEQUENCE, &restated);
-    let whole = der_element(SEQUENCE, &[&restated, algorithm.whole, signature.whole].concat());
+    let restated = der::sequence(&restated);
+    let whole = der::sequence(&[&restated, algorithm.whole, signature.whole].concat());
     Some((whole.into(), Content { restated, original: content.whole.to_vec() }))
 }
 
 /// The field with the extensions that stay.
 fn extensions(list: &[u8], role: Role) -> Option<Vec<u8>> {
     let mut kept = Vec::new();
-    for extension in sequence(list)? {
-        let parts = sequence(extension.whole)?;
+    for extension in read_sequence(list)? {
+        let parts = read_sequence(extension.whole)?;
         let is_dropped = match parts.first()?.value {
             _ if role == Role::Key => true,
             BASIC_CONSTRAINTS => role == Role::EndEntity,
             POLICIES => true,
-            PURPOSES => sequence(parts.last()?.value)?.iter().any(|it| it.value == ANY_PURPOSE),
+            PURPOSES => {
+                read_sequence(parts.last()?.value)?.iter().any(|it| it.value == ANY_PURPOSE)
+            }
             _ => false,
         };
         if !is_dropped {
@@ -214,30 +205,5 @@ fn extensions(list: &[u8], role: Role) -> Option<Vec<u8>> {
     if kept.is_empty() {
         return Some(Vec::new());
     }
-    Some(der_element(EXTENSIONS, &der_element(SEQUENCE, &kept)))
-}
-
-/// The elements of `der`, which must be exactly one sequence.
-fn sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
-    let outer = element(der).filter(|it| it.tag == SEQUENCE && it.whole.len() == der.len())?;
-    let mut elements = Vec::new();
-    let mut rest = outer.value;
-    while !rest.is_empty() {
-        let next = element(rest)?;
-        rest = &rest[next.whole.len()..];
-        elements.push(next);
-    }
-    Some(elements)
-}
-
-/// The element with which `der` begins.
-fn element(der: &[u8]) -> Option<Element<'_>> {
-    let (tag, start, length) = match *der {
-        [tag, length @ 0..=0x7f, ..] => (tag, 2, usize::from(length)),
-        [tag, 0x81, length, ..] => (tag, 3, usize::from(length)),
-        [tag, 0x82, high, low, ..] => (tag, 4, usize::from(u16::from_be_bytes([high, low]))),
-        _ => return None,
-    };
-    let whole = der.get(..start + length)?;
-    Some(Element { tag, value: &whole[start..], whole })
+    Some(der::field(EXTENSIONS, &der::sequence(&kept)))
 }

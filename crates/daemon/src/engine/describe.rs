@@ -11,8 +11,6 @@ use bollard_stubs::models::{
 };
 use swarm_engine::registry::{Proxies, RegistryConfig};
 use swarm_engine::{Engine, ListOptions, image};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::error::refused;
 use swarm_api::engine_backend::EngineResult;
@@ -101,7 +99,7 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
         ),
         discovered_devices: Some(devices.into_iter().map(device).collect::<Vec<_>>())
             .filter(|all| !all.is_empty()),
-        system_time: OffsetDateTime::now_utc().format(&Rfc3339).ok(),
+        system_time: swarm_base::calendar::format_rfc3339(std::time::SystemTime::now()),
         logging_driver: Some(match config.log_defaults.driver.as_str() {
             "" => "json-file".to_owned(),
             driver => driver.to_owned(),

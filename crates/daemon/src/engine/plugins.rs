@@ -17,7 +17,7 @@ use super::{EmbeddedEngine, credentials, progress};
 #[async_trait]
 impl PluginBackend for EmbeddedEngine {
     fn list(&self, filters: &Filters) -> EngineResult<Vec<Value>> {
-        self.engine.plugins().list(&filters.to_map()).map_err(refused)
+        self.engine.plugins().list(filters).map_err(refused)
     }
 
     fn inspect(&self, name: &str) -> EngineResult<Value> {

@@ -57,7 +57,7 @@ impl ImageTransfer for EmbeddedEngine {
         filters: Filters,
         auth: &str,
     ) -> EngineResult<serde_json::Value> {
-        let found = self.registry.search(term, limit, &filters.to_map(), &credentials(auth)).await;
+        let found = self.registry.search(term, limit, &filters, &credentials(auth)).await;
         Ok(serde_json::json!(found.map_err(refused)?))
     }
 

@@ -5,18 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use swarm_base::calendar;
 use swarm_base::file::{self, Durability};
-use time::OffsetDateTime;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
 
 use super::{Backup, BackupError};
 
 const PREFIX: &str = "swarm-";
 const SUFFIX: &str = ".backup";
 /// Sorts chronologically.
-const STAMP: &[BorrowedFormatItem<'_>] =
-    format_description!("[year][month][day]T[hour][minute][second]Z");
+const STAMP: &str = "%Y%m%dT%H%M%SZ";
 
 /// Where backups are saved, how often, and how many are kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,11 +45,11 @@ impl BackupFolder {
             |action| move |source| BackupError::File { action, path: self.path.clone(), source };
         fs::create_dir_all(&self.path).map_err(failed("creating the directory"))?;
         let created = i64::try_from(backup.about.created_at).unwrap_or_default();
-        let created = OffsetDateTime::from_unix_timestamp(created)
-            .unwrap_or(OffsetDateTime::UNIX_EPOCH)
-            .format(STAMP)
-            .map_err(|_| BackupError::Seal)?;
-        let (cluster_id, index) = (backup.cluster_id(), backup.about.index);
+        let created = calendar::from_unix(created, 0).and_then(calendar::utc);
+        let created = created.or(calendar::utc(SystemTime::UNIX_EPOCH)).ok_or(BackupError::Seal)?;
+        let created = created.strftime(STAMP);
+        let cluster_id = backup.cluster_id();
+        let index = backup.about.index;
         let name = format!("{PREFIX}{cluster_id}-{created}-{index}{SUFFIX}");
         let path = self.path.join(name);
         write_file(&path, file)?;

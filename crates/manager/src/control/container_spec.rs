@@ -6,8 +6,6 @@ use swarm_proto::v1::{Annotations, ContainerSpec, HealthConfig, Mount};
 use swarm_template::{Context, expand_container};
 use tonic::Status;
 
-use super::image_reference::is_image_reference;
-
 const NANOS_PER_MILLISECOND: i32 = 1_000_000;
 
 /// Checks the container as it would be for one of the service's tasks.
@@ -43,7 +41,7 @@ fn check_image(image: &str) -> Result<(), Status> {
     if image.is_empty() {
         return Err(refused("image reference must be provided"));
     }
-    if !is_image_reference(image) {
+    if !swarm_syntax::is_service_image(image) {
         return Err(refused(&format!("{image:?} is not a valid repository/tag")));
     }
     Ok(())

@@ -146,15 +146,9 @@ fn positive(text: &str) -> Option<f64> {
 /// A size as for `--limit-memory`: `512k`, `256M`, `1.5GiB`, in powers of 1024.
 fn bytes(text: &str) -> Option<f64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let power = match unit.to_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 1,
-        "m" | "mb" | "mib" => 2,
-        "g" | "gb" | "gib" => 3,
-        "t" | "tb" | "tib" => 4,
-        _ => return None,
-    };
-    Some(positive(number.trim_end())? * 1024_f64.powi(power))
+    // The largest unit of a target is the tebibyte.
+    let unit = swarm_syntax::unit_bytes(&unit.to_lowercase()).filter(|bytes| *bytes <= 1 << 40)?;
+    Some(positive(number.trim_end())? * unit as f64)
 }
 
 fn has_ingress_port(spec: &ServiceSpec) -> bool {

@@ -1,8 +1,5 @@
 //! The filters that each list accepts: those of Docker's API 1.40, and the original's `node`.
 
-use super::query::Filters;
-use super::reply::Failure;
-
 pub(super) const CONTAINERS: &[&str] = &[
     "ancestor",
     "before",
@@ -42,17 +39,6 @@ pub(super) const EVENTS: &[&str] = &[
     "type",
     "volume",
 ];
-
-/// Refuses filters that a list does not accept, with Docker's message.
-///
-/// # Errors
-/// [`Failure`] with status 400 for the first of them.
-pub(super) fn check(filters: &Filters, accepted: &[&str]) -> Result<(), Failure> {
-    match filters.names().find(|name| !accepted.contains(name)) {
-        Some(unknown) => Err(Failure::bad_request(format!("invalid filter '{unknown}'"))),
-        None => Ok(()),
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -9,10 +9,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use swarm_http::json::{self, Object};
 use swarm_http::percent::encoded;
+use swarm_syntax::expressions::Expressions;
+use swarm_syntax::filter::FilterArgs;
 use swarm_syntax::human_duration;
 
 use super::forward::forward;
-use super::query::{Filters, Query, with_value};
+use super::query::{Query, expressions, with_value};
 use super::reply::{Failure, Reply, json as json_reply, json_list, json_with};
 use super::{Manager, accepted, body_object};
 use crate::cluster::{Creation, Found};
@@ -26,8 +28,8 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
     let filters = query.filters(accepted::CONTAINERS)?;
     refresh(manager, &filters).await;
     let exited: Option<Vec<i64>> = match filters.get("exited") {
-        None => None,
-        Some(codes) => {
+        [] => None,
+        codes => {
             let codes = codes.iter().map(|code| code.parse());
             Some(
                 codes
@@ -37,17 +39,18 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
         }
     };
     let limit = query.number("limit");
-    let all = query.flag("all") || filters.get("status").is_some() || exited.is_some();
+    let all = query.flag("all") || !filters.get("status").is_empty() || exited.is_some();
     let before = match query.text("before") {
         "" => None,
         name => Some(called(manager, name, format!("No such container {name}"))?),
     };
     let created_of = |filter: &str| -> Result<Option<String>, Failure> {
-        let Some(name) = filters.get(filter).and_then(<[String]>::first) else { return Ok(None) };
+        let Some(name) = filters.get(filter).first() else { return Ok(None) };
         let found = called(manager, name, format!("No such container {name}"))?;
         Ok(Some(found.record.created.clone()))
     };
     let (made_before, made_since) = (created_of("before")?, created_of("since")?);
+    let patterns = Patterns::of(&filters);
     let is_shown = |found: &Found| {
         let created = &found.record.created;
         let is_in_time = made_before.as_ref().is_none_or(|before| created < before)
@@ -59,7 +62,7 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
         };
         (all || ((runs || before.is_some() || limit > 0) && !is_of_swarm))
             && is_in_time
-            && admits(&filters, found)
+            && admits(&filters, &patterns, found)
             && exited.as_ref().is_none_or(|codes| {
                 codes.contains(&found.record.state.exit_code) && !found.record.run.is_up()
             })
@@ -78,11 +81,9 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
 }
 
 /// Refreshes engines first if the manager is configured to do so for these filters.
-async fn refresh(manager: &Manager, filters: &Filters) {
+async fn refresh(manager: &Manager, filters: &FilterArgs) {
     let wants = &manager.refresh;
-    let has = |name: &str, value: &str| {
-        filters.get(name).is_some_and(|values| values.iter().any(|given| given == value))
-    };
+    let has = |name: &str, value: &str| filters.get(name).iter().any(|given| given == value);
     let is_all = !wants.name.is_empty() && has("name", &wants.name);
     let engines = manager.cluster.engines().into_iter().filter(|engine| {
         engine.is_healthy() && (is_all || (wants.node && has("node", &engine.name())))
@@ -93,7 +94,26 @@ async fn refresh(manager: &Manager, filters: &Filters) {
     futures::future::join_all(looks).await;
 }
 
-fn admits(filters: &Filters, found: &Found) -> bool {
+/// The filters whose values may be regular expressions, compiled once for a list.
+struct Patterns<'a> {
+    name: Expressions<'a>,
+    id: Expressions<'a>,
+    status: Expressions<'a>,
+    node: Expressions<'a>,
+}
+
+impl<'a> Patterns<'a> {
+    fn of(filters: &'a FilterArgs) -> Self {
+        Self {
+            name: expressions(filters, "name"),
+            id: expressions(filters, "id"),
+            status: expressions(filters, "status"),
+            node: expressions(filters, "node"),
+        }
+    }
+}
+
+fn admits(filters: &FilterArgs, patterns: &Patterns<'_>, found: &Found) -> bool {
     let (container, record) = (&found.record.container, &found.record);
     let name = container.names.first().map_or("", |name| name.trim_start_matches('/'));
     let health = Some(record.state.health.as_str()).filter(|health| !health.is_empty());
@@ -123,11 +143,11 @@ fn admits(filters: &Filters, found: &Found) -> bool {
             is_port(wanted, &number.parse::<u16>().unwrap_or_default().into(), protocol)
         })
     };
-    filters.matches("name", name)
-        && filters.matches("id", &container.id)
-        && filters.matches("status", record.run.name())
-        && filters.matches("node", &found.engine.name())
-        && filters.labels(&container.labels)
+    patterns.name.admit(name)
+        && patterns.id.admit(&container.id)
+        && patterns.status.admit(record.run.name())
+        && patterns.node.admit(&found.engine.name())
+        && filters.allows_labels(|name| container.labels.get(name).map(String::as_str))
         && filters.admits("health", |wanted| wanted == health)
         && filters.admits("is-task", |wanted| wanted == is_task)
         && filters.admits("volume", has_mount)

@@ -82,7 +82,7 @@ fn passed_on(headers: &HeaderMap) -> HeaderMap {
 
 /// The image with its tag or digest, which may be part of the name or a separate parameter.
 fn reference(image: &str, tag: &str) -> String {
-    let has_tag = image.contains('@') || image.rsplit('/').next().unwrap_or_default().contains(':');
+    let has_tag = image.contains('@') || swarm_syntax::reference::split_tag(image).1.is_some();
     match tag {
         "" if has_tag => image.to_owned(),
         "" => format!("{image}:latest"),

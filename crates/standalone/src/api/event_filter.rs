@@ -2,28 +2,20 @@
 //!
 //! Mirrors moby's `daemon/events/filter.go`.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
-
-use super::query::Filters;
+use swarm_syntax::filter::FilterArgs;
+use swarm_syntax::reference::split_tag;
 
 /// Filters by the subject of an event; each accepts an identifier or a name, or the beginning of one.
 const ABOUT: [&str; 8] =
     ["container", "volume", "network", "plugin", "secret", "config", "service", "daemon"];
 
 /// Whether an event, in the form that clients see, passes all filters.
-pub(super) fn is_wanted(filters: &Filters, event: &Value) -> bool {
+pub(super) fn is_wanted(filters: &FilterArgs, event: &Value) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let (kind, action) = (text(&event["Type"]), text(&event["Action"]));
     let (actor, attributes) = (text(&event["Actor"]["ID"]), &event["Actor"]["Attributes"]);
     let name = text(&attributes["name"]);
-    let labels: BTreeMap<String, String> = attributes
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-        .collect();
     let is_about = |wanted: &str| actor.starts_with(wanted) || name.starts_with(wanted);
     // `exec_create: ls` and `health_status: healthy` also match without the part after the colon.
     let is_action = |wanted: &str| action == wanted || action.split(':').next() == Some(wanted);
@@ -34,9 +26,9 @@ pub(super) fn is_wanted(filters: &Filters, event: &Value) -> bool {
             event["node"]["Name"] == wanted || event["node"]["Id"] == wanted
         })
         && filters.admits("image", |wanted| is_image(&kind, &actor, attributes, wanted))
-        && filters.labels(&labels)
+        && filters.allows_labels(|name| attributes[name].as_str())
         && ABOUT.iter().all(|about| {
-            filters.get(about).is_none() || (kind == *about && filters.admits(about, is_about))
+            filters.get(about).is_empty() || (kind == *about && filters.admits(about, is_about))
         })
 }
 
@@ -45,11 +37,7 @@ pub(super) fn is_wanted(filters: &Filters, event: &Value) -> bool {
 fn is_image(kind: &str, actor: &str, attributes: &Value, wanted: &str) -> bool {
     let name = if kind == "image" { &attributes["name"] } else { &attributes["image"] };
     let name = name.as_str().unwrap_or_default();
-    let bare = |name: &str| match name.rsplit_once(':') {
-        Some((bare, tag)) if !tag.contains('/') => bare.to_owned(),
-        _ => name.to_owned(),
-    };
-    [actor.to_owned(), bare(actor), name.to_owned(), bare(name)].iter().any(|own| own == wanted)
+    [actor, split_tag(actor).0, name, split_tag(name).0].contains(&wanted)
 }
 
 #[cfg(test)]

@@ -10,10 +10,11 @@ use futures::future::join_all;
 use http::{HeaderMap, Method, Request, StatusCode};
 use serde_json::{Map, Value, json};
 use swarm_http::percent::encoded_name;
+use swarm_syntax::filter::FilterArgs;
 use swarm_syntax::pattern::Pattern;
 
 use super::forward::forward;
-use super::query::{Filters, Query};
+use super::query::{Query, boolean};
 use super::reply::{Failure, Reply, empty, json as json_reply, json_list};
 use super::{Manager, accepted};
 use crate::engine::{Engine, ImageRecord, InOrder, Verbatim, read_images};
@@ -27,9 +28,9 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
     // Clients of API 1.24 and older filter by name with this parameter.
     match query.text("filter") {
         "" => {}
-        name => filters.add("reference", name),
+        name => filters.add("reference", name.to_owned()),
     }
-    let dangling = filters.flag("dangling")?;
+    let dangling = boolean(&filters, "dangling")?;
     let before = created_of(manager, &filters, "before")?;
     let since = created_of(manager, &filters, "since")?;
     let references = patterns(&filters)?;
@@ -63,8 +64,8 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
             let wanted = is_listed
                 && before.is_none_or(|before| created < before)
                 && since.is_none_or(|since| created > since)
-                && (filters.get("reference").is_none() || names.any(|name| is_named(name)))
-                && filters.labels(&labels(&record.summary));
+                && (filters.get("reference").is_empty() || names.any(|name| is_named(name)))
+                && filters.allows_labels(|name| record.summary["Labels"][name].as_str());
             if wanted {
                 merge(&mut merged, record, is_named);
             }
@@ -78,8 +79,12 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
 }
 
 /// The creation time of the image that a filter names.
-fn created_of(manager: &Manager, filters: &Filters, filter: &str) -> Result<Option<i64>, Failure> {
-    let Some([name]) = filters.get(filter) else { return Ok(None) };
+fn created_of(
+    manager: &Manager,
+    filters: &FilterArgs,
+    filter: &str,
+) -> Result<Option<i64>, Failure> {
+    let [name] = filters.get(filter) else { return Ok(None) };
     let holders = holders(manager, name);
     let record = holders.first().and_then(|(_, images)| images.first());
     let record = record.ok_or_else(|| {
@@ -90,13 +95,8 @@ fn created_of(manager: &Manager, filters: &Filters, filter: &str) -> Result<Opti
     Ok(record.summary["Created"].as_i64())
 }
 
-fn labels(summary: &Value) -> BTreeMap<String, String> {
-    let labels = summary["Labels"].as_object().into_iter().flatten();
-    labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
-}
-
-fn patterns(filters: &Filters) -> Result<Vec<Pattern>, Failure> {
-    let wanted = filters.get("reference").unwrap_or_default();
+fn patterns(filters: &FilterArgs) -> Result<Vec<Pattern>, Failure> {
+    let wanted = filters.get("reference");
     let read = wanted.iter().map(|text| Pattern::parse(text));
     read.collect::<Result<_, _>>().map_err(|error| Failure::bad_request(error.to_string()))
 }

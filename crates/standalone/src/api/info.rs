@@ -8,11 +8,12 @@ use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, HeaderValue, Method};
 use serde_json::{Value, json};
 use swarm_http::url::masked;
+use swarm_syntax::format_size;
 
 use super::Manager;
 use crate::engine::{Engine, Health, Picture};
 use crate::leadership::Role;
-use crate::text::{natural_order, rfc3339, size};
+use crate::text::{natural_order, rfc3339};
 
 /// The version that the manager reports: that of the original it behaves like.
 pub(crate) const SERVER_VERSION: &str = "swarm/1.2.9";
@@ -200,7 +201,7 @@ fn engine_rows(seen: &Seen) -> Vec<[String; 2]> {
         row("Status", picture.health.name().to_owned()),
         row("Containers", containers(seen)),
         row("Reserved CPUs", format!("{} / {}", used.1, total.1)),
-        row("Reserved Memory", format!("{} / {}", size(used.0), size(total.0))),
+        row("Reserved Memory", format!("{} / {}", format_size(used.0), format_size(total.0))),
         row("Labels", labels.join(", ")),
     ];
     if !picture.error.is_empty() {

@@ -1,6 +1,6 @@
 //! Networks of all engines. A network of one engine has the engine's name in front of its own: `node-1/bridge`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::containers::find;
 use super::forward::versioned;
-use super::query::Query;
+use super::query::{Query, boolean, expressions};
 use super::reply::{Failure, Reply, empty, json as json_reply, json_with};
 use super::{Manager, accepted, body_object};
 use crate::cluster::{Network, Unclear};
@@ -45,23 +45,20 @@ fn sure_name(found: &Network) -> String {
 
 pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
     let filters = query.filters(accepted::NETWORKS)?;
-    for kind in filters.get("type").into_iter().flatten() {
+    for kind in filters.get("type") {
         if kind != "custom" && kind != "builtin" {
             return Err(Failure::bad_request(format!("Invalid filter: 'type'='{kind}'")));
         }
     }
-    let dangling = filters.flag("dangling")?;
+    let dangling = boolean(&filters, "dangling")?;
     manager.cluster.catch_up_on_networks().await;
     let used = if dangling.is_some() { used(manager) } else { BTreeSet::new() };
+    let names = expressions(&filters, "name");
     let is_shown = |found: &Network| {
         let name = found.text("Name");
         let kind = if BUILT_IN.contains(&name) { "builtin" } else { "custom" };
-        let labels = found.details["Labels"].as_object().into_iter().flatten();
-        let labels: BTreeMap<String, String> = labels
-            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-            .collect();
         filters.admits("type", |wanted| wanted == kind)
-            && (filters.matches("name", name) || filters.matches("name", &shown_name(found)))
+            && (names.admit(name) || names.admit(&shown_name(found)))
             && filters.admits("id", |wanted| found.text("Id").starts_with(wanted))
             && filters.admits("driver", |wanted| wanted == found.text("Driver"))
             && filters.admits("scope", |wanted| wanted == found.text("Scope"))
@@ -70,7 +67,7 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
             && dangling.is_none_or(|dangling| {
                 dangling == (kind == "custom" && !used.contains(found.text("Id")))
             })
-            && filters.labels(&labels)
+            && filters.allows_labels(|name| found.details["Labels"][name].as_str())
     };
     let shown = manager.cluster.networks().into_iter().filter(is_shown).map(|found| {
         let name = shown_name(&found);

@@ -2,30 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 use swarm_http::percent::{decoded_query, encoded};
+use swarm_syntax::expressions::Expressions;
+use swarm_syntax::filter::{FilterArgs, check_keys};
 
-use super::accepted::check;
 use super::reply::Failure;
 
 /// The parameters of a query, each with all its values.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Query(BTreeMap<String, Vec<String>>);
 
-/// `filters={"label":["a"]}` or the older `{"label":{"a":true}}`.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Filters {
-    values: BTreeMap<String, Vec<String>>,
-    /// The values of [`MATCHED`] as compiled expressions, without those that are invalid.
-    patterns: BTreeMap<String, Vec<Regex>>,
-}
-
-/// Filters whose values may be regular expressions.
-const MATCHED: [&str; 4] = ["name", "id", "status", "node"];
-/// The maximum size of a compiled expression in bytes, and how many are compiled. These limits keep a list fast,
-/// whatever its filters.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// How many values of a filter are compiled as expressions. This keeps a list fast, whatever its filters.
 const PATTERNS_MAX: usize = 20;
 
 impl Query {
@@ -57,14 +45,15 @@ impl Query {
         self.text(name).parse().unwrap_or_default()
     }
 
-    /// The filters, which must have one of these names.
+    /// The filters, which must have one of these names. Unlike [`FilterArgs::parse`], this skips values of a wrong type,
+    /// and ignores the booleans of the older form `{"label":{"a":true}}`.
     ///
     /// # Errors
     /// [`Failure`] if they are not valid JSON or have other names.
-    pub(crate) fn filters(&self, accepted: &[&str]) -> Result<Filters, Failure> {
+    pub(crate) fn filters(&self, accepted: &[&str]) -> Result<FilterArgs, Failure> {
         let text = self.text("filters");
         if text.is_empty() {
-            return Ok(Filters::default());
+            return Ok(FilterArgs::default());
         }
         let read: BTreeMap<String, Value> = serde_json::from_str(text)
             .map_err(|error| Failure::internal(format!("invalid filters: {error}")))?;
@@ -75,78 +64,36 @@ impl Query {
             Value::Object(set) => set.into_iter().map(|(key, _)| key).collect(),
             _ => Vec::new(),
         };
-        let values = read.into_iter().map(|(name, value)| (name, values(value))).collect();
-        let filters = Filters::new(values);
-        check(&filters, accepted)?;
+        let filters: FilterArgs =
+            read.into_iter().map(|(name, value)| (name, values(value))).collect();
+        check_keys(&filters, accepted).map_err(|error| Failure::bad_request(error.to_string()))?;
         Ok(filters)
     }
 }
 
-impl Filters {
-    fn new(values: BTreeMap<String, Vec<String>>) -> Self {
-        let compiled =
-            |text: &String| RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build().ok();
-        let of = |name: &str| {
-            let texts: &[String] = values.get(name).map_or(&[], Vec::as_slice);
-            texts.iter().take(PATTERNS_MAX).filter_map(compiled).collect()
-        };
-        let patterns = MATCHED.iter().map(|name| ((*name).to_owned(), of(name))).collect();
-        Self { values, patterns }
-    }
+/// The values of a filter, as regular expressions.
+pub(super) fn expressions<'a>(filters: &'a FilterArgs, name: &str) -> Expressions<'a> {
+    Expressions::with_limit(filters.get(name), PATTERNS_MAX)
+}
 
-    /// Adds a value to a filter that is not one of [`MATCHED`].
-    pub(crate) fn add(&mut self, name: &str, value: &str) {
-        self.values.entry(name.to_owned()).or_default().push(value.to_owned());
+/// The value of a boolean filter; none if it isn't set. Other values beside a boolean are ignored.
+///
+/// # Errors
+/// [`Failure`] if no value is a boolean, or if both values are given.
+pub(super) fn boolean(filters: &FilterArgs, name: &str) -> Result<Option<bool>, Failure> {
+    let values = filters.get(name);
+    if values.is_empty() {
+        return Ok(None);
     }
-
-    /// The names of all filters in the request.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.values.keys().map(String::as_str)
+    let is_true = values.iter().any(|value| value == "true" || value == "1");
+    let is_false = values.iter().any(|value| value == "false" || value == "0");
+    if is_true == is_false {
+        return Err(Failure::bad_request(format!(
+            "invalid filter '{name}=[{}]'",
+            values.join(" ")
+        )));
     }
-
-    /// The value of a boolean filter; none if it isn't set.
-    ///
-    /// # Errors
-    /// [`Failure`] if the value is not a boolean, or if both values are given.
-    pub(crate) fn flag(&self, name: &str) -> Result<Option<bool>, Failure> {
-        let Some(values) = self.get(name) else { return Ok(None) };
-        let said = |names: [&str; 2]| values.iter().any(|value| names.contains(&value.as_str()));
-        match (said(["true", "1"]), said(["false", "0"])) {
-            (true, false) => Ok(Some(true)),
-            (false, true) => Ok(Some(false)),
-            _ => {
-                Err(Failure::bad_request(format!("invalid filter '{name}=[{}]'", values.join(" "))))
-            }
-        }
-    }
-
-    /// The values of a filter; none if it isn't set.
-    pub(crate) fn get(&self, name: &str) -> Option<&[String]> {
-        self.values.get(name).map(Vec::as_slice).filter(|values| !values.is_empty())
-    }
-
-    /// Whether the filter isn't set, or `likes` accepts one of its values.
-    pub(crate) fn admits(&self, name: &str, likes: impl Fn(&str) -> bool) -> bool {
-        self.get(name).is_none_or(|values| values.iter().any(|value| likes(value)))
-    }
-
-    /// Like [`admits`](Self::admits), for a text that equals a value or matches it as a regular expression. The filter
-    /// must be one of [`MATCHED`].
-    pub(crate) fn matches(&self, name: &str, text: &str) -> bool {
-        let patterns = self.patterns.get(name).into_iter().flatten();
-        self.admits(name, |value| value == text)
-            || patterns.into_iter().any(|pattern| pattern.is_match(text))
-    }
-
-    /// Whether the labels include all those in the filter, which may or may not have a value.
-    pub(crate) fn labels(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.get("label").is_none_or(|wanted| {
-            wanted.iter().all(|wanted| match wanted.split_once('=') {
-                Some((key, value)) => labels.get(key).is_some_and(|own| own == value),
-                None => labels.contains_key(wanted),
-            })
-        })
-    }
+    Ok(Some(is_true))
 }
 
 fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -174,12 +121,16 @@ mod tests {
         assert!(query.flag("all") && !query.flag("size") && !query.flag("none"));
         assert_eq!(query.number("limit"), 0);
         let filters = query.filters(&["label"]).expect("filters");
-        assert!(filters.labels(&[("a".to_owned(), "1".to_owned())].into()));
-        assert!(!filters.labels(&[("a".to_owned(), "2".to_owned())].into()));
+        assert!(filters.allows_labels(|_| Some("1")));
+        assert!(!filters.allows_labels(|_| Some("2")));
         assert!(Query::read("filters=x").filters(&[]).is_err());
         let old = Query::read("filters={\"name\":{\"we\":true}}");
         let old = old.filters(&["name"]).expect("filters");
-        assert!(old.matches("name", "web") && !old.matches("name", "db") && old.matches("id", "x"));
+        assert!(
+            expressions(&old, "name").admit("web")
+                && !expressions(&old, "name").admit("db")
+                && expressions(&old, "id").admit("x")
+        );
         let twice = Query::read("names=a&names=b%3A1&x");
         assert_eq!(twice.all("names"), ["a", "b:1"]);
         assert_eq!(with_value("a=1&c=x+y&b", "c", "0/1"), "a=1&b=&c=0%2F1");
@@ -197,7 +148,7 @@ mod tests {
             let query =
                 Query::read(&format!("filters={{\"name\":[\"{value}\"]}}").replace('+', "%2B"));
             let filters = query.filters(&["name"]).expect("filters");
-            assert_eq!(filters.matches("name", name), expect, "{value}");
+            assert_eq!(expressions(&filters, "name").admit(name), expect, "{value}");
         }
     }
 
@@ -212,7 +163,7 @@ mod tests {
         ] {
             let query = Query::read(&format!("filters={{\"dangling\":{values}}}"));
             let filters = query.filters(&["dangling"]).expect("filters");
-            let said = filters.flag("dangling").map_err(|failure| failure.message);
+            let said = boolean(&filters, "dangling").map_err(|failure| failure.message);
             assert_eq!(said, expect.map_err(str::to_owned), "{values}");
         }
     }

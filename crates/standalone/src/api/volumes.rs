@@ -1,6 +1,6 @@
 //! Volumes of all engines. A volume of one engine has the engine's name in front of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use swarm_http::percent::encoded_name;
 
 use super::forward::forward;
 use super::images::all_or_lines;
-use super::query::Query;
+use super::query::{Query, boolean};
 use super::reply::{Failure, Reply, empty, json as json_reply, json_with};
 use super::{Manager, accepted, body_object};
 use crate::cluster::Found;
@@ -55,13 +55,9 @@ fn is_local(volume: &Value) -> bool {
 
 pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
     let filters = query.filters(accepted::VOLUMES)?;
-    let dangling = filters.flag("dangling")?;
+    let dangling = boolean(&filters, "dangling")?;
     let mounted = if dangling.is_some() { mounted(manager) } else { BTreeSet::new() };
     let is_shown = |(engine, volume): &(Arc<Engine>, Verbatim)| {
-        let labels = volume["Labels"].as_object().into_iter().flatten();
-        let labels: BTreeMap<String, String> = labels
-            .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-            .collect();
         let name = volume["Name"].as_str().unwrap_or_default();
         filters.admits("name", |wanted| name.contains(wanted))
             && filters.admits("driver", |wanted| volume["Driver"] == wanted)
@@ -69,7 +65,7 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
             && dangling.is_none_or(|dangling| {
                 dangling != mounted.contains(&(engine.addr().to_owned(), name.to_owned()))
             })
-            && filters.labels(&labels)
+            && filters.allows_labels(|name| volume["Labels"][name].as_str())
     };
     let shown = all(manager).into_iter().filter(is_shown).map(|(engine, told)| {
         let mut volume = Value::clone(&told);
@@ -128,7 +124,7 @@ pub(super) async fn create(manager: &Manager, request: Request<Body>) -> Reply {
     };
     if name.is_empty() {
         let random: [u8; 32] = rand::random();
-        let name: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = hex::encode(random);
         body.set("Name", &name)?;
     }
     let body = &body;

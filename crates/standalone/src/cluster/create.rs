@@ -225,7 +225,7 @@ fn identify(body: &mut Object) -> Result<String, json::Error> {
         return Ok(id.clone());
     }
     let id: [u8; 32] = rand::random();
-    let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = hex::encode(id);
     labels.insert(ID_LABEL.to_owned(), id.clone());
     body.set("Labels", &labels)?;
     Ok(id)

@@ -143,8 +143,6 @@ pub(super) fn split_image(name: &str) -> (&str, &str) {
     if let Some(split) = name.split_once('@') {
         return split;
     }
-    match name.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, tag),
-        _ => (name, ""),
-    }
+    let (repository, tag) = swarm_syntax::reference::split_tag(name);
+    (repository, tag.unwrap_or_default())
 }

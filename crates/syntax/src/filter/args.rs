@@ -3,29 +3,31 @@
 //! The API documents `{"name":["a","b"]}`. Old clients, and many current ones, send `{"name":{"a":true}}`. Mirrors
 //! moby's `filters.Args`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::ops::Deref;
 
 use serde_json::Value;
 
-use crate::error::ApiError;
+use super::Filters;
+use crate::error::{Error, Result};
 
-/// Filter values by key, in order and without duplicates.
+/// The filters of a request. It dereferences to the plain map that the engine takes.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Filters(BTreeMap<String, Vec<String>>);
+pub struct FilterArgs(Filters);
 
-impl Filters {
+impl FilterArgs {
     /// Parses the parameter; an empty one filters nothing.
-    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
+    pub fn parse(text: &str) -> Result<Self> {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let invalid = || ApiError::invalid("invalid filter");
+        let invalid = || Error::invalid("invalid filter");
         let object = match serde_json::from_str(text) {
             Ok(Value::Object(object)) => object,
             Ok(Value::Null) => return Ok(Self::default()),
             _ => return Err(invalid()),
         };
-        let mut map = BTreeMap::new();
+        let mut map = Filters::new();
         for (key, value) in object {
             map.insert(key, values_of(value).ok_or_else(invalid)?);
         }
@@ -33,30 +35,22 @@ impl Filters {
     }
 
     /// Adds a value to a key.
-    pub(crate) fn add(&mut self, key: &str, value: String) {
+    pub fn add(&mut self, key: &str, value: String) {
         self.0.entry(key.to_owned()).or_default().push(value);
-    }
-
-    /// Refuses keys that the endpoint does not support.
-    pub(crate) fn validate(&self, accepted: &[&str]) -> Result<(), ApiError> {
-        match self.0.keys().find(|key| !accepted.contains(&key.as_str())) {
-            Some(key) => Err(ApiError::invalid(format!("invalid filter '{key}'"))),
-            None => Ok(()),
-        }
     }
 
     /// The values of a key, none if it is absent.
     pub fn get(&self, key: &str) -> &[String] {
-        self.0.get(key).map_or(&[], Vec::as_slice)
+        super::values(&self.0, key)
     }
 
     /// The values of a key, owned.
-    pub(crate) fn list(&self, key: &str) -> Vec<String> {
+    pub fn list(&self, key: &str) -> Vec<String> {
         self.get(key).to_vec()
     }
 
     /// The `key=value` pairs of a key such as `label`; a pair without `=` has an empty value.
-    pub(crate) fn pairs(&self, key: &str) -> HashMap<String, String> {
+    pub fn pairs(&self, key: &str) -> HashMap<String, String> {
         let split = |text: &String| match text.split_once('=') {
             Some((key, value)) => (key.to_owned(), value.to_owned()),
             None => (text.clone(), String::new()),
@@ -64,27 +58,45 @@ impl Filters {
         self.get(key).iter().map(split).collect()
     }
 
-    /// Whether `labels` has all labels in the values of a key: `label` for any value, `label=value` for this one.
-    pub(crate) fn allow_labels(&self, key: &str, labels: Option<&HashMap<String, String>>) -> bool {
-        self.get(key).iter().all(|wanted| {
-            let (name, value) = match wanted.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => (wanted.as_str(), None),
-            };
-            let found = labels.and_then(|labels| labels.get(name));
-            found.is_some_and(|found| value.is_none_or(|value| value == found))
-        })
+    /// Whether an object has all labels of the filter `label`, and none of `label!`. `lookup` gives the value of one of
+    /// its labels.
+    pub fn allows_labels<'a>(&self, lookup: impl Fn(&str) -> Option<&'a str>) -> bool {
+        super::allows_labels(&self.0, lookup)
     }
 
-    /// Whether a key is absent, or one of its values equals the given one.
-    pub(crate) fn allows(&self, key: &str, value: &str) -> bool {
+    /// Like [`allows_labels`](Self::allows_labels), for labels in a map.
+    pub fn allows_label_map(&self, labels: Option<&HashMap<String, String>>) -> bool {
+        self.allows_labels(|name| labels?.get(name).map(String::as_str))
+    }
+
+    /// Whether a key has no values, or `test` accepts one of them.
+    pub fn admits(&self, key: &str, test: impl Fn(&str) -> bool) -> bool {
         let values = self.get(key);
-        values.is_empty() || values.iter().any(|v| v == value)
+        values.is_empty() || values.iter().any(|value| test(value))
     }
 
-    /// All keys with their values, in the format of clients and of the engine's own filters.
-    pub fn to_map(&self) -> HashMap<String, Vec<String>> {
-        self.0.iter().map(|(key, values)| (key.clone(), values.clone())).collect()
+    /// Whether a key has no values, or one of them equals the given one.
+    pub fn allows(&self, key: &str, value: &str) -> bool {
+        self.admits(key, |wanted| wanted == value)
+    }
+
+    /// The plain map.
+    pub fn into_map(self) -> Filters {
+        self.0
+    }
+}
+
+impl Deref for FilterArgs {
+    type Target = Filters;
+
+    fn deref(&self) -> &Filters {
+        &self.0
+    }
+}
+
+impl FromIterator<(String, Vec<String>)> for FilterArgs {
+    fn from_iter<I: IntoIterator<Item = (String, Vec<String>)>>(filters: I) -> Self {
+        Self(filters.into_iter().collect())
     }
 }
 
@@ -113,12 +125,15 @@ mod tests {
 
     #[test]
     fn parses_both_formats_and_refuses_others() {
-        let check = |text: &str, expected: Result<&[&str], &str>| {
-            let got = Filters::parse(text)
-                .and_then(|f| f.validate(&["name", "label"]).map(|()| f.list("name")));
+        let check = |text: &str, expected: std::result::Result<&[&str], &str>| {
+            let got = FilterArgs::parse(text)
+                .and_then(|f| {
+                    super::super::check_keys(&f, &["name", "label"]).map(|()| f.list("name"))
+                })
+                .map_err(|error| error.to_string());
             let expected = expected
                 .map(|v| v.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>())
-                .map_err(ApiError::invalid);
+                .map_err(str::to_owned);
             assert_eq!(got, expected, "{text}");
         };
         check("", Ok(&[]));
