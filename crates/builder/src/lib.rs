@@ -12,6 +12,8 @@ mod copy;
 mod failure;
 mod files;
 mod frontend;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod history;
 mod job;
 mod portable;
