@@ -8,14 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use rustls_pki_types::ServerName;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
+use swarm_http_client::{Stream, dial, fetch, secure};
 use tracing::debug;
 
 use crate::identity::CA_NAME;
@@ -54,7 +48,9 @@ impl ExternalCa {
             let connected = tokio::time::timeout(REQUEST_TIMEOUT, self.dial(url)).await;
             match connected {
                 Ok(Ok(_)) => return true,
-                Ok(Err(why)) => debug!(url, why, "external CA is unreachable or invalid"),
+                Ok(Err(error)) => {
+                    debug!(url, why = error.to_string(), "external CA is unreachable or invalid");
+                }
                 Err(_) => debug!(url, "external CA does not answer"),
             }
         }
@@ -127,38 +123,41 @@ impl ExternalCa {
 
     async fn post(&self, url: &str, request: &Value) -> Result<Vec<u8>, CaError> {
         let unreachable = |e: &dyn std::fmt::Display| CaError::ExternalUnreachable(e.to_string());
-        let (stream, target) = self.dial(url).await.map_err(CaError::ExternalUnreachable)?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|e| unreachable(&e))?;
-        let driver = tokio::spawn(connection);
+        let (stream, target) = self.dial(url).await.map_err(|e| unreachable(&e))?;
         let message = Request::post(target.path)
             .header(HOST, target.authority)
             .header(CONTENT_TYPE, "application/json")
-            .body(Full::<Bytes>::from(request.to_string()))
+            .body(Bytes::from(request.to_string()))
             .map_err(|e| unreachable(&e))?;
-        let answer = sender.send_request(message).await.map_err(|e| unreachable(&e))?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-        driver.abort();
-        let body = body.map_err(|e| unreachable(&e))?.to_bytes();
-        certificate_in(status, &body)
+        let answer = fetch(stream, message, ANSWER_BYTES_MAX).await.map_err(|e| unreachable(&e))?;
+        certificate_in(answer.status(), answer.body())
     }
 
-    async fn dial(&self, url: &str) -> Result<(TlsStream<TcpStream>, Target), String> {
+    async fn dial(&self, url: &str) -> Result<(impl Stream + use<>, Target), DialError> {
         let target = Target::parse(url)?;
-        let node = self.materials.certificate();
-        let config = tls::external_client(&self.root, &node).map_err(|e| e.to_string())?;
-        let stream = TcpStream::connect((target.host.as_str(), target.port));
-        let stream = stream.await.map_err(|e| e.to_string())?;
-        let name = ServerName::try_from(target.host.clone()).map_err(|e| e.to_string())?;
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-        Ok((stream.map_err(|e| e.to_string())?, target))
+        let config = tls::external_client(&self.root, &self.materials.certificate())?;
+        let stream = dial((target.host.as_str(), target.port)).await?;
+        let stream = secure(stream, Arc::new(config), &target.host).await?;
+        Ok((stream, target))
     }
 }
 
 /// Whether this is a valid address of an external CA: HTTPS, with a host.
 pub fn is_external_url(url: &str) -> bool {
     Target::parse(url).is_ok()
+}
+
+/// There is no connection to one address of an external CA.
+#[derive(Debug, thiserror::Error)]
+enum DialError {
+    #[error("invalid URL")]
+    Url,
+    #[error("invalid HTTP scheme")]
+    Scheme,
+    #[error(transparent)]
+    Config(#[from] CaError),
+    #[error(transparent)]
+    Connect(#[from] std::io::Error),
 }
 
 struct Target {
@@ -169,12 +168,12 @@ struct Target {
 }
 
 impl Target {
-    fn parse(url: &str) -> Result<Self, String> {
-        let uri: Uri = url.parse().map_err(|_| "invalid URL".to_owned())?;
+    fn parse(url: &str) -> Result<Self, DialError> {
+        let uri: Uri = url.parse().map_err(|_| DialError::Url)?;
         if uri.scheme_str() != Some("https") {
-            return Err("invalid HTTP scheme".to_owned());
+            return Err(DialError::Scheme);
         }
-        let authority = uri.authority().ok_or("invalid URL")?;
+        let authority = uri.authority().ok_or(DialError::Url)?;
         let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let port = authority.port_u16().unwrap_or(HTTPS_PORT);

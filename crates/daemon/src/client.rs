@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
-use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
 use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::UnixStream;
 
@@ -91,9 +89,6 @@ impl Client {
         let stream = UnixStream::connect(&self.socket)
             .await
             .with_context(|| format!("connecting to {}", self.socket.display()))?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let connection = tokio::spawn(connection);
         let mut request = Request::builder()
             .method(method)
             .uri(format!("/{VERSION}{path}"))
@@ -102,15 +97,12 @@ impl Client {
         if let Some((name, value)) = header {
             request = request.header(name, value);
         }
-        let request = request.body(Full::new(body))?;
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let bytes = answer.into_body().collect().await?.to_bytes();
-        connection.abort();
-        if !status.is_success() {
-            bail!("{}", message(&bytes));
+        // The daemon is trusted, and a backup can have any size.
+        let answer = swarm_http_client::fetch(stream, request.body(body)?, usize::MAX).await?;
+        if !answer.status().is_success() {
+            bail!("{}", message(answer.body()));
         }
-        Ok(bytes)
+        Ok(answer.into_body())
     }
 }
 

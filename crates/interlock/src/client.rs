@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header};
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::Empty;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
+use swarm_http_client::{Stream, dial, open, read_body, secure};
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsConnector;
+use tokio::net::UnixStream;
 
 pub(crate) use address::Address;
 pub(crate) use tls::{Certificates, TlsError};
@@ -69,11 +67,8 @@ impl ClientError {
 #[derive(Clone)]
 pub(crate) struct Client {
     address: Address,
-    tls: Option<TlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
 }
-
-trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 impl Client {
     /// # Errors
@@ -83,7 +78,7 @@ impl Client {
         certificates: Option<&Certificates>,
     ) -> Result<Self, TlsError> {
         let config = certificates.map(Certificates::config).transpose()?;
-        Ok(Self { address, tls: config.map(|config| TlsConnector::from(Arc::new(config))) })
+        Ok(Self { address, tls: config.map(Arc::new) })
     }
 
     /// The cluster's own host: the address of ports that are published on all addresses of a single engine.
@@ -96,8 +91,7 @@ impl Client {
         let timed_out = |_| ClientError::TimedOut { address: self.address.to_string() };
         let read = async {
             let body = self.send(path).await?.into_body();
-            let collected = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-            Ok(collected.map_err(|error| self.invalid(path, error.as_ref()))?.to_bytes())
+            read_body(body, ANSWER_BYTES_MAX).await.map_err(|error| self.invalid(path, &error))
         };
         let bytes: Bytes =
             tokio::time::timeout(ANSWER_TIMEOUT, read).await.map_err(timed_out)??;
@@ -129,9 +123,7 @@ impl Client {
             Err(_) => return Err(failed(io::ErrorKind::TimedOut.into())),
         };
         let broken = |error| self.broken(error);
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        tokio::spawn(connection);
+        let mut sender = open(stream).await.map_err(broken)?;
         let mut request = Request::new(Empty::<Bytes>::new());
         *request.uri_mut() = path.parse().map_err(|error| self.invalid(path, &error))?;
         let host = HeaderValue::from_str(self.address.host());
@@ -142,8 +134,7 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let bytes = body.map(|body| body.to_bytes()).unwrap_or_default();
+        let bytes = read_body(response.into_body(), ANSWER_BYTES_MAX).await.unwrap_or_default();
         Err(ClientError::Refused {
             address: self.address.to_string(),
             path: path.to_owned(),
@@ -152,19 +143,15 @@ impl Client {
         })
     }
 
-    async fn connect(&self) -> io::Result<Box<dyn Connection>> {
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let (host, port) = match &self.address {
             Address::Unix(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
             Address::Tcp { host, port } => (host, *port),
         };
-        let stream = TcpStream::connect((host.as_str(), port)).await?;
-        stream.set_nodelay(true)?;
+        let stream = dial((host.as_str(), port)).await?;
         match &self.tls {
             None => Ok(Box::new(stream)),
-            Some(tls) => {
-                let name = tls::server_name(host).map_err(io::Error::other)?;
-                Ok(Box::new(tls.connect(name, stream).await?))
-            }
+            Some(config) => Ok(Box::new(secure(stream, config.clone(), host).await?)),
         }
     }
 

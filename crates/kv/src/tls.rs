@@ -5,13 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use swarm_ca::Pinned;
+use swarm_http_client::{Stream, secure};
 use thiserror::Error;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use swarm_ca::{Purpose, warn_of_invalid};
 
@@ -120,10 +119,9 @@ impl Tls {
         &self,
         host: &str,
         stream: TcpStream,
-    ) -> io::Result<TlsStream<TcpStream>> {
+    ) -> io::Result<impl Stream + use<>> {
         let name = self.server_name.clone().unwrap_or_else(|| host_name(host));
-        let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        TlsConnector::from(self.config.clone()).connect(name, stream).await
+        secure(stream, self.config.clone(), &name).await
     }
 }
 

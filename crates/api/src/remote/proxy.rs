@@ -82,9 +82,7 @@ pub(super) async fn forward(
     *request.uri_mut() = uri.map_err(|_| ApiError::invalid("the request's path is too long"))?;
     swarm_http::origin::forget(request.headers_mut());
 
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(lost)?;
-    tokio::spawn(connection.with_upgrades());
+    let mut sender = swarm_http_client::open(stream).await.map_err(lost)?;
     let mut answer = sender.send_request(request).await.map_err(lost)?;
 
     let chosen = answer.headers().get(header::CONTENT_TYPE);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use swarm_ca::{AnyCertificate, Pinned};
 use thiserror::Error;
 
@@ -57,11 +57,6 @@ impl Certificates {
         let key = key.map_err(|error| unreadable("key", key_path, &error))?;
         Ok(builder.with_client_cert_resolver(swarm_ca::key_pair(chain, key)?))
     }
-}
-
-/// Returns the name that a cluster's certificate must have.
-pub(super) fn server_name(host: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
-    ServerName::try_from(host.to_owned())
 }
 
 fn chain(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

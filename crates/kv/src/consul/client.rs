@@ -5,12 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use swarm_http_client::{Stream, dial, fetch, within};
 
 use super::super::tls::Tls;
 use super::super::{ANSWER_BYTES_MAX, CONNECT_TIMEOUT, StoreError};
@@ -71,11 +67,6 @@ impl Answer {
     }
 }
 
-/// A stream that can be read and written.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
 impl Client {
     pub(super) fn new(addr: &str, tls: Option<Tls>, credentials: &HeaderMap) -> Self {
         let mut headers = credentials.clone();
@@ -101,30 +92,22 @@ impl Client {
 
     async fn exchange(&self, method: Method, path: &str, body: &str) -> Result<Answer, StoreError> {
         let failed = |error: &dyn std::error::Error| self.unavailable(&causes(error));
-        let stream = self.dial().await.map_err(|error| failed(&error))?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
-        // Dropping this closes the connection, also when the caller gives up before the response arrives.
-        let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
-        let mut request = Request::new(Full::new(Bytes::copy_from_slice(body.as_bytes())));
+        let stream = self.connect().await.map_err(|error| failed(&error))?;
+        let mut request = Request::new(Bytes::copy_from_slice(body.as_bytes()));
         *request.method_mut() = method;
         *request.uri_mut() = path.parse().map_err(|error: http::uri::InvalidUri| failed(&error))?;
         *request.headers_mut() = self.headers.clone();
-        let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let response =
+            fetch(stream, request, ANSWER_BYTES_MAX).await.map_err(|error| failed(&error))?;
         let status = response.status();
         let index = response.headers().get("X-Consul-Index");
         let index = index.and_then(|index| index.to_str().ok()?.parse().ok()).unwrap_or_default();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| failed(&*error))?.to_bytes();
         let path = path.split_once('?').map_or(path, |(path, _)| path).to_owned();
-        Ok(Answer { status, index, body, path, store: self.name() })
+        Ok(Answer { status, index, body: response.into_body(), path, store: self.name() })
     }
 
-    async fn dial(&self) -> io::Result<Box<dyn Stream>> {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.addr)).await;
-        let stream =
-            connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout"))??;
-        stream.set_nodelay(true)?;
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let stream = within(CONNECT_TIMEOUT, dial(&self.addr)).await?;
         Ok(match &self.tls {
             Some(tls) => Box::new(tls.wrap(&self.addr, stream).await?),
             None => Box::new(stream),

@@ -4,9 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use swarm_http_client::{Stream, dial, within};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::super::CONNECT_TIMEOUT;
@@ -19,11 +17,6 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A slow host needs seconds for the TLS handshake. If a request gives up sooner, the next one continues the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A stream that can be read and written.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
 /// A channel to `host:port`, which connects on first use.
 pub(super) fn to(addr: &str, tls: Option<Tls>) -> Channel {
     let endpoint = Endpoint::from_static("http://etcd")
@@ -32,18 +25,14 @@ pub(super) fn to(addr: &str, tls: Option<Tls>) -> Channel {
     let addr = addr.to_owned();
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let (addr, tls) = (addr.clone(), tls.clone());
-        async move { dial(&addr, tls).await.map(TokioIo::new) }
+        async move { connect(&addr, tls).await.map(TokioIo::new) }
     }))
 }
 
-async fn dial(addr: &str, tls: Option<Tls>) -> io::Result<Box<dyn Stream>> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
-    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await.map_err(late)??;
-    stream.set_nodelay(true)?;
+async fn connect(addr: &str, tls: Option<Tls>) -> io::Result<Box<dyn Stream>> {
+    let stream = within(CONNECT_TIMEOUT, dial(addr)).await?;
     Ok(match tls {
-        Some(tls) => {
-            Box::new(timeout(HANDSHAKE_TIMEOUT, tls.wrap(addr, stream)).await.map_err(late)??)
-        }
+        Some(tls) => Box::new(within(HANDSHAKE_TIMEOUT, tls.wrap(addr, stream)).await?),
         None => Box::new(stream),
     })
 }

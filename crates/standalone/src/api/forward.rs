@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use http::{Request, header};
-use http_body_util::{BodyExt as _, Limited};
+use swarm_http_client::read_body;
 
 use super::reply::Reply;
 use super::route::without_version;
@@ -29,10 +29,10 @@ pub(super) async fn forward(engine: &Arc<Engine>, request: Request<Body>, path: 
     }
     // Read a refusal in full before returning it, because nobody reads the rest of the request any more.
     let (mut parts, body) = answer.into_parts();
-    let words = Limited::new(body, REFUSAL_BYTES_MAX).collect();
+    let words = read_body(body, REFUSAL_BYTES_MAX);
     let words = tokio::time::timeout(REFUSAL_TIMEOUT, words).await;
     let words = match words {
-        Ok(Ok(words)) => words.to_bytes(),
+        Ok(Ok(words)) => words,
         Ok(Err(error)) => return Err(engine.target().nonsense(error).into()),
         Err(_) => return Err(engine.target().nonsense("its refusal does not end").into()),
     };

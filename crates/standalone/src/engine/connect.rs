@@ -10,14 +10,11 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use http::{HeaderMap, Method, header};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
+use swarm_http_client::{Stream, dial, open, secure, within};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use super::EngineError;
 use crate::discovery::Entry;
@@ -38,7 +35,7 @@ const KEEPALIVE_INTERVAL_S: u32 = 5;
 const REFUSAL_TIME: Duration = Duration::from_secs(3);
 
 /// Sends requests on one connection.
-pub(super) type Sender = SendRequest<Body>;
+pub(super) type Sender = swarm_http_client::Sender<Body>;
 
 /// What happens to data that the peer has not received when a connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,19 +120,14 @@ impl Connections {
 
     /// Opens a new connection.
     pub(super) async fn make(&self, unsent: Unsent) -> Result<Sender, EngineError> {
-        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "i/o timeout");
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&self.addr)).await;
-        let stream = stream.map_err(late).flatten();
+        let stream = within(CONNECT_TIMEOUT, dial(&self.addr)).await;
         self.note_refusal(stream.as_ref().err()).await;
         let stream = stream.map_err(|error| self.not_connected(&error))?;
         prepare(&stream, unsent).map_err(|error| self.unreachable(&error))?;
         self.is_beside.store(is_to_itself(&stream), Ordering::Relaxed);
         let Some(tls) = &self.tls else { return self.handshake(stream).await };
         let host = Entry::parse(&self.addr).map(|entry| entry.host).unwrap_or_default();
-        let name = ServerName::try_from(host).map_err(|error| self.unreachable(&error))?;
-        let secured = TlsConnector::from(tls.clone()).connect(name, stream);
-        let secured = tokio::time::timeout(TLS_TIMEOUT, secured).await;
-        let secured = secured.map_err(late).flatten();
+        let secured = within(TLS_TIMEOUT, secure(stream, tls.clone(), &host)).await;
         self.handshake(secured.map_err(|error| self.unreachable(&error))?).await
     }
 
@@ -150,14 +142,8 @@ impl Connections {
         *self.refused_at.lock() = is_refused.then(Instant::now);
     }
 
-    async fn handshake(
-        &self,
-        stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<Sender, EngineError> {
-        let made = http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = made.map_err(|error| self.unreachable(&error))?;
-        tokio::spawn(connection.with_upgrades());
-        Ok(sender)
+    async fn handshake(&self, stream: impl Stream) -> Result<Sender, EngineError> {
+        open(stream).await.map_err(|error| self.unreachable(&error))
     }
 
     /// Maps a connect error. A lack of local resources says nothing about the engine.
@@ -207,7 +193,6 @@ fn prepare(stream: &TcpStream, unsent: Unsent) -> io::Result<()> {
     if unsent == Unsent::Discard {
         setsockopt(stream, sockopt::Linger, &nix::libc::linger { l_onoff: 1, l_linger: 0 })?;
     }
-    stream.set_nodelay(true)?;
     setsockopt(stream, sockopt::KeepAlive, &true)?;
     setsockopt(stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE_S)?;
     setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL_S)?;

@@ -7,11 +7,12 @@ use axum::body::Body;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use swarm_http_client::read_body;
 
 use super::EngineError;
 use super::connect::{Connections, Sender, Unsent};
@@ -202,8 +203,8 @@ impl Target {
             }
         };
         let status = response.status();
-        let body = Limited::new(response.into_body(), bytes_max).collect().await;
-        let bytes = body.map_err(|error| self.nonsense(error))?.to_bytes();
+        let body = read_body(response.into_body(), bytes_max).await;
+        let bytes = body.map_err(|error| self.nonsense(error))?;
         self.connections.keep(sender);
         if status.is_client_error() || status.is_server_error() {
             return Err(EngineError::Refused { status, message: message(&bytes) });
@@ -214,11 +215,11 @@ impl Target {
     /// The error that an unsuccessful answer reports.
     pub(crate) async fn refusal(&self, response: Response<Incoming>) -> EngineError {
         let status = response.status();
-        let body = Limited::new(response.into_body(), ERROR_BYTES_MAX).collect();
+        let body = read_body(response.into_body(), ERROR_BYTES_MAX);
         match tokio::time::timeout(ERROR_TIMEOUT, body).await {
             Err(_) => self.silent(),
             Ok(Err(error)) => self.nonsense(error),
-            Ok(Ok(body)) => EngineError::Refused { status, message: message(&body.to_bytes()) },
+            Ok(Ok(body)) => EngineError::Refused { status, message: message(&body) },
         }
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use http::Request;
 use http::header::{CONNECTION, HOST, USER_AGENT};
-use hyper_util::rt::TokioIo;
 use swarm_engine::Engine;
 use swarm_network::netns;
 use tokio::net::{TcpSocket, TcpStream};
@@ -43,15 +42,10 @@ async fn get(pid: i64, port: u16, path: &str) -> io::Result<u16> {
         .header(HOST, format!("localhost:{port}"))
         .header(USER_AGENT, "swarm-readiness")
         .header(CONNECTION, "close")
-        .body(String::new())
+        .body(Default::default())
         .map_err(io::Error::other)?;
-    let mut client = hyper::client::conn::http1::Builder::new();
-    let handshake = client.max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream));
-    let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
-    let status = async move { sender.send_request(request).await.map(|answer| answer.status()) };
-    // The connection ends when the response is dropped.
-    let (status, _) = tokio::join!(status, connection);
-    Ok(status.map_err(io::Error::other)?.as_u16())
+    let head = swarm_http_client::fetch_head(stream, request, HEAD_BYTES_MAX).await;
+    Ok(head.map_err(io::Error::other)?.status.as_u16())
 }
 
 async fn connect(pid: i64, address: IpAddr, port: u16) -> io::Result<TcpStream> {
