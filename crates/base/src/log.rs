@@ -69,6 +69,17 @@ pub fn rfc3339(at: SystemTime) -> String {
     at.map(|at| format!("{at:.0}Z")).unwrap_or_default()
 }
 
+/// Makes text from elsewhere safe to show: on one line, without terminal control characters, and truncated.
+#[must_use]
+pub fn shown(text: &str, chars_max: usize) -> String {
+    let plain = text.chars().map(|c| if steers(c) { '?' } else { c });
+    let mut shown: String = plain.clone().take(chars_max).collect();
+    if plain.count() > chars_max {
+        shown.push('…');
+    }
+    shown
+}
+
 /// Formats an error with its causes.
 #[must_use]
 pub fn causes(error: &dyn std::error::Error) -> String {

@@ -12,8 +12,10 @@
 mod consul;
 mod documents;
 mod etcd;
+mod host_port;
 mod hosts;
 mod tls;
+mod url;
 mod zookeeper;
 
 use std::fmt;
@@ -25,7 +27,9 @@ use thiserror::Error;
 use tokio::sync::Notify;
 
 pub use documents::{Document, DocumentStore, TellDocuments};
+pub use host_port::{HostPort, HostPortError, is_dialable};
 pub use tls::{TlsError, TlsFiles};
+pub use url::{AUTHORITY_OPTION, CERTIFICATE_OPTION, KEY_OPTION, StoreUrlError, store_of_url};
 
 /// The kinds of supported key-value stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use crate::discovery::{Absence, Entry};
+use crate::discovery::{Absence, HostPort};
 use crate::engine::{Engine, EngineOptions, EventHub, Watched};
 use crate::scheduler::Scheduler;
 use choose::Pending;
@@ -95,23 +95,23 @@ impl Cluster {
     }
 
     /// Sets the engines that discovery lists. Any others count as expired.
-    pub(crate) fn set_engines(&self, entries: &[Entry]) {
+    pub(crate) fn set_engines(&self, entries: &[HostPort]) {
         self.name_engines(entries, Absence::Expired);
     }
 
     /// Sets the engines that discovery lists now. Engines already in the pool are not disturbed. Engines that are no
     /// longer listed [stay for a while](unregistered), depending on why they are missing.
-    pub(crate) fn name_engines(&self, entries: &[Entry], absence: Absence) {
+    pub(crate) fn name_engines(&self, entries: &[HostPort], absence: Absence) {
         self.take_in(entries, absence);
         self.let_go(Instant::now());
     }
 
-    fn take_in(&self, entries: &[Entry], absence: Absence) {
+    fn take_in(&self, entries: &[HostPort], absence: Absence) {
         let mut state = self.lock();
         state.first_look.discovered();
         state.discovery_error = None;
         let State { engines, unnamed, departed, .. } = &mut *state;
-        let named = entries.iter().map(Entry::to_string).collect();
+        let named = entries.iter().map(HostPort::to_string).collect();
         unnamed.note(Instant::now(), engines.keys(), &named, absence);
         for entry in entries {
             engines.entry(entry.to_string()).or_insert_with_key(|addr| {

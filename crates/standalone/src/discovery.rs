@@ -1,7 +1,6 @@
 //! Discovery: the list of engines from the command line, a file, or a store where agents register them.
 
 mod edits;
-mod entry;
 mod file;
 mod follow;
 mod pattern;
@@ -9,13 +8,12 @@ mod register;
 mod url;
 
 pub(crate) use edits::Edits;
-pub(crate) use entry::{Entry, is_address};
 #[cfg(any(test, fuzzing))]
 pub(crate) use file::read;
 pub(crate) use file::{read_file, read_file_aside};
 pub(crate) use follow::{entries, follow};
 pub(crate) use register::register;
-pub use url::store_of_url;
+pub(crate) use swarm_kv::{HostPort, HostPortError, is_dialable};
 pub(crate) use url::{OPTIONS, Source, StoreUrl};
 
 /// Why engines that were listed before are missing now.

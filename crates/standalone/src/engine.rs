@@ -39,7 +39,7 @@ pub(crate) use report::{Report, ReportedContainer};
 pub(crate) use specs::Specs;
 pub(crate) use verbatim::{InOrder, Verbatim};
 
-use crate::discovery::Entry;
+use crate::discovery::HostPort;
 use crate::leadership::Leadership;
 use crate::scheduler::Node;
 
@@ -99,7 +99,11 @@ pub(crate) struct Watched {
 
 impl Engine {
     /// Watches the engine at this address and publishes its events to `events`.
-    pub(crate) fn watch(entry: &Entry, options: EngineOptions, events: Arc<EventHub>) -> Watched {
+    pub(crate) fn watch(
+        entry: &HostPort,
+        options: EngineOptions,
+        events: Arc<EventHub>,
+    ) -> Watched {
         let engine = Arc::new(Self {
             target: Target::new(entry.to_string(), options.tls.clone())
                 .obeying(options.leadership.clone()),
@@ -139,7 +143,7 @@ impl Engine {
 
     /// The address without its port.
     pub(crate) fn ip(&self) -> String {
-        Entry::parse(self.addr()).map(|entry| entry.host).unwrap_or_default()
+        HostPort::parse(self.addr()).map(|entry| entry.host).unwrap_or_default()
     }
 
     /// A copy of the current picture.

@@ -6,7 +6,7 @@ use swarm_http::json::{self, Object};
 
 use crate::api::read_filters;
 use crate::container_config::Wishes;
-use crate::discovery::{Entry, Source, entries, read};
+use crate::discovery::{HostPort, Source, entries, read};
 use crate::scheduler::{Expression, Request};
 
 /// A property that must hold for any input. It panics if it does not.
@@ -36,7 +36,7 @@ fn expression(data: &[u8]) {
 fn discovery_file(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     for entry in read(text).into_iter().flatten() {
-        assert_eq!(Entry::parse(&entry.to_string()), Ok(entry));
+        assert_eq!(HostPort::parse(&entry.to_string()), Ok(entry));
     }
 }
 
@@ -44,7 +44,7 @@ fn discovery_file(data: &[u8]) {
 fn discovery_entry(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     for entry in entries(&[text.to_owned()]) {
-        assert_eq!(Entry::parse(&entry.to_string()), Ok(entry));
+        assert_eq!(HostPort::parse(&entry.to_string()), Ok(entry));
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::api::Manager;
 use crate::cluster::{Cluster, Creation};
-use crate::discovery::Entry;
+use crate::discovery::HostPort;
 use crate::engine::EngineOptions;
 use crate::scheduler::{Filter, Scheduler, Strategy};
 
@@ -153,8 +153,8 @@ pub(crate) fn manager_refreshing(interval: Duration) -> Manager {
 /// A manager of these engines.
 pub(crate) fn manager(addrs: &[&str]) -> Manager {
     let manager = new_manager();
-    let entries: Vec<Entry> =
-        addrs.iter().map(|addr| Entry::parse(addr).expect("an address")).collect();
+    let entries: Vec<HostPort> =
+        addrs.iter().map(|addr| HostPort::parse(addr).expect("an address")).collect();
     manager.cluster.set_engines(&entries);
     manager
 }

@@ -29,7 +29,6 @@ mod text;
 mod tls;
 
 pub use commands::{add_to, names, overview, run, spelled_out};
-pub use discovery::store_of_url;
 
 /// Writes to standard output. Errors are ignored: if the reader has closed it, the output is not needed.
 fn print(text: &str) {

@@ -4,8 +4,7 @@ use std::cmp::Ordering;
 use std::time::SystemTime;
 
 use swarm_base::calendar;
-use swarm_base::log::steers;
-pub(crate) use swarm_base::log::{causes, rfc3339};
+pub(crate) use swarm_base::log::{causes, rfc3339, shown};
 
 /// Formats a time in UTC, as at the start of a line from Go's standard logger.
 pub(crate) fn log_time(at: SystemTime) -> String {
@@ -17,16 +16,6 @@ pub(crate) fn log_time(at: SystemTime) -> String {
 pub(crate) fn parse_rfc3339(text: &str) -> Option<SystemTime> {
     let is_zero = text.starts_with("0000-") || text.starts_with("0001-");
     calendar::parse_rfc3339(text).filter(|_| !is_zero)
-}
-
-/// Makes text from elsewhere safe to show: on one line, without terminal control characters, and truncated.
-pub(crate) fn shown(text: &str, chars_max: usize) -> String {
-    let plain = text.chars().map(|c| if steers(c) { '?' } else { c });
-    let mut shown: String = plain.clone().take(chars_max).collect();
-    if plain.count() > chars_max {
-        shown.push('…');
-    }
-    shown
 }
 
 /// Compares names by the numbers in them: `node-2` comes before `node-10`.

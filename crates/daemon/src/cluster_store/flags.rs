@@ -57,8 +57,7 @@ fn open(url: &str, advertise: Option<SocketAddr>, options: &[String]) -> anyhow:
     };
     let options: BTreeMap<String, String> =
         options.iter().map(option).collect::<anyhow::Result<_>>()?;
-    let (address, prefix) =
-        swarm_standalone::store_of_url(url, &options).map_err(anyhow::Error::msg)?;
+    let (address, prefix) = swarm_kv::store_of_url(url, &options)?;
     let (heartbeat, ttl) = match (seconds(&options, HEARTBEAT)?, seconds(&options, TTL)?) {
         (Some(heartbeat), Some(ttl)) if ttl <= heartbeat => {
             bail!("discovery.ttl timer must be greater than discovery.heartbeat")

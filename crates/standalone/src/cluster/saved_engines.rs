@@ -19,7 +19,7 @@ use thiserror::Error;
 
 use super::reschedule::is_moved;
 use super::{Cluster, Found, Records, State};
-use crate::discovery::Entry;
+use crate::discovery::HostPort;
 use crate::engine::{Engine, Record, Report, ReportedContainer};
 use swarm_kv::StoreError;
 
@@ -204,7 +204,7 @@ impl Cluster {
         let mut state = self.lock();
         let State { engines: pool, departed, .. } = &mut *state;
         for (addr, told) in engines {
-            let Ok(entry) = Entry::parse(&addr) else { continue };
+            let Ok(entry) = HostPort::parse(&addr) else { continue };
             match pool.get(&addr).or_else(|| departed.get(&addr)) {
                 // An engine that can be reached reports its own state.
                 Some(watched) if !watched.engine.is_lost() => {}

@@ -6,7 +6,7 @@ use rand::Rng as _;
 
 use super::flags::{Flag, Kind};
 use super::{Call, Command, DISCOVERY_OPTIONS, Stop};
-use crate::discovery::{Source, StoreUrl, is_address, register};
+use crate::discovery::{Source, StoreUrl, is_dialable, register};
 use swarm_base::{Span, shown};
 use swarm_kv::Claim;
 
@@ -98,7 +98,7 @@ fn plan(call: &Call) -> Result<Plan, String> {
     if advertise.is_empty() {
         return Err("missing mandatory --advertise flag".to_owned());
     }
-    if !is_address(&advertise) {
+    if !is_dialable(&advertise) {
         return Err(super::NOT_ADVERTISED.to_owned());
     }
     let span = |name: &str| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::flags::{Flag, Kind};
 use super::{Call, Command, DISCOVERY_OPTIONS, Stop};
-use crate::discovery::{Entry, Source, StoreUrl, entries, read_file};
+use crate::discovery::{HostPort, Source, StoreUrl, entries, read_file};
 use crate::print;
 use swarm_base::Span;
 
@@ -42,7 +42,7 @@ fn run(call: &Call) -> Result<(), Stop> {
     Ok(())
 }
 
-fn engines(source: &Source, timeout: Duration) -> Result<Vec<Entry>, String> {
+fn engines(source: &Source, timeout: Duration) -> Result<Vec<HostPort>, String> {
     match source {
         Source::Fixed(entries) => Ok(entries.clone()),
         Source::File(path) => read(path),
@@ -50,13 +50,13 @@ fn engines(source: &Source, timeout: Duration) -> Result<Vec<Entry>, String> {
     }
 }
 
-async fn stored(url: &StoreUrl, timeout: Duration) -> Result<Vec<Entry>, String> {
+async fn stored(url: &StoreUrl, timeout: Duration) -> Result<Vec<HostPort>, String> {
     let store = swarm_kv::open(&url.address).map_err(|error| error.to_string())?;
     let values = tokio::time::timeout(timeout, store.values(&url.nodes_path)).await;
     let values = values.map_err(|_| "Timed out".to_owned())?;
     Ok(entries(&values.map_err(|error| error.to_string())?))
 }
 
-fn read(path: &Path) -> Result<Vec<Entry>, String> {
+fn read(path: &Path) -> Result<Vec<HostPort>, String> {
     read_file(path).map_err(|error| error.to_string())
 }

@@ -11,7 +11,7 @@ use super::{Call, Command, DISCOVERY_OPTIONS, Stop};
 use crate::api::{Manager, RefreshOn, listen};
 use crate::cluster::reschedule::watch;
 use crate::cluster::{Cluster, Records, share};
-use crate::discovery::{Absence, Edits, Entry, Source, follow, is_address, read_file_aside};
+use crate::discovery::{Absence, Edits, HostPort, Source, follow, is_dialable, read_file_aside};
 use crate::election::campaign;
 use crate::engine::EngineOptions;
 use crate::leadership::Leadership;
@@ -202,7 +202,8 @@ async fn discover(manager: Arc<Manager>, source: Source, store: Option<Arc<dyn S
             }
         }
         Source::Store(url) => {
-            let tell = |entries: &[Entry], absence| manager.cluster.name_engines(entries, absence);
+            let tell =
+                |entries: &[HostPort], absence| manager.cluster.name_engines(entries, absence);
             if let Some(store) = store {
                 let tell_error = |error: &str| manager.cluster.note_discovery_error(error);
                 follow(&*store, &url.nodes_path, tell, tell_error).await;
@@ -298,7 +299,7 @@ fn claim(call: &Call, source: &Source) -> Result<Option<Claim>, String> {
     if advertise.is_empty() {
         return Err("--advertise address must be provided when using --leader-election".to_owned());
     }
-    if !is_address(&advertise) {
+    if !is_dialable(&advertise) {
         return Err(super::NOT_ADVERTISED.to_owned());
     }
     let ttl = Span::parse(&call.text("replication-ttl"))

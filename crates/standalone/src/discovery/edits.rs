@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Entry;
+use super::HostPort;
 
 /// A file that has not changed for this long is complete.
 const QUIET: Duration = Duration::from_secs(1);
@@ -12,14 +12,14 @@ const QUIET_EMPTY: Duration = Duration::from_secs(5);
 /// The last content of a file, since when it has been the same, and whether it has taken effect.
 #[derive(Debug, Default)]
 pub(crate) struct Edits {
-    last: Option<(Vec<Entry>, Instant)>,
+    last: Option<(Vec<HostPort>, Instant)>,
     was_obeyed: bool,
 }
 
 impl Edits {
     /// Records the engines that the file lists now, and returns them when they should take effect. The first content
     /// takes effect at once, unless it is empty.
-    pub(crate) fn note(&mut self, now: Instant, named: Vec<Entry>) -> Option<&[Entry]> {
+    pub(crate) fn note(&mut self, now: Instant, named: Vec<HostPort>) -> Option<&[HostPort]> {
         let is_first = self.last.is_none();
         let since = match &self.last {
             Some((last, since)) if *last == named => *since,
@@ -72,7 +72,8 @@ mod tests {
             (190, "b"),
         ] {
             let entries = named.split_whitespace().map(|name| format!("{name}:1"));
-            let entries = entries.map(|entry| Entry::parse(&entry).expect("an address")).collect();
+            let entries =
+                entries.map(|entry| HostPort::parse(&entry).expect("an address")).collect();
             let now = begin + Duration::from_millis(tenths * 100);
             if edits.note(now, entries).is_some() {
                 log.push(format!("{tenths}: {named}"));

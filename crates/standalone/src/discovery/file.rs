@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::entry::{Entry, EntryError};
 use super::pattern::engines;
+use super::{HostPort, HostPortError};
 
 /// Timeout for reading the file, in case the file system hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,21 +24,21 @@ pub(crate) enum FileError {
         error: std::io::Error,
     },
     #[error(transparent)]
-    Entry(#[from] EntryError),
+    HostPort(#[from] HostPortError),
 }
 
 /// Reads the engines from a file.
 ///
 /// # Errors
 /// [`FileError`] if the file can't be read or a line is not an address.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<Entry>, FileError> {
+pub(crate) fn read_file(path: &Path) -> Result<Vec<HostPort>, FileError> {
     let text = read_regular(path)
         .map_err(|error| FileError::Read { path: path.display().to_string(), error })?;
     Ok(read(&text)?)
 }
 
 /// Like [`read_file`], but on a separate thread, because a file system may block its reader forever.
-pub(crate) async fn read_file_aside(path: &Path) -> Result<Vec<Entry>, FileError> {
+pub(crate) async fn read_file_aside(path: &Path) -> Result<Vec<HostPort>, FileError> {
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the file system does not answer");
     let aside = path.to_owned();
     let reading = tokio::task::spawn_blocking(move || read_file(&aside));
@@ -65,7 +65,7 @@ fn read_regular(path: &Path) -> io::Result<String> {
 ///
 /// # Errors
 /// The error of the first line that is not an address.
-pub(crate) fn read(text: &str) -> Result<Vec<Entry>, EntryError> {
+pub(crate) fn read(text: &str) -> Result<Vec<HostPort>, HostPortError> {
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     engines(lines.filter(|line| !line.is_empty()))
 }
@@ -82,7 +82,7 @@ mod tests {
             ("a:1\nb", Err("address b: missing port in address")),
         ] {
             let said = read(text)
-                .map(|all| all.iter().map(Entry::to_string).collect::<Vec<_>>().join(" "))
+                .map(|all| all.iter().map(HostPort::to_string).collect::<Vec<_>>().join(" "))
                 .map_err(|error| error.to_string());
             assert_eq!(said, expect.map(str::to_owned).map_err(str::to_owned), "{text}");
         }

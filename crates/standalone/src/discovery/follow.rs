@@ -9,7 +9,7 @@ use rand::Rng as _;
 use swarm_base::Backoff;
 
 use super::Absence;
-use super::entry::Entry;
+use super::HostPort;
 use swarm_kv::{Continuity, Store};
 
 /// Initial delay before the store is asked again after an error. It doubles with each failure.
@@ -22,7 +22,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn follow(
     store: &dyn Store,
     path: &str,
-    tell: impl Fn(&[Entry], Absence) + Send + Sync,
+    tell: impl Fn(&[HostPort], Absence) + Send + Sync,
     tell_error: impl Fn(&str) + Send + Sync,
 ) {
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
@@ -58,8 +58,8 @@ pub(crate) async fn follow(
 }
 
 /// Parses the values as addresses. Invalid ones are logged and skipped.
-pub(crate) fn entries(values: &[String]) -> Vec<Entry> {
-    let read = |value: &String| match Entry::parse(value) {
+pub(crate) fn entries(values: &[String]) -> Vec<HostPort> {
+    let read = |value: &String| match HostPort::parse(value) {
         Ok(entry) => Some(entry),
         Err(error) => {
             tracing::warn!("Discovery error: ignoring an invalid entry: {error}");
@@ -77,7 +77,7 @@ mod tests {
     fn a_bad_value_hides_no_other() {
         let values = ["a:1", "", "nonsense", "[::1]:2"].map(str::to_owned);
         let entries = entries(&values);
-        let shown: Vec<_> = entries.iter().map(Entry::to_string).collect();
+        let shown: Vec<_> = entries.iter().map(HostPort::to_string).collect();
         assert_eq!(shown, ["a:1", "[::1]:2"]);
     }
 }

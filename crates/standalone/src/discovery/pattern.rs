@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::entry::{Entry, EntryError};
+use super::{HostPort, HostPortError};
 
 /// The maximum number of addresses from all patterns of a file or list, so that a typo can't exhaust the memory.
 const NAMES_MAX: u64 = 65_536;
@@ -10,14 +10,14 @@ const NAMES_MAX: u64 = 65_536;
 /// Expands addresses and patterns to engines. Text without a range of numbers is an address.
 ///
 /// # Errors
-/// [`EntryError`] for the first invalid address, or if the patterns stand for too many addresses.
+/// [`HostPortError`] for the first invalid address, or if the patterns stand for too many addresses.
 pub(crate) fn engines<'a>(
     texts: impl IntoIterator<Item = &'a str>,
-) -> Result<Vec<Entry>, EntryError> {
+) -> Result<Vec<HostPort>, HostPortError> {
     let (mut engines, mut left) = (Vec::new(), NAMES_MAX);
     for text in texts {
         let Some((before, numbers, after)) = ranged(text) else {
-            engines.push(Entry::parse(text)?);
+            engines.push(HostPort::parse(text)?);
             continue;
         };
         let count = match numbers.is_empty() {
@@ -25,10 +25,10 @@ pub(crate) fn engines<'a>(
             false => numbers.end().abs_diff(*numbers.start()).saturating_add(1),
         };
         left = left.checked_sub(count).ok_or_else(|| {
-            EntryError::new(text, "patterns may stand for 65536 addresses at most, all together")
+            HostPortError::new(text, "patterns may stand for 65536 addresses at most, all together")
         })?;
         for number in numbers {
-            engines.push(Entry::parse(&format!("{before}{number}{after}"))?);
+            engines.push(HostPort::parse(&format!("{before}{number}{after}"))?);
         }
     }
     Ok(engines)

@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use swarm_kv::{StoreAddress, StoreKind, TlsFiles};
+use swarm_kv::{
+    AUTHORITY_OPTION, CERTIFICATE_OPTION, KEY_OPTION, StoreAddress, StoreUrlError, store_of_url,
+};
 use thiserror::Error;
 
-use super::entry::{Entry, EntryError};
 use super::pattern::engines;
-use crate::text::shown;
+use super::{HostPort, HostPortError};
 
 /// The path below the prefix where agents register, unless `kv.path` is set.
 const NODES_PATH: &str = "docker/swarm/nodes";
@@ -18,9 +19,6 @@ const NODES_PATH: &str = "docker/swarm/nodes";
 pub(crate) const OPTIONS: [&str; 4] =
     [PATH_OPTION, AUTHORITY_OPTION, CERTIFICATE_OPTION, KEY_OPTION];
 const PATH_OPTION: &str = "kv.path";
-const AUTHORITY_OPTION: &str = "kv.cacertfile";
-const CERTIFICATE_OPTION: &str = "kv.certfile";
-const KEY_OPTION: &str = "kv.keyfile";
 /// The key of the primary manager, below the prefix.
 const LEADER_PATH: &str = "docker/swarm/leader";
 
@@ -46,7 +44,7 @@ impl StoreUrl {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     /// The engines are given on the command line.
-    Fixed(Vec<Entry>),
+    Fixed(Vec<HostPort>),
     /// A file with one engine per line.
     File(PathBuf),
     /// A store where agents register their engines.
@@ -59,29 +57,11 @@ pub(crate) enum UrlError {
     #[error("discovery service not supported")]
     Unsupported,
     #[error("{0}: engines are named host:port, such as 10.0.0.1:2375")]
-    Entry(#[from] EntryError),
-    #[error("{scheme}:// names no host: write {scheme}://<host1>,<host2>/<path>")]
-    NoHost { scheme: String },
-    #[error(
-        "{scheme}:// takes no user and no password in the URL, which others may read; \
-         Consul's are taken from CONSUL_HTTP_AUTH=user:password or CONSUL_HTTP_TOKEN"
-    )]
-    Credentials { scheme: String },
-    #[error("{host} is no host: write {scheme}://<host1>:<port>,<host2>:<port>/<path>")]
-    Host { scheme: String, host: String },
-    #[error("the discovery options kv.certfile and kv.keyfile go together: give both or none")]
-    HalfKeyPair,
-    #[error(
-        "zk:// is spoken without TLS: leave kv.cacertfile, kv.certfile and kv.keyfile out, or use consul:// or etcd://"
-    )]
-    ZooKeeperTls,
+    HostPort(#[from] HostPortError),
     #[error("file:// names no file: write file://path/to/file")]
     NoFile,
-    #[error(
-        "token:// is served no more: the hosted service was shut down in 2019; \
-         use consul://, etcd://, zk://, file:// or nodes://"
-    )]
-    TokenServiceGone,
+    #[error(transparent)]
+    Store(StoreUrlError),
 }
 
 impl Source {
@@ -91,95 +71,30 @@ impl Source {
     /// [`UrlError`], with docker/swarm's message where it has one.
     pub(crate) fn parse(text: &str, options: &BTreeMap<String, String>) -> Result<Self, UrlError> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("nodes", text));
-        let kind = match scheme {
+        match scheme {
             "nodes" => return fixed(rest).map(Self::Fixed),
             "file" if rest.is_empty() => return Err(UrlError::NoFile),
             "file" => return Ok(Self::File(rest.into())),
-            "token" => return Err(UrlError::TokenServiceGone),
-            "consul" => StoreKind::Consul,
-            "etcd" => StoreKind::Etcd,
-            "zk" => StoreKind::ZooKeeper,
-            _ => return Err(UrlError::Unsupported),
-        };
-        let (hosts, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let hosts: Vec<&str> =
-            hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).collect();
-        // If the password contains a slash, the `@` after it is in the path.
-        let is_odd = |host: &&str| !is_host(host);
-        if hosts.iter().any(|host| host.contains('@'))
-            || (hosts.iter().any(is_odd) && prefix.contains('@'))
-        {
-            return Err(UrlError::Credentials { scheme: scheme.to_owned() });
+            _ => {}
         }
-        if let Some(odd) = hosts.iter().copied().find(is_odd) {
-            return Err(UrlError::Host { scheme: scheme.to_owned(), host: shown(odd, 80) });
-        }
-        let hosts: Vec<String> = hosts.into_iter().map(|host| with_port(kind, host)).collect();
-        if hosts.is_empty() {
-            return Err(UrlError::NoHost { scheme: scheme.to_owned() });
-        }
-        let tls = tls_files(options)?;
-        if kind == StoreKind::ZooKeeper && tls.is_some() {
-            return Err(UrlError::ZooKeeperTls);
-        }
+        let (address, prefix) = store_of_url(text, options).map_err(|error| match error {
+            // Its message recommends stores only, but discovery has other sources too.
+            StoreUrlError::Unsupported => UrlError::Unsupported,
+            other => UrlError::Store(other),
+        })?;
         let path = options.get(PATH_OPTION).map(String::as_str);
         let path = path.filter(|path| !path.trim_matches('/').is_empty()).unwrap_or(NODES_PATH);
         Ok(Self::Store(StoreUrl {
-            address: StoreAddress { kind, hosts, tls },
-            nodes_path: join(prefix, path),
-            leader_key: join(prefix, LEADER_PATH),
+            address,
+            nodes_path: join(&prefix, path),
+            leader_key: join(&prefix, LEADER_PATH),
         }))
     }
 }
 
-/// Parses the URL of a store as a discovery argument. Returns the store, and the URL's path, which is empty or ends
-/// with a slash.
-///
-/// # Errors
-/// A message for users.
-pub fn store_of_url(
-    text: &str,
-    options: &BTreeMap<String, String>,
-) -> Result<(StoreAddress, String), String> {
-    match Source::parse(text, options) {
-        Ok(Source::Store(url)) => {
-            let prefix = url.leader_key.strip_suffix(LEADER_PATH).unwrap_or_default();
-            Ok((url.address, prefix.to_owned()))
-        }
-        Ok(_) | Err(UrlError::Unsupported | UrlError::Entry(_) | UrlError::NoFile) => {
-            Err(format!("{}: use consul://, etcd:// or zk://", UrlError::Unsupported))
-        }
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// The TLS files for a store. docker/swarm silently ignored all of them if one of the three was missing.
-fn tls_files(options: &BTreeMap<String, String>) -> Result<Option<TlsFiles>, UrlError> {
-    let file = |name: &str| options.get(name).filter(|file| !file.is_empty()).cloned();
-    let own = match (file(CERTIFICATE_OPTION), file(KEY_OPTION)) {
-        (Some(certificate), Some(key)) => Some((certificate, key)),
-        (None, None) => None,
-        _ => return Err(UrlError::HalfKeyPair),
-    };
-    let files = TlsFiles { authority: file(AUTHORITY_OPTION), own, ..TlsFiles::default() };
-    Ok((files != TlsFiles::default()).then_some(files))
-}
-
 /// Parses a comma-separated list of addresses and patterns.
-pub(crate) fn fixed(list: &str) -> Result<Vec<Entry>, UrlError> {
+pub(crate) fn fixed(list: &str) -> Result<Vec<HostPort>, UrlError> {
     Ok(engines(list.split(',').map(str::trim))?)
-}
-
-/// Whether the text is a host, with or without a port.
-fn is_host(text: &str) -> bool {
-    Entry::parse(text).is_ok() || Entry::parse(&format!("{text}:1")).is_ok()
-}
-
-fn with_port(kind: StoreKind, host: &str) -> String {
-    match Entry::parse(host) {
-        Ok(_) => host.to_owned(),
-        Err(_) => format!("{host}:{}", kind.port()),
-    }
 }
 
 /// Joins two paths and drops empty parts.
@@ -190,6 +105,8 @@ fn join(prefix: &str, path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarm_kv::{StoreKind, TlsFiles};
+
     use super::*;
 
     fn parse(text: &str) -> Result<Source, UrlError> {
@@ -209,7 +126,7 @@ mod tests {
                 leader_key: format!("{prefix}docker/swarm/leader"),
             }))
         };
-        let entry = |text| Entry::parse(text).expect("an address");
+        let entry = |text| HostPort::parse(text).expect("an address");
         for (text, expect) in [
             (
                 "consul://192.168.42.10:8500/nodes",
@@ -226,15 +143,33 @@ mod tests {
             ("file://x", Ok(Source::File("x".into()))),
             ("file://", Err(UrlError::NoFile)),
             ("Consul://a:1", Err(UrlError::Unsupported)),
-            ("consul:///x", Err(UrlError::NoHost { scheme: "consul".into() })),
-            ("token://1234", Err(UrlError::TokenServiceGone)),
-            ("consul://me:secret@a:1/x", Err(UrlError::Credentials { scheme: "consul".into() })),
-            ("etcd://a:1,me:secret@b:1", Err(UrlError::Credentials { scheme: "etcd".into() })),
-            ("zk://me:sec/ret@a:1", Err(UrlError::Credentials { scheme: "zk".into() })),
+            (
+                "consul:///x",
+                Err(UrlError::Store(StoreUrlError::NoHost { scheme: "consul".into() })),
+            ),
+            ("token://1234", Err(UrlError::Store(StoreUrlError::TokenServiceGone))),
+            (
+                "consul://me:secret@a:1/x",
+                Err(UrlError::Store(StoreUrlError::Credentials { scheme: "consul".into() })),
+            ),
+            (
+                "etcd://a:1,me:secret@b:1",
+                Err(UrlError::Store(StoreUrlError::Credentials { scheme: "etcd".into() })),
+            ),
+            (
+                "zk://me:sec/ret@a:1",
+                Err(UrlError::Store(StoreUrlError::Credentials { scheme: "zk".into() })),
+            ),
             ("etcd://a:1/me@x", store(StoreKind::Etcd, &["a:1"], "me@x/")),
             ("etcd://[::1]:2379", store(StoreKind::Etcd, &["[::1]:2379"], "")),
             ("zk://[::1]", store(StoreKind::ZooKeeper, &["[::1]:2181"], "")),
-            ("etcd://a:b", Err(UrlError::Host { scheme: "etcd".into(), host: "a:b".into() })),
+            (
+                "etcd://a:b",
+                Err(UrlError::Store(StoreUrlError::Host {
+                    scheme: "etcd".into(),
+                    host: "a:b".into(),
+                })),
+            ),
         ] {
             assert_eq!(parse(text), expect, "{text}");
         }
@@ -246,7 +181,7 @@ mod tests {
             let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
             Source::parse("etcd://a:1/p", &options.iter().map(owned).collect())
         };
-        assert_eq!(with(&[("kv.keyfile", "k")]), Err(UrlError::HalfKeyPair));
+        assert_eq!(with(&[("kv.keyfile", "k")]), Err(UrlError::Store(StoreUrlError::HalfKeyPair)));
         let options = [
             ("kv.path", "docker/nodes"),
             ("kv.cacertfile", "a"),

@@ -17,7 +17,7 @@ use swarm_http_client::{Stream, dial, open, secure, within};
 use tokio::net::TcpStream;
 
 use super::EngineError;
-use crate::discovery::Entry;
+use crate::discovery::HostPort;
 use crate::text::causes;
 
 /// An engine that does not accept a connection within this time is unreachable.
@@ -126,7 +126,7 @@ impl Connections {
         prepare(&stream, unsent).map_err(|error| self.unreachable(&error))?;
         self.is_beside.store(is_to_itself(&stream), Ordering::Relaxed);
         let Some(tls) = &self.tls else { return self.handshake(stream).await };
-        let host = Entry::parse(&self.addr).map(|entry| entry.host).unwrap_or_default();
+        let host = HostPort::parse(&self.addr).map(|entry| entry.host).unwrap_or_default();
         let secured = within(TLS_TIMEOUT, secure(stream, tls.clone(), &host)).await;
         self.handshake(secured.map_err(|error| self.unreachable(&error))?).await
     }

@@ -7,7 +7,7 @@ use axum::response::Response;
 use http_body_util::BodyExt as _;
 
 use super::*;
-use crate::discovery::Entry;
+use crate::discovery::HostPort;
 use crate::hostile::{
     Answer, engine, honest, manager, manager_refreshing, wait_for, wait_for_rows,
 };
@@ -85,7 +85,7 @@ async fn a_network_that_changes_without_an_event_is_known_at_once() {
                 path => honest(name, path),
             }
         };
-        entries.push(Entry::parse(&engine(answer).await.0).expect("an address"));
+        entries.push(HostPort::parse(&engine(answer).await.0).expect("an address"));
     }
     // No periodic refresh makes up for the event.
     let manager = manager_refreshing(Duration::from_secs(3600));

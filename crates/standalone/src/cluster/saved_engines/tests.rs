@@ -89,7 +89,7 @@ async fn begin(store: &Arc<Shelf>, addrs: &[&str]) -> Manager {
     let records = Records { store: store.clone(), intents, engines };
     manager.cluster.records.set(records).expect("it was not set");
     manager.cluster.recall().await;
-    let entries = addrs.iter().map(|addr| Entry::parse(addr).expect("an address"));
+    let entries = addrs.iter().map(|addr| HostPort::parse(addr).expect("an address"));
     manager.cluster.set_engines(&entries.collect::<Vec<_>>());
     manager
 }

@@ -1,42 +1,47 @@
-//! An engine's address, as a discovery service lists it: `host:port`.
+//! The address of a store's host, or of an engine that a discovery service lists: `host:port`.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use swarm_base::log::shown;
 use swarm_http::url::masked;
 use thiserror::Error;
-
-use crate::text::shown;
 
 /// The maximum length of a DNS name (RFC 1035).
 const HOST_CHARACTERS_MAX: usize = 253;
 
-/// The address where an engine listens.
+/// The address where a store or an engine listens.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Entry {
-    pub(crate) host: String,
-    pub(crate) port: String,
+pub struct HostPort {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    /// The port as it was written.
+    pub port: String,
 }
 
 /// An invalid address, with Go's error message.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("address {address}: {problem}")]
-pub(crate) struct EntryError {
+pub struct HostPortError {
     address: String,
     problem: &'static str,
 }
 
-impl EntryError {
-    pub(super) fn new(address: &str, problem: &'static str) -> Self {
+impl HostPortError {
+    /// An error about this address, whose password is hidden.
+    pub fn new(address: &str, problem: &'static str) -> Self {
         Self { address: shown(&masked(address), 80), problem }
     }
 }
 
-impl Entry {
+impl HostPort {
     /// Parses an address like Go's `net.SplitHostPort`, but also rejects hosts and ports that can't be dialled. An
     /// empty host is the local machine.
-    pub(crate) fn parse(address: &str) -> Result<Self, EntryError> {
-        let failed = |problem| EntryError::new(address, problem);
+    ///
+    /// # Errors
+    /// [`HostPortError`], which says what is wrong.
+    pub fn parse(address: &str) -> Result<Self, HostPortError> {
+        let failed = |problem| HostPortError::new(address, problem);
         let (host, port) = match address.strip_prefix('[') {
             Some(rest) => {
                 let (host, after) =
@@ -68,9 +73,10 @@ impl Entry {
         // Check for digits first: `parse` would also accept a sign.
         let is_port = port.bytes().all(|byte| byte.is_ascii_digit())
             && port.parse::<u16>().is_ok_and(|port| port > 0);
-        match is_port {
-            true => Ok(Self { host: host.to_owned(), port: port.to_owned() }),
-            false => Err(failed("invalid port in address")),
+        if is_port {
+            Ok(Self { host: host.to_owned(), port: port.to_owned() })
+        } else {
+            Err(failed("invalid port in address"))
         }
     }
 }
@@ -86,21 +92,22 @@ fn is_ipv6(host: &str) -> bool {
     address.parse::<Ipv6Addr>().is_ok() && !zone.is_empty() && zone.chars().all(is_of_name)
 }
 
-impl fmt::Display for Entry {
+impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }
 
 /// Whether other machines can dial this address: it has a numeric port, and its host is neither empty nor unspecified.
-pub(crate) fn is_address(text: &str) -> bool {
+pub fn is_dialable(text: &str) -> bool {
     let is_own = |host: &str| {
         host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
     };
-    Entry::parse(text).is_ok_and(|entry| !is_own(&entry.host))
+    HostPort::parse(text).is_ok_and(|entry| !is_own(&entry.host))
 }
 
 #[cfg(test)]
@@ -145,16 +152,16 @@ mod tests {
             ("host\u{feff}name:1", false),
             ("b\u{fc}cher.example:1", true),
         ] {
-            assert_eq!(is_address(text), expect, "{text}");
+            assert_eq!(is_dialable(text), expect, "{text}");
         }
-        let named = |length: usize| is_address(&format!("{}:1", "a".repeat(length)));
+        let named = |length: usize| is_dialable(&format!("{}:1", "a".repeat(length)));
         assert!(named(253) && !named(254));
-        assert!(Entry::parse(":2375").is_ok(), "an engine beside its manager");
-        let shown = Entry::parse("[::1]:2375").map(|entry| entry.to_string());
+        assert!(HostPort::parse(":2375").is_ok(), "an engine beside its manager");
+        let shown = HostPort::parse("[::1]:2375").map(|entry| entry.to_string());
         assert_eq!(shown.as_deref(), Ok("[::1]:2375"));
-        let refused = Entry::parse("1.1.1.1").expect_err("no port").to_string();
+        let refused = HostPort::parse("1.1.1.1").expect_err("no port").to_string();
         assert_eq!(refused, "address 1.1.1.1: missing port in address");
-        let refused = Entry::parse("tcp://me:secret@a:1").expect_err("no password").to_string();
+        let refused = HostPort::parse("tcp://me:secret@a:1").expect_err("no password").to_string();
         assert_eq!(refused, "address tcp://xxxxx:xxxxx@a:1: too many colons in address");
     }
 }
