@@ -29,12 +29,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         // The tasks of a service share one specification: copies would take most of a manager's memory.
         .extern_path(
             ".docker.swarmkit.v1.SharedTaskSpec",
-            "crate::shared::Shared<crate::v1::TaskSpec>",
+            "crate::shared::SharedMessage<crate::v1::TaskSpec>",
         )
         // So do the tasks on a network, which would each hold 2 KB of it.
         .extern_path(
             ".docker.swarmkit.v1.SharedNetwork",
-            "crate::shared::Shared<crate::v1::Network>",
+            "crate::shared::SharedMessage<crate::v1::Network>",
         )
         // There are many tasks, and few have these fields.
         .boxed(".docker.swarmkit.v1.Task.annotations")

@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use swarm_proto::Shared;
+use swarm_proto::SharedMessage;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
@@ -94,8 +94,8 @@ impl Allocator {
 }
 
 /// A network for an attachment. It shares the memory of the stored one.
-pub(crate) fn shared(tables: &Tables, network: &Network) -> Shared<Network> {
-    tables.get::<Network>(&network.id).map_or_else(|| network.clone().into(), Shared::of)
+pub(crate) fn shared(tables: &Tables, network: &Network) -> SharedMessage<Network> {
+    tables.get::<Network>(&network.id).map_or_else(|| network.clone().into(), SharedMessage::of)
 }
 
 /// The observed state of a task.

@@ -13,8 +13,8 @@ use tokio_util::task::TaskTracker;
 use crate::cache::Cache;
 use crate::job::Job;
 use crate::{
-    Built, Client, Context, Failure, InlineCache, Progress, Prune, Request, Settings, Upload,
-    Usage, View,
+    Built, Client, Context, DirectoryView, Failure, InlineCache, Progress, Prune, Request,
+    Settings, Upload, Usage,
 };
 
 /// The builder of one engine; clones share it. It reads nothing until it is used.
@@ -70,7 +70,7 @@ impl Builder {
         url: &str,
         client: Arc<dyn Client>,
         progress: &Progress,
-    ) -> Result<View> {
+    ) -> Result<DirectoryView> {
         let cancel = self.0.shutdown.child_token();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let request = Request::new(Context::Remote(url.to_owned()));

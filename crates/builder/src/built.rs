@@ -16,7 +16,7 @@ use crate::files::Stack;
 use crate::frontend::Script;
 use crate::portable::export::Lister;
 use crate::portable::listing;
-use crate::{CacheExport, Reporter, View};
+use crate::{CacheExport, DirectoryView, Reporter};
 
 /// Files and an image config. The cache keeps the files as long as this exists.
 pub struct Built {
@@ -93,7 +93,7 @@ impl Built {
     }
 
     /// The files.
-    pub async fn mount(&self) -> Result<View> {
+    pub async fn mount(&self) -> Result<DirectoryView> {
         let (stack, cache) = (self.stack.clone(), self.cache.clone());
         blocking(move || stack.view(&cache)).await
     }

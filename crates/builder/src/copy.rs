@@ -21,13 +21,17 @@ use tokio_util::sync::CancellationToken;
 
 use self::select::{Item, select};
 use self::write::Writer;
-use crate::View;
+use crate::DirectoryView;
 use crate::tree::digest::TreeHasher;
 use crate::tree::walk::{Visit, walk};
 use crate::tree::{resolve, status};
 
 /// The digest of all that a copy reads. `views` has the files of each source.
-pub(crate) fn digest(copy: &Copy, views: &[View], cancel: &CancellationToken) -> Result<Digest> {
+pub(crate) fn digest(
+    copy: &Copy,
+    views: &[DirectoryView],
+    cancel: &CancellationToken,
+) -> Result<Digest> {
     let (exclude, mut hasher) = (excluded(copy)?, TreeHasher::new(cancel));
     for (source, view) in copy.sources.iter().zip(views) {
         for item in select(view.path(), source, copy.keeps_parents, &exclude)? {
@@ -61,7 +65,7 @@ pub(crate) fn digest(copy: &Copy, views: &[View], cancel: &CancellationToken) ->
 /// Copies the sources into the file system at `root`.
 pub(crate) fn copy(
     copy: &Copy,
-    views: &[View],
+    views: &[DirectoryView],
     root: &Path,
     cancel: &CancellationToken,
 ) -> Result<()> {
@@ -109,7 +113,7 @@ pub(crate) fn copy(
 /// Like [`copy`], into a new folder.
 pub(crate) fn into_empty(
     what: &Copy,
-    views: &[View],
+    views: &[DirectoryView],
     folder: &Path,
     cancel: &CancellationToken,
 ) -> Result<()> {

@@ -34,14 +34,14 @@ pub(crate) struct Stack {
 /// A context, a download or a checkout.
 #[derive(Clone)]
 pub(crate) struct Folder {
-    pub(crate) view: View,
+    pub(crate) view: DirectoryView,
     /// Identifies the content, if that is known without reading it.
     pub(crate) key: Option<Digest>,
 }
 
 /// A folder with files to read, which stays until this is dropped.
 #[derive(Clone)]
-pub struct View {
+pub struct DirectoryView {
     path: PathBuf,
     /// Whether the digests that its files carry can be trusted.
     pub(crate) has_digests: bool,
@@ -57,7 +57,7 @@ impl Files {
     }
 
     /// This blocks.
-    pub(crate) fn view(&self, cache: &Cache) -> Result<View> {
+    pub(crate) fn view(&self, cache: &Cache) -> Result<DirectoryView> {
         match self {
             Self::Stack(stack) => stack.view(cache),
             Self::Folder(folder) => Ok(folder.view.clone()),
@@ -120,13 +120,13 @@ impl Stack {
     }
 
     /// This blocks.
-    pub(crate) fn view(&self, cache: &Cache) -> Result<View> {
+    pub(crate) fn view(&self, cache: &Cache) -> Result<DirectoryView> {
         let overlay = self.mount(cache, None)?;
-        Ok(View::new(overlay.root().to_owned(), (overlay, self.clone())))
+        Ok(DirectoryView::new(overlay.root().to_owned(), (overlay, self.clone())))
     }
 }
 
-impl View {
+impl DirectoryView {
     /// The content of a small regular file, if it exists. No link leads out of the folder. This blocks.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>> {
         crate::frontend::read_small(&self.path, path)
@@ -142,14 +142,14 @@ impl View {
     }
 }
 
-impl AsRef<Path> for View {
+impl AsRef<Path> for DirectoryView {
     fn as_ref(&self) -> &Path {
         &self.path
     }
 }
 
-impl From<View> for Files {
-    fn from(view: View) -> Self {
+impl From<DirectoryView> for Files {
+    fn from(view: DirectoryView) -> Self {
         Self::Folder(Folder { view, key: None })
     }
 }
@@ -158,6 +158,6 @@ impl From<View> for Files {
 impl From<Held> for Files {
     fn from(held: Held) -> Self {
         let key = Some(Digest::of(held.id.as_bytes()));
-        Self::Folder(Folder { view: View::new(held.own_folder(), held), key })
+        Self::Folder(Folder { view: DirectoryView::new(held.own_folder(), held), key })
     }
 }

@@ -21,7 +21,7 @@ use crate::files::Files;
 use crate::job::Job;
 use crate::source::{Origin, ignored};
 use crate::tree::resolve;
-use crate::{Context, Event, Failure, Location, Reporter, View};
+use crate::{Context, DirectoryView, Event, Failure, Location, Reporter};
 
 pub(crate) const IGNORE_FILE: &str = ".dockerignore";
 
@@ -161,7 +161,7 @@ impl Job {
         blocking(read).await.map_err(prefixed("failed to read dockerfile"))
     }
 
-    pub(crate) async fn view(&self, files: &Files) -> Result<View> {
+    pub(crate) async fn view(&self, files: &Files) -> Result<DirectoryView> {
         let (files, cache) = (files.clone(), self.cache.clone());
         blocking(move || files.view(&cache)).await
     }

@@ -32,7 +32,7 @@ pub use cache::prune::Prune;
 pub use cache::usage::Usage;
 pub use client::{Client, Selection};
 pub use failure::{Failure, Location};
-pub use files::View;
+pub use files::DirectoryView;
 pub use portable::import::IMPORTING;
 pub use portable::{CacheExport, CacheOptions, InlineCache};
 pub use progress::{Event, Outcome, Progress, Reporter, Task, TaskId, Transfer};

@@ -21,7 +21,7 @@ use self::stubs::Stubs;
 use crate::failure::cancelled;
 use crate::files::Stack;
 use crate::job::Job;
-use crate::{Failure, Reporter, View};
+use crate::{DirectoryView, Failure, Reporter};
 
 /// The host name that BuildKit gives its steps.
 const HOSTNAME: &str = "buildkitsandbox";
@@ -35,7 +35,7 @@ impl Job {
         self: &Arc<Self>,
         run: &Run,
         base: &Stack,
-        views: Vec<View>,
+        views: Vec<DirectoryView>,
         layer: &Path,
         reporter: &Reporter,
     ) -> Result<(), Failure> {

@@ -22,7 +22,7 @@ use swarm_engine::{Error, Result};
 use self::upload::Upload;
 use crate::files::{Files, Folder, Stack};
 use crate::job::Job;
-use crate::{Context, View, copy, step};
+use crate::{Context, DirectoryView, copy, step};
 
 /// A context or a base, once the build knows its config.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Job {
                 .map_err(io_error(format!("writing {}", file.name)))?;
         }
         Ok(Files::Folder(Folder {
-            view: View::new(folder, scratch),
+            view: DirectoryView::new(folder, scratch),
             key: Some(step::key(&files)?),
         }))
     }
@@ -87,7 +87,7 @@ impl Job {
 }
 
 fn uploaded(upload: Arc<Upload>) -> Files {
-    View::new(upload.files(), upload).into()
+    DirectoryView::new(upload.files(), upload).into()
 }
 
 /// The planner gives names without a slash. This keeps any other name inside its folder too.

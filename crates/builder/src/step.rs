@@ -16,7 +16,7 @@ use crate::cache::record::{Kind, Record};
 use crate::failure::prefixed;
 use crate::files::{Files, Stack};
 use crate::job::Job;
-use crate::{Failure, Outcome, Reporter, View, copy};
+use crate::{DirectoryView, Failure, Outcome, Reporter, copy};
 
 /// Increase this when the same step gives other files, so that older snapshots are not used.
 const KEY_VERSION: u32 = 1;
@@ -180,13 +180,13 @@ pub(crate) async fn read_sources(
     job: &Arc<Job>,
     work: &Work,
     sources: &[Files],
-) -> Result<(Vec<View>, Vec<Digest>)> {
+) -> Result<(Vec<DirectoryView>, Vec<Digest>)> {
     if sources.is_empty() {
         return Ok(Default::default());
     }
     let (job, work, sources) = (job.clone(), work.clone(), sources.to_vec());
     let read = move || {
-        let mut views: Vec<View> = Vec::new();
+        let mut views: Vec<DirectoryView> = Vec::new();
         for (index, files) in sources.iter().enumerate() {
             // All sources of a copy are usually in one file system.
             let is_same = matches!(work, Work::Copy(_))
@@ -222,7 +222,7 @@ fn digest_of_path(
     job: &Job,
     files: &Files,
     path: &str,
-    view: impl FnOnce() -> Result<View>,
+    view: impl FnOnce() -> Result<DirectoryView>,
 ) -> Result<Digest> {
     match files {
         // Reading a whole image takes longer than most commands.

@@ -18,7 +18,7 @@ pub(crate) struct Rendezvous<T> {
 }
 
 /// Removes its value when dropped.
-pub(crate) struct Entry<T> {
+pub(crate) struct RendezvousEntry<T> {
     id: String,
     values: watch::Sender<HashMap<String, T>>,
 }
@@ -32,12 +32,12 @@ impl<T: Clone> Rendezvous<T> {
         Self { kind, values: watch::Sender::default() }
     }
 
-    pub(crate) fn add(&self, id: &str, value: T) -> Result<Entry<T>> {
+    pub(crate) fn add(&self, id: &str, value: T) -> Result<RendezvousEntry<T>> {
         let is_added = self.values.send_if_modified(|values| {
             !values.contains_key(id) && values.insert(id.to_owned(), value).is_none()
         });
         match is_added {
-            true => Ok(Entry { id: id.to_owned(), values: self.values.clone() }),
+            true => Ok(RendezvousEntry { id: id.to_owned(), values: self.values.clone() }),
             false => Err(Error::conflict(format!("{} {id} already exists", self.kind))),
         }
     }
@@ -58,7 +58,7 @@ impl<T: Clone> Rendezvous<T> {
     }
 }
 
-impl<T> Drop for Entry<T> {
+impl<T> Drop for RendezvousEntry<T> {
     fn drop(&mut self) {
         // The value is dropped outside the lock.
         let mut removed = None;

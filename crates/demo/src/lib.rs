@@ -32,7 +32,7 @@ use init::InitProcess;
 use network::Network;
 use screen::Screen;
 use swarm_base::terminal;
-use view::View;
+use view::ClusterView;
 use workspace::Workspace;
 
 /// How often the table is refreshed.
@@ -183,11 +183,11 @@ fn url(host: &Host) -> String {
     format!("http://{}:{PUBLISHED_PORT}", host.address())
 }
 
-async fn read_view(manager: &Client) -> anyhow::Result<View> {
+async fn read_view(manager: &Client) -> anyhow::Result<ClusterView> {
     let nodes = manager.get("/nodes").await?;
     let services = manager.get("/services").await?;
     let tasks = manager.get("/tasks").await?;
-    Ok(View::read(&nodes, &services, &tasks))
+    Ok(ClusterView::read(&nodes, &services, &tasks))
 }
 
 /// Commands for the user to try.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
 use super::sys;
-use super::view::View;
+use super::view::ClusterView;
 use swarm_base::terminal;
 
 /// The number of rows if the terminal's size is unknown.
@@ -31,7 +31,7 @@ impl Screen {
     }
 
     /// Shows what has changed.
-    pub(crate) fn show(&mut self, view: &View) {
+    pub(crate) fn show(&mut self, view: &ClusterView) {
         if self.in_place {
             self.redraw(view);
         } else {
@@ -39,7 +39,7 @@ impl Screen {
         }
     }
 
-    fn redraw(&mut self, view: &View) {
+    fn redraw(&mut self, view: &ClusterView) {
         let rows = sys::terminal_rows().unwrap_or(ROWS);
         let lines = view.lines(rows.saturating_sub(1));
         if lines == self.shown {
@@ -53,7 +53,7 @@ impl Screen {
         self.shown = lines;
     }
 
-    fn report(&mut self, view: &View) {
+    fn report(&mut self, view: &ClusterView) {
         let lines: BTreeMap<String, String> = view.state_lines().collect();
         for (what, line) in &lines {
             if self.reported.get(what) != Some(line) {
@@ -64,7 +64,7 @@ impl Screen {
     }
 
     /// Prints the whole table once if only changes were printed so far.
-    pub(crate) fn finish(&self, view: &View) {
+    pub(crate) fn finish(&self, view: &ClusterView) {
         if !self.in_place {
             terminal::line(&view.lines(usize::MAX).join("\n"));
         }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// The cluster at one moment.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct View {
+pub(crate) struct ClusterView {
     nodes: Vec<NodeRow>,
     tasks: Vec<TaskRow>,
     wanted: u64,
@@ -34,7 +34,7 @@ struct TaskRow {
     slot: u64,
 }
 
-impl View {
+impl ClusterView {
     /// Reads the responses of `/nodes`, `/services` and `/tasks`.
     pub(crate) fn read(nodes: &Value, services: &Value, tasks: &Value) -> Self {
         let by_id = |list: &Value, name: fn(&Value) -> &Value| -> HashMap<String, Value> {
@@ -224,11 +224,11 @@ mod tests {
         })
     }
 
-    fn view(tasks: &[Value]) -> View {
+    fn view(tasks: &[Value]) -> ClusterView {
         let nodes = json!([node("b", 2, None), node("a", 1, Some(true))]);
         let services = json!([{ "ID": "s", "Spec": {
             "Name": "web", "Mode": { "Replicated": { "Replicas": 2 } } } }]);
-        View::read(&nodes, &services, &json!(tasks))
+        ClusterView::read(&nodes, &services, &json!(tasks))
     }
 
     #[test]
@@ -270,6 +270,6 @@ mod tests {
         let tasks = [task(1, "a", "running", "running"), task(2, "b", "running", "running")];
         assert!(view(&tasks).is_complete(2));
         assert!(!view(&tasks).is_complete(3));
-        assert!(!View::default().is_complete(0));
+        assert!(!ClusterView::default().is_complete(0));
     }
 }

@@ -30,12 +30,12 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// One container's view of the directory.
 #[derive(Clone)]
-pub(crate) struct View {
+pub(crate) struct ContainerView {
     pub(crate) directory: Arc<RwLock<Directory>>,
     pub(crate) id: Arc<str>,
 }
 
-impl View {
+impl ContainerView {
     fn decide(&self, query: &[u8], transport: Transport) -> Option<(Decision, Arc<Sandbox>)> {
         let directory = self.directory.read();
         let client = directory.sandbox(&self.id)?;
@@ -46,7 +46,7 @@ impl View {
 }
 
 /// Serves a namespace until the tasks are dropped.
-pub(crate) async fn listen(netns: PathBuf, view: View) -> io::Result<JoinSet<()>> {
+pub(crate) async fn listen(netns: PathBuf, view: ContainerView) -> io::Result<JoinSet<()>> {
     let bound = tokio::task::spawn_blocking(|| netns::run_in(netns, bind)).await?;
     let (udp, tcp) = bound.map_err(io::Error::other)??;
     udp.set_nonblocking(true)?;
@@ -81,7 +81,7 @@ fn bind() -> io::Result<(std::net::UdpSocket, std::net::TcpListener)> {
     Ok((udp, tcp))
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, view: View) {
+async fn serve_udp(socket: Arc<UdpSocket>, view: ContainerView) {
     let mut buffer = vec![0; EDNS_BYTES.into()];
     let mut forwards = JoinSet::new();
     loop {
@@ -110,7 +110,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, view: View) {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, view: View) {
+async fn serve_tcp(listener: TcpListener, view: ContainerView) {
     let mut connections = JoinSet::new();
     loop {
         if connections.len() >= CONNECTIONS_MAX {
@@ -123,7 +123,7 @@ async fn serve_tcp(listener: TcpListener, view: View) {
     }
 }
 
-async fn serve_connection(mut stream: TcpStream, view: View) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, view: ContainerView) -> io::Result<()> {
     stream.set_nodelay(true)?;
     loop {
         let query = timeout(IDLE_MAX, framing::read(&mut stream, EDNS_BYTES)).await??;

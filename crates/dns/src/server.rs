@@ -10,7 +10,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use crate::directory::Directory;
-use crate::listener::{View, listen};
+use crate::listener::{ContainerView, listen};
 use crate::protocol::{Reply, Request, Sandbox, Zone, send};
 use crate::zone::IndexedZone;
 
@@ -56,7 +56,8 @@ impl Server {
         match serde_json::from_str(request)? {
             Request::Set(id, sandbox) => {
                 if !self.listeners.contains_key(&id) {
-                    let view = View { directory: self.directory.clone(), id: id.as_str().into() };
+                    let view =
+                        ContainerView { directory: self.directory.clone(), id: id.as_str().into() };
                     self.listeners.insert(id.clone(), listen(sandbox.netns.clone(), view).await?);
                 }
                 self.directory().set(id, sandbox);

@@ -10,7 +10,7 @@ mod survey;
 
 use std::collections::BTreeMap;
 
-use self::state::State;
+use self::state::StageState;
 use self::survey::{Origin, Survey};
 use crate::budget::Budget;
 use crate::error::Result;
@@ -68,7 +68,7 @@ struct Graph {
     nodes: Vec<Node>,
     instructions: Vec<Instruction>,
     /// The results of stages, by their index.
-    stages: BTreeMap<usize, State>,
+    stages: BTreeMap<usize, StageState>,
     /// The entries that each stage adds to the history.
     histories: BTreeMap<usize, Vec<HistoryEntry>>,
     /// The nodes that all stages share.

@@ -19,7 +19,7 @@ use crate::haproxy::{Haproxy, HaproxyError};
 use crate::omissions::Omissions;
 use crate::plan::{Addresses, Plan, plan};
 use crate::settings::Settings;
-use crate::state::{Reader, View};
+use crate::state::{Reader, WorkloadView};
 
 /// How often the cluster is read without a hint. Finds a changed template, and changes that cause no event.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(10);
@@ -163,7 +163,7 @@ impl Controller {
 
     /// Returns whether HAProxy was reloaded with a new configuration.
     async fn try_update(&mut self) -> Result<bool, UpdateError> {
-        let View { candidates, has_services, notices } = self.reader.read().await?;
+        let WorkloadView { candidates, has_services, notices } = self.reader.read().await?;
         self.interval = if has_services { UPDATE_INTERVAL_SERVICES } else { UPDATE_INTERVAL };
         let (client, settings) = (self.client.clone(), self.settings.clone());
         let addresses =

@@ -17,7 +17,7 @@ const LOSS_GRACE: Duration = Duration::from_secs(5);
 
 /// What runs in the cluster.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct WorkloadView {
     pub(crate) candidates: Vec<Candidate>,
     /// Whether the cluster is in swarm mode. Its event stream does not report tasks on other nodes.
     pub(crate) has_services: bool,
@@ -51,7 +51,7 @@ impl Reader {
     ///
     /// # Errors
     /// [`ClientError`] if the cluster does not answer, or does not know what runs.
-    pub(crate) async fn read(&mut self) -> Result<View, ClientError> {
+    pub(crate) async fn read(&mut self) -> Result<WorkloadView, ClientError> {
         let info: Info = self.client.get("/info").await?;
         if let Some(unready_reason) = info.unready_reason(self.had_services) {
             return Err(self.client.not_ready(unready_reason));
@@ -63,7 +63,8 @@ impl Reader {
         if self.lost_at.is_some_and(|at| at.elapsed() < LOSS_GRACE) {
             return Err(self.client.not_ready("it has just lost an engine, and may lose more"));
         }
-        let mut view = View { has_services: info.has_services(), ..View::default() };
+        let mut view =
+            WorkloadView { has_services: info.has_services(), ..WorkloadView::default() };
         self.had_services = view.has_services;
         if view.has_services {
             view.candidates = services::read(&self.client).await?;

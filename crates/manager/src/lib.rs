@@ -48,5 +48,5 @@ pub use control::{Control, RaftMember, RaftMembership};
 pub use log_broker::LogBroker;
 pub use manager::{Manager, ManagerConfig, ManagerError};
 pub use member_file::MemberFileError;
-pub use metrics::{ManagerMetrics, View};
+pub use metrics::{ManagerMetrics, MetricsView};
 pub use node_ca::{NodeCaService, Rotator, Signer};

@@ -23,7 +23,7 @@ use crate::backup::BackupSource;
 use crate::bootstrap::Bootstrap;
 use crate::group::{Group, RaftRuntime, joining};
 use crate::member_file::MemberFileError;
-use crate::metrics::View;
+use crate::metrics::MetricsView;
 use crate::services::Server;
 
 /// The settings of a manager.
@@ -120,8 +120,8 @@ impl Manager {
     }
 
     /// The data for the metrics.
-    pub fn view(&self) -> View {
-        View { tables: self.store.view(), is_leading: self.is_leading() }
+    pub fn view(&self) -> MetricsView {
+        MetricsView { tables: self.store.view(), is_leading: self.is_leading() }
     }
 
     /// Whether this manager is the leader and serves requests.

@@ -20,7 +20,7 @@ static SCHEDULING_DELAY: LazyLock<Histogram> = LazyLock::new(|| {
 
 /// The data that a scrape needs from the manager.
 #[derive(Debug, Clone)]
-pub struct View {
+pub struct MetricsView {
     /// Its committed state.
     pub tables: Tables,
     /// Whether it is the leader.
@@ -88,7 +88,7 @@ impl ManagerMetrics {
 
     /// Sets the gauges to the manager's current values, or to zero if this node is not a manager.
     #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-    pub fn set(&self, view: Option<&View>) {
+    pub fn set(&self, view: Option<&MetricsView>) {
         let tables = view.map(|view| view.tables.clone()).unwrap_or_default();
         self.leader.set(f64::from(u8::from(view.is_some_and(|view| view.is_leading))));
         for nodes in &self.nodes {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use swarm_base::Backoff;
 use swarm_ca::{CertificateFiles, Role, TlsMaterials};
 use swarm_csi::Plugins;
-use swarm_manager::{BackupSource, Bootstrap, Manager, ManagerConfig, View};
+use swarm_manager::{BackupSource, Bootstrap, Manager, ManagerConfig, MetricsView};
 use swarm_proto::v1::watch_message::Event;
 use swarm_raft::Seed;
 use swarm_transport::Renewer;
@@ -175,7 +175,7 @@ impl ManagerSupervisor {
     }
 
     /// The data for the manager's metrics. None if this node is not a manager.
-    pub(crate) async fn view(&self) -> Option<View> {
+    pub(crate) async fn view(&self) -> Option<MetricsView> {
         self.running.lock().await.as_ref().map(Manager::view)
     }
 

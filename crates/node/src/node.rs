@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarm_agent::Agent;
 use swarm_base::Backoff;
 use swarm_ca::{CaError, CertificateFiles};
-use swarm_manager::View;
+use swarm_manager::MetricsView;
 use swarm_proto::Channel;
 use tracing::{info, warn};
 
@@ -29,10 +29,10 @@ const RESTART_MAX: Duration = Duration::from_secs(30);
 /// A node. Clones share it.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedNode>,
 }
 
-pub(crate) struct Shared {
+pub(crate) struct SharedNode {
     pub(crate) config: NodeConfig,
     pub(crate) folder: StateFolder,
     /// Held during a membership change, so that two commands don't change it at once.
@@ -55,7 +55,7 @@ impl Node {
     /// usable and the status contains the reason.
     pub async fn open(config: NodeConfig) -> Self {
         let folder = StateFolder::new(&config.folder);
-        let shared = Shared {
+        let shared = SharedNode {
             config,
             folder,
             changing: tokio::sync::Mutex::default(),
@@ -183,7 +183,7 @@ impl Node {
     }
 
     /// The ID of this node's cluster and the data for the manager's metrics. Empty and None if there are none.
-    pub async fn figures(&self) -> (String, Option<View>) {
+    pub async fn figures(&self) -> (String, Option<MetricsView>) {
         let found = {
             let current = self.current();
             current

@@ -11,7 +11,7 @@ use prost::Message as _;
 use swarm_base::file::{self, Durability};
 use swarm_proto::endpoints::Frame;
 
-use crate::view::{Changes, View};
+use crate::view::{Changes, OverlayView};
 
 /// Contains the version of the format. A file with another header is ignored.
 const HEADER: &[u8] = b"swarm overlay journal 1\n";
@@ -29,8 +29,8 @@ pub(crate) struct Journal {
 
 impl Journal {
     /// Reads the view. The incomplete frame of a killed daemon is left out.
-    pub(crate) fn open(path: PathBuf) -> (Self, View) {
-        let mut view = View::default();
+    pub(crate) fn open(path: PathBuf) -> (Self, OverlayView) {
+        let mut view = OverlayView::default();
         let content = fs::read(&path).unwrap_or_default();
         let mut rest = content.strip_prefix(HEADER).unwrap_or_default();
         while let Ok(frame) = Frame::decode_length_delimited(&mut rest) {
@@ -40,7 +40,7 @@ impl Journal {
     }
 
     /// Applies a frame to the view, and records it.
-    pub(crate) fn apply(&mut self, view: &mut View, frame: Frame) -> Changes {
+    pub(crate) fn apply(&mut self, view: &mut OverlayView, frame: Frame) -> Changes {
         let bytes = frame.encode_length_delimited_to_vec();
         let changes = view.apply(frame);
         self.bytes_left = self.bytes_left.saturating_sub(bytes.len());
@@ -51,11 +51,11 @@ impl Journal {
     }
 
     /// Records that the view has lost a network.
-    pub(crate) fn forget(&mut self, view: &View) {
+    pub(crate) fn forget(&mut self, view: &OverlayView) {
         self.file = self.rewrite_or_remove(view);
     }
 
-    fn rewrite_or_remove(&mut self, view: &View) -> Option<File> {
+    fn rewrite_or_remove(&mut self, view: &OverlayView) -> Option<File> {
         if !view.networks.is_empty() {
             match self.rewrite(view) {
                 Ok(file) => return Some(file),
@@ -69,7 +69,7 @@ impl Journal {
         None
     }
 
-    fn rewrite(&mut self, view: &View) -> io::Result<File> {
+    fn rewrite(&mut self, view: &OverlayView) -> io::Result<File> {
         let mut content = HEADER.to_vec();
         for frame in view.frames() {
             frame.encode_length_delimited(&mut content)?;

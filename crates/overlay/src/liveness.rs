@@ -25,7 +25,7 @@ use swarm_wireguard::PrivateKey;
 use crate::node_number::NodeNumber;
 use crate::probe::Received;
 use crate::suspensions::Suspensions;
-use crate::view::{Changes, View};
+use crate::view::{Changes, OverlayView};
 pub(crate) use carrier::Carrier;
 use signatures::Signatures;
 use silence::Silence;
@@ -41,7 +41,7 @@ const FIRST_VISITS_PER_ROUND: usize = 32;
 /// What one step reads and changes.
 pub(crate) struct Step<'a> {
     pub(crate) now: Instant,
-    pub(crate) view: &'a View,
+    pub(crate) view: &'a OverlayView,
     /// The networks that can carry frames, by ID.
     pub(crate) carriers: &'a [Carrier<'a>],
     pub(crate) suspensions: &'a mut Suspensions,

@@ -22,8 +22,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::kernel::encryption::Encryption;
 use crate::node_number::NodeNumber;
 use crate::path_check::{self, PathReport};
-use crate::shared::Shared;
-use crate::state::State;
+use crate::shared::SharedNetworks;
+use crate::state::OverlayState;
 use crate::{Error, Result, Summary, Support};
 use routing_watch::RoutingWatches;
 
@@ -51,8 +51,8 @@ pub struct Overlays {
 struct Inner {
     folder: PathBuf,
     key_path: PathBuf,
-    state: Arc<Mutex<State>>,
-    shared: Shared,
+    state: Arc<Mutex<OverlayState>>,
+    shared: SharedNetworks,
     dns: OnceLock<Supervisor>,
     support: OnceCell<Support>,
     /// Signals the end of every change.
@@ -66,7 +66,7 @@ impl Overlays {
     /// Reads the state in a folder that lasts until the next boot and is closed to other users. The node's private key
     /// is at `key_path`, and must last longer. [`Overlays::restore`] must follow.
     pub fn open(folder: PathBuf, key_path: PathBuf) -> Self {
-        let state = State::load(folder.clone());
+        let state = OverlayState::load(folder.clone());
         let inner = Inner {
             folder,
             key_path,
@@ -130,12 +130,12 @@ impl Overlays {
 
     /// For a node that leaves: removes each network as soon as no container uses it, and then WireGuard.
     pub async fn clear(&self) -> Result<()> {
-        self.change(State::clear).await
+        self.change(OverlayState::clear).await
     }
 
     /// Refuses new connections to this node's ingress ports from now on, so that load balancers turn to other nodes.
     pub async fn close_ingress(&self) -> Result<()> {
-        self.change(State::close_ingress).await?
+        self.change(OverlayState::close_ingress).await?
     }
 
     /// The networks that the node follows.
@@ -179,9 +179,10 @@ impl Overlays {
     /// Waits for a limited time until a container can take an address. From then on, the node knows all that the managers
     /// knew when they gave it the address.
     pub async fn await_address(&self, network: &str, address: Ipv4Addr) -> Result<()> {
-        let confirmed = |state: &State| state.confirmed(network, address).map(drop);
+        let confirmed = |state: &OverlayState| state.confirmed(network, address).map(drop);
         self.await_state(ADDRESS_MAX, |state| confirmed(state).is_ok()).await;
-        let is_decided = |state: &State| !matches!(confirmed(state), Err(Error::Unconfirmed(_)));
+        let is_decided =
+            |state: &OverlayState| !matches!(confirmed(state), Err(Error::Unconfirmed(_)));
         self.await_state(CONFIRMATION_MAX, is_decided).await;
         confirmed(&*self.inner.state.lock().await)
     }
@@ -264,7 +265,7 @@ impl Overlays {
     }
 
     /// Waits until a condition holds, or until the time is over.
-    async fn await_state(&self, time_max: Duration, condition: impl Fn(&State) -> bool) {
+    async fn await_state(&self, time_max: Duration, condition: impl Fn(&OverlayState) -> bool) {
         let (deadline, mut changed) = (Instant::now() + time_max, self.inner.changed.subscribe());
         while !condition(&*self.inner.state.lock().await)
             && timeout_at(deadline, changed.changed()).await.is_ok()
@@ -282,7 +283,7 @@ impl Overlays {
     /// Runs blocking work on the state. The DNS server follows the kernel, so that no name precedes its route.
     async fn change<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut State) -> T + Send + 'static,
+        work: impl FnOnce(&mut OverlayState) -> T + Send + 'static,
     ) -> Result<T> {
         let inner = self.inner.clone();
         let change = async move {
@@ -312,7 +313,7 @@ async fn retry(inner: Weak<Inner>, failed: Arc<Notify>) {
         failed.notified().await;
         sleep(backoff.next_delay()).await;
         let Some(inner) = inner.upgrade() else { return };
-        let has_failures = Overlays { inner }.change(State::retry).await.unwrap_or(false);
+        let has_failures = Overlays { inner }.change(OverlayState::retry).await.unwrap_or(false);
         if !has_failures {
             backoff.reset();
         }

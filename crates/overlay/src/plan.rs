@@ -23,7 +23,7 @@ use crate::node_number::NodeNumber;
 use crate::suspensions::Suspended;
 use crate::view::{NetworkView, Part};
 pub(crate) use balancing::{LostBackends, router_address};
-use entry::{Entry, Key, Value};
+use entry::{Key, PlanEntry, Value};
 pub(crate) use ingress::{HostLink, Port, answering_ports};
 use sets::{Field, HAIRPINS};
 
@@ -52,7 +52,7 @@ impl<'a> Plan<'a> {
     }
 
     /// What the router holds for a part. Nothing if the part is gone.
-    pub(crate) fn entries(&self, part: &Part) -> Vec<Entry> {
+    pub(crate) fn entries(&self, part: &Part) -> Vec<PlanEntry> {
         match part {
             Part::Peer(number) => self.peer_entries(*number),
             Part::Endpoint(address) => self.endpoint_entries(*address),
@@ -78,7 +78,7 @@ impl<'a> Plan<'a> {
         self.needs(number).then(|| self.tunnel_end(number)).flatten()
     }
 
-    fn peer_entries(&self, number: NodeNumber) -> Vec<Entry> {
+    fn peer_entries(&self, number: NodeNumber) -> Vec<PlanEntry> {
         let Some(end) = self.needed_end(number) else {
             return Vec::new();
         };
@@ -93,7 +93,7 @@ impl<'a> Plan<'a> {
     }
 
     /// If the managers have given the address of a container here to another node, their word counts.
-    fn endpoint_entries(&self, address: Ipv4Addr) -> Vec<Entry> {
+    fn endpoint_entries(&self, address: Ipv4Addr) -> Vec<PlanEntry> {
         let record = self.network.endpoints.get(&address);
         match (record, self.locals.get(&address)) {
             (Some(record), _) if NodeNumber::of(record.node) != self.own => {
@@ -120,7 +120,7 @@ impl<'a> Plan<'a> {
         ip: IpAddr,
         local: &Local,
         record: Option<&EndpointRecord>,
-    ) -> Vec<Entry> {
+    ) -> Vec<PlanEntry> {
         let mut entries = route_to(ip, local).to_vec();
         if self.definition.is_ingress {
             entries.extend(ingress::task(ip, local, record));
@@ -161,7 +161,7 @@ impl<'a> Plan<'a> {
 }
 
 /// The entries that lead to an address of a container on this node.
-fn route_to(ip: IpAddr, local: &Local) -> [Entry; 2] {
+fn route_to(ip: IpAddr, local: &Local) -> [PlanEntry; 2] {
     let link = &local.attachment.host_interface;
     [
         (Key::Neighbour(link.clone(), ip), Value::Mac(local.attachment.mac)),

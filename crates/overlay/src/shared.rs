@@ -11,17 +11,17 @@ use crate::view::NetworkView;
 
 /// By the IDs of networks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Shared(Arc<Mutex<BTreeMap<String, Entry>>>);
+pub(crate) struct SharedNetworks(Arc<Mutex<BTreeMap<String, SharedNetwork>>>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Entry {
+pub(crate) struct SharedNetwork {
     /// None if the journal was lost, until the managers send the network again.
     pub(crate) definition: Option<Arc<Network>>,
     pub(crate) is_retired: bool,
     pub(crate) locals: Arc<Locals>,
 }
 
-impl Shared {
+impl SharedNetworks {
     pub(crate) fn locals(&self, network: &str) -> Arc<Locals> {
         self.lock().get(network).map(|entry| entry.locals.clone()).unwrap_or_default()
     }
@@ -42,7 +42,7 @@ impl Shared {
     }
 
     /// The entries are consistent between any two statements that could panic.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SharedNetwork>> {
         self.0.lock()
     }
 }

@@ -26,25 +26,25 @@ use crate::kernel::tunnel::Tunnel;
 use crate::kernel::vxlan_filter::VxlanFilter;
 use crate::local::{self, Locals};
 use crate::plan::Plan;
-use crate::shared::Shared;
+use crate::shared::SharedNetworks;
 use crate::suspensions::Suspensions;
-use crate::view::{Changes, Outdated, Part, View, is_valid_id};
+use crate::view::{Changes, Outdated, OverlayView, Part, is_valid_id};
 use crate::{Error, Result, Summary, error};
 
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct OverlayState {
     /// Has the journal, and a folder for each network.
     folder: PathBuf,
     journal: Journal,
-    view: View,
+    view: OverlayView,
     suspensions: Suspensions,
     /// The thread of the module `overlays::watcher`, until it has no more work.
     pub(crate) watcher: Option<JoinHandle<()>>,
-    pub(crate) shared: Shared,
+    pub(crate) shared: SharedNetworks,
     routers: BTreeMap<String, Router>,
     host: Option<Host>,
     filter: VxlanFilter,
-    /// Set by [`State::restore`].
+    /// Set by [`OverlayState::restore`].
     encryption: Option<Encryption>,
     /// Until the node leaves its swarm, WireGuard keeps running. Peers would lose packets to a session that it forgot.
     has_left: bool,
@@ -56,11 +56,11 @@ pub(crate) struct State {
     pub(crate) zone_changes: Vec<ZoneChange>,
 }
 
-impl State {
+impl OverlayState {
     /// Reads what the previous daemon left, and changes nothing.
     pub(crate) fn load(folder: PathBuf) -> Self {
         let (journal, view) = Journal::open(folder.join("journal"));
-        let shared = Shared::default();
+        let shared = SharedNetworks::default();
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let id = entry.file_name().to_string_lossy().into_owned();
             if is_valid_id(&id) && entry.path().is_dir() {
@@ -287,7 +287,7 @@ impl State {
 }
 
 fn plan<'a>(
-    view: &'a View,
+    view: &'a OverlayView,
     suspensions: &'a Suspensions,
     id: &str,
     definition: &'a Definition,
@@ -301,7 +301,7 @@ fn plan<'a>(
 /// Makes WireGuard follow the peers if the network is encrypted, and returns the namespace where its tunnel ends.
 fn encrypt(
     encryption: &mut Option<Encryption>,
-    view: &View,
+    view: &OverlayView,
     definition: &Definition,
 ) -> Result<Option<PathBuf>> {
     let configure =

@@ -8,7 +8,7 @@ use swarm_proto::endpoints::endpoint_record::State;
 
 use crate::definition::Path;
 use crate::node_number::NodeNumber;
-use crate::view::View;
+use crate::view::OverlayView;
 
 /// The tunnel to a node on one path.
 pub(crate) type Target = (Path, NodeNumber);
@@ -35,7 +35,7 @@ impl Suspensions {
     }
 
     /// Forgets the ended tasks of which the managers have said something new.
-    pub(crate) fn follow(&mut self, view: &View) {
+    pub(crate) fn follow(&mut self, view: &OverlayView) {
         self.ended.retain(|id, ended| {
             let Some(network) = view.networks.get(id) else { return false };
             ended.retain(|address, record| network.endpoints.get(address) == Some(record));

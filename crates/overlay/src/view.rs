@@ -11,7 +11,7 @@ use crate::node_number::NodeNumber;
 
 /// The result of all frames so far.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct OverlayView {
     pub(crate) own: NodeNumber,
     pub(crate) vxlan_port: u16,
     pub(crate) peers: BTreeMap<NodeNumber, Peer>,
@@ -63,7 +63,7 @@ impl Changes {
     }
 }
 
-impl View {
+impl OverlayView {
     pub(crate) fn apply(&mut self, frame: Frame) -> Changes {
         let mut changes = Changes::default();
         let own_before = self.own_settings();

@@ -2,7 +2,7 @@
 //! on.
 //!
 //! Everything here is generated from `proto/*.proto`, except for the few helpers that every crate needs: identifiers,
-//! timestamps, the type-erased [`Channel`], the gRPC codec and [`Shared`] messages. This crate has no behaviour.
+//! timestamps, the type-erased [`Channel`], the gRPC codec and [`SharedMessage`] messages. This crate has no behaviour.
 //! Mirrors SwarmKit's package `api`.
 
 pub mod channel;
@@ -15,7 +15,7 @@ pub mod shared;
 pub mod timestamp;
 
 pub use channel::Channel;
-pub use shared::Shared;
+pub use shared::SharedMessage;
 
 #[allow(
     missing_docs,

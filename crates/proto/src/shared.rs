@@ -13,9 +13,9 @@ use prost::encoding::{DecodeContext, WireType};
 
 /// A message behind a pointer that clones share. Comparing two that share it costs nothing.
 #[derive(Default)]
-pub struct Shared<T>(Arc<T>);
+pub struct SharedMessage<T>(Arc<T>);
 
-impl<T> Shared<T> {
+impl<T> SharedMessage<T> {
     /// Shares a message that is already behind a pointer.
     pub fn of(message: &Arc<T>) -> Self {
         Self(message.clone())
@@ -27,19 +27,19 @@ impl<T> Shared<T> {
     }
 }
 
-impl<T> From<T> for Shared<T> {
+impl<T> From<T> for SharedMessage<T> {
     fn from(message: T) -> Self {
         Self(Arc::new(message))
     }
 }
 
-impl<T> Clone for Shared<T> {
+impl<T> Clone for SharedMessage<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Deref for Shared<T> {
+impl<T> Deref for SharedMessage<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -47,25 +47,25 @@ impl<T> Deref for Shared<T> {
     }
 }
 
-impl<T: Clone> DerefMut for Shared<T> {
+impl<T: Clone> DerefMut for SharedMessage<T> {
     fn deref_mut(&mut self) -> &mut T {
         Arc::make_mut(&mut self.0)
     }
 }
 
-impl<T: PartialEq> PartialEq for Shared<T> {
+impl<T: PartialEq> PartialEq for SharedMessage<T> {
     fn eq(&self, other: &Self) -> bool {
         Self::is_same(self, other) || *self.0 == *other.0
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Shared<T> {
+impl<T: fmt::Debug> fmt::Debug for SharedMessage<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl<T: prost::Message + Clone + Default> prost::Message for Shared<T> {
+impl<T: prost::Message + Clone + Default> prost::Message for SharedMessage<T> {
     fn encode_raw(&self, buf: &mut impl BufMut) {
         self.0.encode_raw(buf);
     }
@@ -117,7 +117,7 @@ mod tests {
         let first = task("x");
         let mut second = first.clone();
         let spec = second.spec.as_mut().expect("it has one");
-        assert!(first.spec.as_ref().is_some_and(|first| Shared::is_same(first, spec)));
+        assert!(first.spec.as_ref().is_some_and(|first| SharedMessage::is_same(first, spec)));
         spec.force_update = 8;
         assert_ne!(first, second);
         assert_eq!(first.spec.map(|spec| spec.force_update), Some(7));

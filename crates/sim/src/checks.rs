@@ -26,7 +26,7 @@ use std::time::Duration;
 use swarm_proto::v1::Task;
 use swarm_store::{Commit, Tables};
 
-use crate::follower::View;
+use crate::follower::FollowerView;
 
 pub(crate) use acknowledged::{Acknowledged, Key, Mark, REVISION_LABEL};
 pub(crate) use converged::{difference, unconverged};
@@ -46,7 +46,7 @@ pub(crate) struct Checks {
     pub(crate) published: published::Published,
     pub(crate) withdrawn: withdrawn::Withdrawn,
     /// What each node knows of its overlay networks.
-    pub(crate) views: BTreeMap<String, View>,
+    pub(crate) views: BTreeMap<String, FollowerView>,
     /// The newest version that any manager has committed.
     version: u64,
     /// The number of completed reads.

@@ -11,7 +11,7 @@ use crate::worker::Worker;
 
 /// What a node's kernel and DNS server know. It survives the agent, but not a power cut.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct FollowerView {
     /// The sequence of the last frame.
     pub(crate) sequence: u64,
     pub(crate) own_number: u32,
@@ -29,7 +29,7 @@ pub(crate) struct NetworkView {
     pub(crate) endpoints: BTreeMap<u32, EndpointRecord>,
 }
 
-impl View {
+impl FollowerView {
     /// The endpoint with this address.
     pub(crate) fn endpoint(&self, network: &str, address: u32) -> Option<&EndpointRecord> {
         self.networks.get(network)?.endpoints.get(&address)

@@ -32,7 +32,7 @@ pub(crate) use events::{EngineEvent, EventHub, Origin};
 pub(crate) use follow::EVENT_BYTES_MAX;
 pub(crate) use http::{Bounds, Reached, Target};
 pub(crate) use join::Cut;
-pub(crate) use picture::{Picture, View};
+pub(crate) use picture::{Picture, SchedulingView};
 pub(crate) use read::{Depth, read_all, read_container, read_images, read_networks, read_volumes};
 pub(crate) use record::{Document, ImageRecord, Record, Run, cpus_to_shares};
 pub(crate) use report::{Report, ReportedContainer};
@@ -185,7 +185,7 @@ impl Engine {
     }
 
     /// The scheduler's view of the engine; `None` if it was never reached.
-    pub(crate) fn view(&self) -> Option<Arc<View>> {
+    pub(crate) fn view(&self) -> Option<Arc<SchedulingView>> {
         let mut picture = self.lock();
         if picture.health == Health::Pending {
             return None;
@@ -196,7 +196,7 @@ impl Engine {
         picture.view.clone()
     }
 
-    fn look(&self, picture: &Picture) -> View {
+    fn look(&self, picture: &Picture) -> SchedulingView {
         let names = picture.containers.values().flat_map(|record| record.container.names.clone());
         let names = names.collect();
         let containers: Vec<_> =
@@ -214,7 +214,7 @@ impl Engine {
             containers,
             images: picture.images.iter().map(|record| record.image.clone()).collect(),
         };
-        View { node: Arc::new(node), names }
+        SchedulingView { node: Arc::new(node), names }
     }
 
     /// The amount with overcommitment added.

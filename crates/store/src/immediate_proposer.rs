@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use crate::proposer::{Proposal, ProposeError, Proposer};
-use crate::store::{Shared, Store};
+use crate::store::{SharedStore, Store};
 
 /// Commits immediately and stores nothing: for tests of crates that need a store but no log.
 #[derive(Debug, Default)]
 pub struct ImmediateProposer {
-    store: OnceLock<Weak<Shared>>,
+    store: OnceLock<Weak<SharedStore>>,
 }
 
 impl ImmediateProposer {

@@ -1,7 +1,7 @@
 //! Tasks from the log or a snapshot share their specification with their service, and their networks with the table of
 //! networks, as tasks created on this manager do: a thousand replicas hold one copy.
 
-use swarm_proto::Shared;
+use swarm_proto::SharedMessage;
 use swarm_proto::v1::{Network, Service, Task, TaskSpec};
 
 use crate::tables::Tables;
@@ -16,14 +16,19 @@ impl Tables {
         }
         for own in task.networks.iter_mut().filter_map(|attachment| attachment.network.as_mut()) {
             if let Some(held) = self.get::<Network>(&own.id).filter(|held| ***held == **own) {
-                *own = Shared::of(held);
+                *own = SharedMessage::of(held);
             }
         }
         task.networks.shrink_to_fit();
         task
     }
 
-    fn held(&self, task: &str, service: &str, wanted: &TaskSpec) -> Option<Shared<TaskSpec>> {
+    fn held(
+        &self,
+        task: &str,
+        service: &str,
+        wanted: &TaskSpec,
+    ) -> Option<SharedMessage<TaskSpec>> {
         let service = self.get::<Service>(service);
         let before = self.get::<Task>(task).and_then(|task| task.spec.as_ref());
         let newest = service.and_then(|service| service.spec.as_ref()?.task.as_ref());
@@ -70,8 +75,10 @@ mod tests {
         let of = |id: &str| read.get::<Task>(id).and_then(|task| task.spec.clone()).expect("there");
         let newest = service.spec.as_ref().and_then(|spec| spec.task.clone()).expect("there");
         let previous = service.previous_spec.as_ref().and_then(|spec| spec.task.clone());
-        assert!(Shared::is_same(&of("b"), &newest) && Shared::is_same(&of("c"), &newest));
-        assert!(Shared::is_same(&of("a"), &previous.expect("there")));
+        assert!(
+            SharedMessage::is_same(&of("b"), &newest) && SharedMessage::is_same(&of("c"), &newest)
+        );
+        assert!(SharedMessage::is_same(&of("a"), &previous.expect("there")));
         assert_eq!(*of("d"), spec(3));
         assert_eq!(read.to_snapshot(), tables.to_snapshot());
     }
@@ -81,13 +88,13 @@ mod tests {
         let mut tables = Tables::default();
         let network = Network { id: "n".into(), ..Network::default() };
         tables.create(network.clone()).expect("new");
-        let held = Shared::of(tables.get::<Network>("n").expect("there"));
+        let held = SharedMessage::of(tables.get::<Network>("n").expect("there"));
         for pending_delete in [false, true] {
             let copy = Network { pending_delete, ..network.clone() };
             let attachment = NetworkAttachment { network: Some(copy.into()), ..Default::default() };
             let task = tables.sharing(Task { networks: vec![attachment], ..Task::default() });
             let own = task.networks[0].network.as_ref().expect("kept");
-            assert_eq!(Shared::is_same(own, &held), !pending_delete);
+            assert_eq!(SharedMessage::is_same(own, &held), !pending_delete);
         }
     }
 
@@ -97,7 +104,7 @@ mod tests {
         tables.create(task("a", spec(1))).expect("new");
         let before = tables.get::<Task>("a").and_then(|task| task.spec.clone()).expect("there");
         let after = tables.sharing(task("a", spec(1))).spec.expect("kept");
-        assert!(Shared::is_same(&before, &after));
+        assert!(SharedMessage::is_same(&before, &after));
         assert_eq!(*tables.sharing(task("a", spec(2))).spec.expect("kept"), spec(2));
     }
 }

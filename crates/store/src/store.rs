@@ -30,11 +30,11 @@ const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// A handle to the manager's store; clones share it.
 #[derive(Clone)]
 pub struct Store {
-    shared: Arc<Shared>,
+    shared: Arc<SharedStore>,
 }
 
 /// The state behind all handles.
-pub(crate) struct Shared {
+pub(crate) struct SharedStore {
     committed: Arc<ArcSwap<Tables>>,
     /// Lock order: `writer` before `pending`. Appliers take only `pending`, so a long plan never delays commits.
     writer: Mutex<Writer>,
@@ -77,7 +77,7 @@ impl fmt::Debug for Store {
     }
 }
 
-impl fmt::Debug for Shared {
+impl fmt::Debug for SharedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Shared")
     }
@@ -91,7 +91,7 @@ impl Store {
 
     /// Like [`Store::new`], but with this clock for the objects' timestamps.
     pub fn with_clock(proposer: Arc<dyn Proposer>, clock: fn() -> SystemTime) -> Self {
-        let shared = Shared {
+        let shared = SharedStore {
             committed: Arc::default(),
             writer: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
@@ -361,11 +361,11 @@ impl Store {
         self.shared.followed.subscribe()
     }
 
-    pub(crate) fn downgrade(&self) -> Weak<Shared> {
+    pub(crate) fn downgrade(&self) -> Weak<SharedStore> {
         Arc::downgrade(&self.shared)
     }
 
-    pub(crate) fn from_shared(shared: Arc<Shared>) -> Self {
+    pub(crate) fn from_shared(shared: Arc<SharedStore>) -> Self {
         Self { shared }
     }
 

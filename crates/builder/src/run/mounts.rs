@@ -17,7 +17,7 @@ use crate::cache::record::{Kind, Record};
 use crate::files::Owner;
 use crate::job::Job;
 use crate::tree::resolve;
-use crate::{View, copy, step};
+use crate::{DirectoryView, copy, step};
 
 /// The mounts of one command.
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct CacheMount<'a> {
     id: &'a str,
     sharing: Sharing,
     access: Access,
-    seed: Option<(Source, View)>,
+    seed: Option<(Source, DirectoryView)>,
     /// Each with whether it is writable.
     targets: Vec<(&'a str, bool)>,
 }
@@ -50,7 +50,11 @@ pub(crate) fn cache_mount_key(id: &str, access: Access) -> Digest {
 
 impl Mounts {
     /// `views` has the files of each mount with a source.
-    pub(super) async fn prepare(job: &Arc<Job>, run: &Run, views: Vec<View>) -> Result<Self> {
+    pub(super) async fn prepare(
+        job: &Arc<Job>,
+        run: &Run,
+        views: Vec<DirectoryView>,
+    ) -> Result<Self> {
         let (mut mounts, mut views) = (Self::default(), views.into_iter());
         let mut caches: BTreeMap<Digest, CacheMount<'_>> = BTreeMap::new();
         for mount in &run.mounts {
@@ -127,7 +131,7 @@ impl Mounts {
         &mut self,
         job: &Arc<Job>,
         source: &Source,
-        view: View,
+        view: DirectoryView,
         target: &str,
         is_writable: bool,
     ) -> Result<()> {
@@ -143,7 +147,7 @@ impl Mounts {
                 return Ok((view.path().join(real), view));
             }
             let overlay = Overlay::mount(&engine, &[File::open(view.path()).map_err(failed)?])?;
-            Ok((overlay.root().join(real), View::new(PathBuf::new(), (overlay, view))))
+            Ok((overlay.root().join(real), DirectoryView::new(PathBuf::new(), (overlay, view))))
         })
         .await?;
         self.points.push(point("bind", &path, target, is_writable));

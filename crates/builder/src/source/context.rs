@@ -12,7 +12,7 @@ use crate::cache::record::{Kind, Record};
 use crate::files::Files;
 use crate::frontend::{IGNORE_FILE, read_patterns};
 use crate::job::Job;
-use crate::{Reporter, Selection, View, copy, step};
+use crate::{DirectoryView, Reporter, Selection, copy, step};
 
 impl Job {
     /// Gets `paths` of a folder, without what `ignore` or else the folder's `.dockerignore` matches.
@@ -48,7 +48,7 @@ impl Job {
             folder.set_reusable(false);
             self.transfer(&selection, &folder.path(), "context", &reporter).await?;
             folder.set_reusable(true);
-            let mut view = View::new(folder.path(), folder);
+            let mut view = DirectoryView::new(folder.path(), folder);
             view.has_digests = true;
             Ok(view.into())
         };
@@ -62,11 +62,11 @@ impl Job {
         paths: Vec<String>,
         what: &str,
         reporter: &Reporter,
-    ) -> Result<View> {
+    ) -> Result<DirectoryView> {
         let scratch = self.engine.scratch()?;
         let selection = Selection { name: name.to_owned(), paths, exclude: Vec::new() };
         self.transfer(&selection, scratch.path(), what, reporter).await?;
-        Ok(View::new(scratch.path().to_owned(), scratch))
+        Ok(DirectoryView::new(scratch.path().to_owned(), scratch))
     }
 
     async fn transfer(

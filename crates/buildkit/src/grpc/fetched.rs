@@ -7,7 +7,7 @@ use bollard_buildkit_proto::moby::buildkit::v1::frontend::{
     ReadFileRequest, ReadFileResponse, StatFileRequest, StatFileResponse,
 };
 use bytes::Bytes;
-use swarm_builder::{Progress, View};
+use swarm_builder::{DirectoryView, Progress};
 use swarm_engine::build::{blocking, io_error};
 use swarm_engine::registry::web;
 use swarm_engine::{Error, Result};
@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 2 << 20;
 
 #[derive(Clone)]
 pub(super) enum Fetched {
-    Folder(View),
+    Folder(DirectoryView),
     /// The start of a download, which has one byte more than the limit if it is too long.
     File(Bytes),
 }

@@ -19,7 +19,7 @@ use super::error::{failure, refusal};
 use super::fetched::Fetched;
 use super::options;
 use crate::export::{self, Export};
-use crate::rendezvous::Entry;
+use crate::rendezvous::RendezvousEntry;
 use crate::session::client::Caller;
 use crate::{Shared, status, unsupported};
 
@@ -41,7 +41,7 @@ pub(crate) struct Job {
     /// Takes the client's `Return`.
     pub(super) returned: mpsc::Sender<Returned>,
     /// Keeps what the job has built available to other jobs.
-    pub(super) results: Mutex<Vec<Entry<Arc<Built>>>>,
+    pub(super) results: Mutex<Vec<RendezvousEntry<Arc<Built>>>>,
     /// The remote files that the client has asked for, by ID.
     pub(super) fetched: Mutex<HashMap<String, Fetched>>,
     pub(super) ended: CancellationToken,

@@ -9,7 +9,7 @@ use bollard_buildkit_proto::moby::buildkit::v1::BytesMessage;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use prost::Message as _;
-use swarm_builder::{Selection, View};
+use swarm_builder::{DirectoryView, Selection};
 use swarm_engine::{Archive, Error, Result};
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
@@ -80,7 +80,7 @@ impl Session {
     }
 
     /// Sends files to the client's exporter with this index. Returns their bytes.
-    pub(crate) async fn send_folder(&self, exporter: usize, view: View) -> Result<u64> {
+    pub(crate) async fn send_folder(&self, exporter: usize, view: DirectoryView) -> Result<u64> {
         let (packets, outgoing) = mpsc::channel(QUEUED_MAX);
         let (incoming, mut replies) = mpsc::channel(QUEUED_MAX);
         let work = spawn_blocking(move || send::send(view.path(), &packets, &mut replies));

@@ -11,13 +11,13 @@ use tracing::{info, warn};
 
 use super::Step;
 use super::client::Client;
-use super::volumes::Shared;
+use super::volumes::SharedVolumes;
 use crate::convert::{driver_name, secret_texts};
 use crate::error::Error;
 use crate::retries::Retries;
 
 /// Runs until the future is dropped.
-pub(super) async fn run(shared: &Shared) {
+pub(super) async fn run(shared: &SharedVolumes) {
     let mut changes = shared.state.subscribe();
     let (mut retries, mut busy) = (Retries::new(), BTreeSet::new());
     let mut attempts = FuturesUnordered::new();
@@ -76,7 +76,7 @@ impl Step {
 }
 
 async fn attempt(
-    shared: &Shared,
+    shared: &SharedVolumes,
     id: String,
     step: Step,
 ) -> (String, Step, Result<Option<PathBuf>, String>) {
@@ -84,7 +84,7 @@ async fn attempt(
     (id, step, result)
 }
 
-async fn perform(shared: &Shared, step: &Step) -> Result<Option<PathBuf>, Error> {
+async fn perform(shared: &SharedVolumes, step: &Step) -> Result<Option<PathBuf>, Error> {
     match step {
         Step::Save(record) => {
             let (records, copy) = (shared.records.clone(), record.clone());
@@ -107,7 +107,7 @@ async fn perform(shared: &Shared, step: &Step) -> Result<Option<PathBuf>, Error>
     }
 }
 
-async fn connect(shared: &Shared, volume: &VolumeAssignment) -> Result<Client, Error> {
+async fn connect(shared: &SharedVolumes, volume: &VolumeAssignment) -> Result<Client, Error> {
     let location = shared.plugins.find(driver_name(volume.driver.as_ref()))?;
     Client::connect(location, &shared.folder).await
 }

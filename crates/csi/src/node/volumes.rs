@@ -37,17 +37,17 @@ pub struct Mounted {
 
 /// The cluster volumes of this node. Clones share them.
 #[derive(Clone)]
-pub struct NodeVolumes(Arc<Shared>);
+pub struct NodeVolumes(Arc<SharedVolumes>);
 
-pub(super) struct Shared {
+pub(super) struct SharedVolumes {
     pub(super) folder: PathBuf,
     pub(super) records: Records,
     pub(super) plugins: Plugins,
-    pub(super) state: watch::Sender<State>,
+    pub(super) state: watch::Sender<VolumesState>,
     infos: watch::Sender<Vec<NodeCsiInfo>>,
 }
 
-pub(super) struct State {
+pub(super) struct VolumesState {
     pub(super) volumes: BTreeMap<String, LocalVolume>,
     pub(super) secrets: Option<Arc<dyn Secrets>>,
 }
@@ -61,8 +61,14 @@ impl NodeVolumes {
         let loaded = records.load().into_iter();
         let volumes =
             loaded.map(|it| (it.assignment.id.clone(), LocalVolume::restored(it))).collect();
-        let state = watch::Sender::new(State { volumes, secrets: None });
-        Self(Arc::new(Shared { folder, records, plugins, state, infos: watch::Sender::default() }))
+        let state = watch::Sender::new(VolumesState { volumes, secrets: None });
+        Self(Arc::new(SharedVolumes {
+            folder,
+            records,
+            plugins,
+            state,
+            infos: watch::Sender::default(),
+        }))
     }
 
     /// Mounts and unmounts volumes, for as long as the daemon runs.
@@ -193,7 +199,7 @@ impl NodeVolumes {
     }
 }
 
-impl State {
+impl VolumesState {
     fn offer(
         &self,
         task_id: &str,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use swarm_syntax::reference::Reference;
 
-use super::state::State;
+use super::state::StageState;
 use super::survey::Origin;
 use super::{Graph, Inputs, arguments};
 use crate::command::{Command, Setting};
@@ -21,14 +21,14 @@ pub(super) fn plan(
     graph: &mut Graph,
     index: usize,
     steps: &[Cow<Step>],
-) -> Result<State> {
+) -> Result<StageState> {
     let stage = &inputs.file.stages[index];
     let base = &inputs.survey.bases[index];
     let node = graph.node(base, &stage.lines).expect("a stage builds on an earlier one");
     let platform = &inputs.options.target_platform;
     let mut state = match base {
-        Origin::Scratch => State::new(node, ImageConfig::new(), platform),
-        Origin::Outside(base) => State::new(node, inputs.configs[base].clone(), platform),
+        Origin::Scratch => StageState::new(node, ImageConfig::new(), platform),
+        Origin::Outside(base) => StageState::new(node, inputs.configs[base].clone(), platform),
         Origin::Stage(parent) => graph.stages[parent].clone(),
     };
     inputs.budget.spend(state.bytes()).map_err(|error| error.at(&stage.lines))?;
@@ -68,7 +68,7 @@ pub(super) fn plan(
 pub(super) struct StagePlanner<'a> {
     pub(super) inputs: Inputs<'a>,
     pub(super) graph: &'a mut Graph,
-    pub(super) state: State,
+    pub(super) state: StageState,
     index: usize,
     name: String,
     ignores_cache: bool,

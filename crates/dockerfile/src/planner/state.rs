@@ -12,7 +12,7 @@ use crate::settings::Settings;
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 #[derive(Clone)]
-pub(super) struct State {
+pub(super) struct StageState {
     pub(super) node: NodeId,
     /// The image's config without `settings`.
     pub(super) image: ImageConfig,
@@ -21,7 +21,7 @@ pub(super) struct State {
     pub(super) arguments: BTreeMap<String, usize>,
 }
 
-impl State {
+impl StageState {
     /// Starts from an image. An empty config stands for `scratch` or a folder.
     pub(super) fn new(node: NodeId, mut image: ImageConfig, platform: &str) -> Self {
         if image.is_empty() {

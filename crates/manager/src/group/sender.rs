@@ -18,7 +18,7 @@ use super::connection::Connection;
 use super::contact::Contact;
 use super::denial::denies_membership;
 use super::merge::merged;
-use super::transport_state::Shared;
+use super::transport_state::TransportState;
 
 /// If a member does not accept a heartbeat within this time, the sender opens a new connection. That is early enough
 /// for the member not to miss a leader that was unreachable for a moment. TCP itself would wait longer after each lost
@@ -58,7 +58,7 @@ impl Lane {
 
 /// Delivers the messages of one queue.
 pub(super) struct Sender {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     raft_id: u64,
     lane: Lane,
     contact: Arc<Contact>,
@@ -67,7 +67,7 @@ pub(super) struct Sender {
 
 impl Sender {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<TransportState>,
         raft_id: u64,
         lane: Lane,
         contact: Arc<Contact>,

@@ -17,7 +17,7 @@ use tracing::info;
 use super::contact::Contact;
 use super::last_seen::{LastSeen, Sighting};
 use super::sender::{Lane, Sender};
-use super::transport_state::{Peer, Shared};
+use super::transport_state::{Peer, TransportState};
 
 /// The maximum number of small messages that wait for one member, which is a few seconds of heartbeats. Further ones
 /// are dropped, as Raft repeats what matters.
@@ -29,7 +29,7 @@ const BULK_WAITING_MAX: usize = 128;
 /// The queues and connections to all members.
 #[derive(Clone)]
 pub(crate) struct PeerTransport {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
 }
 
 impl PeerTransport {
@@ -40,7 +40,7 @@ impl PeerTransport {
         own_addr: String,
         runtime: Handle,
     ) -> Self {
-        let shared = Shared {
+        let shared = TransportState {
             members,
             materials,
             own_addr,

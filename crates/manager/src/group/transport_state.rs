@@ -15,7 +15,7 @@ use super::contact::Contact;
 use super::last_seen::LastSeen;
 
 /// The state that the transport shares with its senders.
-pub(super) struct Shared {
+pub(super) struct TransportState {
     pub(super) members: Members,
     pub(super) materials: TlsMaterials,
     /// This member's address for the others.
@@ -44,7 +44,7 @@ impl Drop for Peer {
     }
 }
 
-impl Shared {
+impl TransportState {
     pub(super) fn address(&self, raft_id: u64) -> Option<String> {
         let reported = self.reported.lock();
         reported

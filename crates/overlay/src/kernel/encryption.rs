@@ -12,7 +12,7 @@ use swarm_wireguard::{Config, Launch, OVERHEAD_BYTES, Peer, PrivateKey, Supervis
 use tokio::runtime::Handle;
 
 use super::tunnel::Underlay;
-use crate::view::View;
+use crate::view::OverlayView;
 use crate::{Error, Result};
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl Encryption {
     }
 
     /// Makes the tunnel follow the peers. Returns its namespace.
-    pub(crate) fn configure(&mut self, view: &View) -> Result<&Path> {
+    pub(crate) fn configure(&mut self, view: &OverlayView) -> Result<&Path> {
         if self.configured != Some(view.peers_version) {
             netns::ensure(&self.netns)?;
             let config = self.config(view)?;
@@ -57,7 +57,7 @@ impl Encryption {
         Ok(netns::remove(&self.netns)?)
     }
 
-    fn config(&self, view: &View) -> Result<Config> {
+    fn config(&self, view: &OverlayView) -> Result<Config> {
         let port = view.vxlan_port.saturating_add(1);
         let others = view.peers.iter().filter(|(number, _)| **number != view.own);
         let peers = others.filter_map(|(number, peer)| {

@@ -12,7 +12,7 @@ use super::router_setup::set_up;
 use super::tunnel::Tunnel;
 use crate::Result;
 use crate::definition::Definition;
-use crate::plan::entry::{Difference, Entries, Entry, Key, Value};
+use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
 use crate::plan::{LostBackends, Plan, TUNNEL};
 use crate::view::Part;
@@ -31,7 +31,7 @@ pub(crate) struct Router {
     /// The indexes of the tunnel and of the links to containers.
     links: HashMap<String, u32>,
     /// What the kernel has.
-    entries: BTreeMap<Part, Vec<Entry>>,
+    entries: BTreeMap<Part, Vec<PlanEntry>>,
 }
 
 impl Router {

@@ -8,7 +8,7 @@ use swarm_network::netlink::{Netlink, link_mtu};
 
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
-use crate::view::View;
+use crate::view::OverlayView;
 use crate::{Error, Result};
 
 /// The MTU to assume if the data path's address belongs to no particular interface.
@@ -48,7 +48,11 @@ pub(crate) struct Underlay {
 
 impl Tunnel {
     /// `netns` is the end of the WireGuard tunnel, for an encrypted network.
-    pub(crate) fn of(view: &View, definition: &Definition, netns: Option<PathBuf>) -> Result<Self> {
+    pub(crate) fn of(
+        view: &OverlayView,
+        definition: &Definition,
+        netns: Option<PathBuf>,
+    ) -> Result<Self> {
         let underlay = Underlay::find(view)?;
         let (local, encryption_bytes) = match netns {
             Some(_) => {
@@ -71,7 +75,7 @@ impl Tunnel {
 }
 
 impl Underlay {
-    pub(crate) fn find(view: &View) -> Result<Self> {
+    pub(crate) fn find(view: &OverlayView) -> Result<Self> {
         let address = view.peers.get(&view.own).and_then(|own| own.address.parse::<IpAddr>().ok());
         let address = address.ok_or(Error::NoAddress)?;
         let own = host_addresses()?;

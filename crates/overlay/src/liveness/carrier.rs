@@ -9,7 +9,7 @@ use crate::definition::Path;
 use crate::local::Locals;
 use crate::node_number::NodeNumber;
 use crate::suspensions::is_backend;
-use crate::view::{NetworkView, View};
+use crate::view::{NetworkView, OverlayView};
 
 /// A network through which this node can send frames.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct Carrier<'a> {
     pub(crate) id: &'a str,
     pub(crate) path: Path,
     pub(crate) is_ingress: bool,
-    pub(crate) view: &'a View,
+    pub(crate) view: &'a OverlayView,
     pub(crate) network: &'a NetworkView,
     pub(crate) locals: Arc<Locals>,
 }

@@ -24,7 +24,7 @@ const GOAL: Duration = Duration::from_secs(2);
 struct Swarm {
     now: Instant,
     /// All nodes share it, and it gets the number of the node whose step it is.
-    view: View,
+    view: OverlayView,
     is_ingress: bool,
     nodes: Vec<Node>,
     in_flight: Vec<(usize, usize, Received)>,
@@ -82,7 +82,7 @@ impl Swarm {
             endpoints: (0..count).map(endpoint).collect(),
             ..NetworkUpdate::default()
         };
-        let mut view = View::default();
+        let mut view = OverlayView::default();
         view.apply(Frame {
             peers: (0..count).map(peer).collect(),
             networks: vec![update],

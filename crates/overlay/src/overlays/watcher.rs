@@ -9,10 +9,10 @@ use tokio::runtime::Handle;
 use super::{Inner, Overlays};
 use crate::kernel::sockets::Sockets;
 use crate::liveness::Monitor;
-use crate::state::State;
+use crate::state::OverlayState;
 
 /// Starts the thread if it is needed and does not run. Must be called within the runtime.
-pub(super) fn ensure(inner: &Arc<Inner>, state: &mut State) {
+pub(super) fn ensure(inner: &Arc<Inner>, state: &mut OverlayState) {
     if state.watcher.as_ref().is_some_and(|thread| !thread.is_finished()) || !state.has_neighbours()
     {
         return;

@@ -9,7 +9,7 @@ use swarm_network::conntrack::Flow;
 use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
 
 use super::Plan;
-use super::entry::{Entries, Entry, Key, Value};
+use super::entry::{Entries, Key, PlanEntry, Value};
 use super::ingress::{HostLink, Port, UDP};
 use super::sets::{BACKENDS, Field, PORT_BACKENDS, PORT_SIZES, SIZES, Set, encode};
 use crate::definition::Definition;
@@ -18,7 +18,7 @@ use crate::definition::Definition;
 pub(super) const INDEX_BITS_MAX: u32 = 16;
 
 impl Plan<'_> {
-    pub(super) fn service_entries(&self, id: &str) -> Vec<Entry> {
+    pub(super) fn service_entries(&self, id: &str) -> Vec<PlanEntry> {
         let Some(service) = self.network.services.get(id) else { return Vec::new() };
         let of_family = |is_ipv6| match self.definition.is_ingress {
             true => self.published_ports(service, &self.running(id), is_ipv6),
@@ -32,7 +32,7 @@ impl Plan<'_> {
         service: &ServiceRecord,
         serving: &[&EndpointRecord],
         is_ipv6: bool,
-    ) -> Vec<Entry> {
+    ) -> Vec<PlanEntry> {
         if service.virtual_ip == 0 {
             return Vec::new();
         }
@@ -50,7 +50,7 @@ impl Plan<'_> {
         service: &ServiceRecord,
         running: &[&EndpointRecord],
         is_ipv6: bool,
-    ) -> Vec<Entry> {
+    ) -> Vec<PlanEntry> {
         let mut backends: BTreeMap<Port, Vec<(&EndpointRecord, u16)>> =
             Port::published(&service.ports).map(|(port, _)| (port, Vec::new())).collect();
         for record in running {
@@ -91,7 +91,7 @@ fn balance(
     frontend: &[Field],
     mut backends: Vec<Vec<Field>>,
     refusal: Vec<Field>,
-) -> Vec<Entry> {
+) -> Vec<PlanEntry> {
     backends.truncate(1 << INDEX_BITS_MAX);
     if backends.is_empty() {
         backends.push(refusal);

@@ -8,7 +8,7 @@ use swarm_network::MacAddress;
 
 use super::sets::Set;
 
-pub(crate) type Entry = (Key, Value);
+pub(crate) type PlanEntry = (Key, Value);
 pub(crate) type Entries = BTreeMap<Key, Value>;
 
 /// An entry only needs entries of the variants before its own.

@@ -13,7 +13,7 @@ use swarm_proto::v1::PortConfig;
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
 
 use super::Plan;
-use super::entry::Entry;
+use super::entry::PlanEntry;
 use super::sets::{CLASHES, Field, MARKS, NODES, TARGETS, ZONES};
 use crate::local::Local;
 use crate::node_number::NodeNumber;
@@ -130,7 +130,7 @@ pub(crate) fn answering_ports(record: &EndpointRecord) -> Vec<(u8, RangeInclusiv
 }
 
 /// Two nodes may pass on connections with the same addresses and ports, so each has a zone of its own.
-pub(super) fn entry_node(number: NodeNumber) -> [Entry; 3] {
+pub(super) fn entry_node(number: NodeNumber) -> [PlanEntry; 3] {
     let mac = [Field::Mac(number.mac())];
     let mark = [Field::Mark(HostLink::REMOTE_MARK | u32::from(number.0))];
     [
@@ -141,14 +141,14 @@ pub(super) fn entry_node(number: NodeNumber) -> [Entry; 3] {
 }
 
 /// The entries for one address of a task on this node.
-pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -> Vec<Entry> {
+pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -> Vec<PlanEntry> {
     let (task, is_ipv6) = (Field::Address(ip), ip.is_ipv6());
     let targets: BTreeSet<Port> = record
         .into_iter()
         .flat_map(|record| Port::published(&record.ports))
         .map(|(port, number)| Port { number, ..port })
         .collect();
-    let mut entries: Vec<Entry> = targets
+    let mut entries: Vec<PlanEntry> = targets
         .iter()
         .map(|port| TARGETS.of(is_ipv6).element(&[&[task][..], &port.fields()].concat(), &[]))
         .collect();

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarm_network::MacAddress;
 use swarm_proto::endpoints::EndpointRecord;
 
-use super::entry::{Entry, Key, Value};
+use super::entry::{Key, PlanEntry, Value};
 use super::sets::{Field, RECIPIENTS};
 use super::{Plan, TUNNEL};
 use crate::local::{Local, recipient_of};
@@ -20,7 +20,7 @@ pub(super) const NEXT_HOP_PREFIX: u16 = 0x0353;
 
 impl Plan<'_> {
     /// The entries that lead to an endpoint on another node.
-    pub(super) fn remote_entries(&self, record: &EndpointRecord) -> Vec<Entry> {
+    pub(super) fn remote_entries(&self, record: &EndpointRecord) -> Vec<PlanEntry> {
         let node = NodeNumber::of(record.node);
         let addresses = self.definition.addresses(record.address.into());
         let Some(end) = self.tunnel_end(node).filter(|_| record.recipient != 0) else {
@@ -40,7 +40,7 @@ impl Plan<'_> {
 
 /// The entry that lets the packets for a container of this node in. It does not depend on the record's `recipient`, which
 /// an older leader leaves out while other nodes still use it.
-pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> Entry {
+pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> PlanEntry {
     let address = local.attachment.ipv4;
     let own =
         mac(local.recipient.unwrap_or_else(|| recipient_of(record, &local.container_id)), address);

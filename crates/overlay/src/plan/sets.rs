@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use swarm_network::MacAddress;
 use swarm_network::nft::elements::{Family, SetName};
 
-use super::entry::{Entry, Key, Value};
+use super::entry::{Key, PlanEntry, Value};
 
 /// The name of the tables in a router.
 pub(crate) const TABLE: &str = "swarm";
@@ -139,11 +139,11 @@ impl Set {
         format!("add {kind} {family} {table} {name} {{ {types};{flags} }}\n")
     }
 
-    pub(crate) fn element(self, key: &[Field], value: &[Field]) -> Entry {
+    pub(crate) fn element(self, key: &[Field], value: &[Field]) -> PlanEntry {
         (Key::Element(self, encode(key)), Value::Bytes(encode(value)))
     }
 
-    pub(crate) fn interval(self, first: &[Field], last: &[Field]) -> Entry {
+    pub(crate) fn interval(self, first: &[Field], last: &[Field]) -> PlanEntry {
         (Key::Element(self, [encode(first), encode(last)].concat()), Value::Bytes(Vec::new()))
     }
 

@@ -13,7 +13,7 @@ use super::entry::{Entries, compare};
 use super::*;
 use crate::journal::Journal;
 use crate::suspensions::Suspensions;
-use crate::view::{Outdated, View};
+use crate::view::{Outdated, OverlayView};
 
 pub(crate) const ID: &str = "net";
 
@@ -117,7 +117,7 @@ fn snapshot(definition: Network, endpoints: Vec<EndpointRecord>) -> Frame {
     }
 }
 
-fn with_plan<T>(view: &View, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -> T {
+fn with_plan<T>(view: &OverlayView, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -> T {
     let network = &view.networks[ID];
     let definition = &Definition::of(&network.definition).expect("a definition");
     work(Plan {
@@ -135,7 +135,7 @@ fn all_entries(plan: Plan<'_>) -> Entries {
 }
 
 fn planned<T>(frame: Frame, locals: &Locals, work: impl FnOnce(Plan<'_>) -> T) -> T {
-    let mut view = View::default();
+    let mut view = OverlayView::default();
     view.apply(frame);
     with_plan(&view, locals, work)
 }

@@ -7,7 +7,7 @@ use swarm_network::netlink::delete_link_promptly;
 use swarm_network::{AttachRequest, Attachment, netns};
 use swarm_proto::endpoints::{EndpointRecord, endpoint_record};
 
-use super::State;
+use super::OverlayState;
 use crate::kernel::container;
 use crate::local::{Local, VERSION, recipient_of};
 use crate::node_number::NodeNumber;
@@ -33,7 +33,7 @@ impl UnusedLink {
     }
 }
 
-impl State {
+impl OverlayState {
     /// The managers' record of an address, if a container on this node can take it at once.
     pub(crate) fn confirmed(&self, id: &str, address: Ipv4Addr) -> Result<&EndpointRecord> {
         if let Some(failure) = self.failures.get(id) {
@@ -50,7 +50,7 @@ impl State {
     /// Whether the managers say that the endpoint with this address serves.
     pub(crate) fn is_announced(&self, id: &str, address: Ipv4Addr) -> bool {
         let record = self.view.networks.get(id).and_then(|network| network.endpoints.get(&address));
-        record.is_some_and(|record| record.state() == endpoint_record::State::Serving)
+        record.is_some_and(|record| record.state() == endpoint_record::OverlayState::Serving)
     }
 
     pub(crate) fn attach(

@@ -6,9 +6,9 @@ use swarm_network::firewall::Family;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use swarm_proto::endpoints::Frame;
-use swarm_proto::endpoints::endpoint_record::State as EndpointState;
+use swarm_proto::endpoints::endpoint_record::OverlayState as EndpointState;
 
-use super::{State, plan};
+use super::{OverlayState, plan};
 use crate::definition::Definition;
 use crate::kernel::faults;
 use crate::kernel::host::Host;
@@ -18,7 +18,7 @@ use crate::node_number::NodeNumber;
 use crate::plan::entry::compare;
 use crate::plan::sets::{ARRIVALS_TABLE, TABLE};
 use crate::plan::{Plan, ruleset};
-use crate::view::View;
+use crate::view::OverlayView;
 use crate::{Error, Result};
 
 /// The result for one network, before the DNS server is asked.
@@ -32,11 +32,11 @@ pub(crate) struct Checked {
     pub(crate) containers: Vec<String>,
 }
 
-impl State {
+impl OverlayState {
     pub(crate) fn check(&mut self, snapshot: Frame) -> Vec<Checked> {
-        let mut view = View::default();
+        let mut view = OverlayView::default();
         view.apply(snapshot);
-        let name = |view: &View, id: &str| {
+        let name = |view: &OverlayView, id: &str| {
             let spec = view.networks.get(id).and_then(|network| network.definition.spec.as_ref());
             spec.and_then(|spec| spec.annotations.as_ref()).map_or(id, |own| &own.name).to_owned()
         };
@@ -64,7 +64,7 @@ impl State {
         all
     }
 
-    fn check_network(&mut self, view: &View, checked: &mut Checked) -> Result<()> {
+    fn check_network(&mut self, view: &OverlayView, checked: &mut Checked) -> Result<()> {
         let (id, locals) = (&checked.id, self.shared.locals(&checked.id));
         let Some(network) = view.networks.get(id) else { return Ok(()) };
         let definition = Definition::of(&network.definition)?;

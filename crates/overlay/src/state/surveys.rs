@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::State;
+use super::OverlayState;
 use crate::definition::Path;
 use crate::kernel::router::Router;
 use crate::kernel::tunnel::Underlay;
 use crate::node_number::NodeNumber;
 use crate::path_check::{PEERS_MAX, Survey};
 
-impl State {
+impl OverlayState {
     /// Each node is probed once on each path, through the shared network with the largest packets.
     pub(crate) fn surveys(&self, absent: &BTreeSet<NodeNumber>) -> Vec<Survey> {
         let own = self.view.own;

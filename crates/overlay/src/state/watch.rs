@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use super::State;
+use super::OverlayState;
 use crate::kernel::sockets::Sockets;
 use crate::liveness::{Carrier, Monitor, Step};
 use crate::probe::{self, Size};
 use crate::view::Changes;
 
-impl State {
+impl OverlayState {
     /// Whether the node has a network, and other nodes to watch.
     pub(crate) fn has_neighbours(&self) -> bool {
         self.view.peers.len() > 1 && self.active_routers().next().is_some()

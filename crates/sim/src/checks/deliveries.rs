@@ -6,12 +6,12 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::network::recipient;
 
 use super::overlay::{addresses, show};
-use crate::follower::View;
+use crate::follower::FollowerView;
 use crate::worker::{Worker, address_of};
 
 /// Sends a packet from every node to every backend that it knows on another.
 pub(crate) fn deliveries(
-    views: &BTreeMap<String, View>,
+    views: &BTreeMap<String, FollowerView>,
     workers: &BTreeMap<u64, Worker>,
 ) -> Result<(), String> {
     for worker in workers.values() {
@@ -19,7 +19,7 @@ pub(crate) fn deliveries(
         let machine = address_of(&receiver);
         for task in worker.records.values().filter(|task| worker.engine.is_running(&task.id)) {
             for address in addresses(task) {
-                let reaches = |(_, view): &(&String, &View)| {
+                let reaches = |(_, view): &(&String, &FollowerView)| {
                     view.endpoint(&address.0, address.1).is_some_and(|record| {
                         record.state() == State::Serving
                             && record.service_id != task.service_id

@@ -9,12 +9,15 @@ use super::overlay::{
     addresses, endpoint_state, followers, ingress_ports, is_down, show, virtual_ips,
 };
 use crate::client::networks::INGRESS;
-use crate::follower::View;
+use crate::follower::FollowerView;
 
 /// The first difference; `None` if there is none.
-pub(crate) fn outdated_view(tables: &Tables, views: &BTreeMap<String, View>) -> Option<String> {
+pub(crate) fn outdated_view(
+    tables: &Tables,
+    views: &BTreeMap<String, FollowerView>,
+) -> Option<String> {
     let followers = followers(tables);
-    let empty = View::default();
+    let empty = FollowerView::default();
     tables.iter::<Node>().filter(|node| node.number != 0 && !is_down(node)).find_map(|node| {
         let own = followers.iter().filter(|(follower, _)| *follower == node.id);
         let expected = expected(tables, node, &own.map(|(_, network)| network.as_str()).collect());
@@ -54,7 +57,7 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
     facts
 }
 
-fn known(view: &View) -> BTreeSet<String> {
+fn known(view: &FollowerView) -> BTreeSet<String> {
     let mut facts: BTreeSet<String> =
         view.peers.iter().map(|(number, address)| format!("peer {number} at {address}")).collect();
     facts.extend(view.with_key.iter().map(|number| format!("the key of {number}")));

@@ -10,7 +10,7 @@ use swarm_proto::v1::Task;
 use swarm_store::{Object as _, Tables};
 
 use super::overlay::{Address, addresses, endpoint_state, followers, holds_addresses, show};
-use crate::follower::View;
+use crate::follower::FollowerView;
 
 /// The drains and the freed addresses.
 #[derive(Debug, Default)]
@@ -43,8 +43,8 @@ impl Withdrawal {
     fn views<'a>(
         &'a self,
         network: &'a str,
-        views: &'a BTreeMap<String, View>,
-    ) -> impl Iterator<Item = (&'a String, &'a View)> {
+        views: &'a BTreeMap<String, FollowerView>,
+    ) -> impl Iterator<Item = (&'a String, &'a FollowerView)> {
         let nodes = self.followers.iter().filter(move |(_, followed)| followed == network);
         nodes.filter_map(|(node, _)| views.get_key_value(node))
     }
@@ -56,7 +56,7 @@ impl Withdrawn {
         &mut self,
         now: Duration,
         tables: &Tables,
-        views: &BTreeMap<String, View>,
+        views: &BTreeMap<String, FollowerView>,
     ) -> Result<(), String> {
         let followers = followers(tables);
         self.freed.retain(|_, freed| freed.is_recent(now));
@@ -89,7 +89,7 @@ impl Withdrawn {
         }
         for (address, freed) in self.freed.extract_if(.., |it, _| self.holders.contains_key(it)) {
             self.early.1 += 1;
-            let is_stale = |(_, view): &(&String, &View)| {
+            let is_stale = |(_, view): &(&String, &FollowerView)| {
                 view.sequence < freed.version && view.endpoint(&address.0, address.1).is_some()
             };
             if let Some((node, _)) = freed.views(&address.0, views).find(is_stale) {
@@ -107,14 +107,14 @@ impl Withdrawn {
         &mut self,
         now: Duration,
         task: &Task,
-        views: &BTreeMap<String, View>,
+        views: &BTreeMap<String, FollowerView>,
     ) -> Result<(), String> {
         let drain = self.drains.get(&task.id).filter(|drain| drain.is_recent(now));
         let Some((drain, since)) = drain.zip(self.served.get(&task.id)) else { return Ok(()) };
         self.early.0 += 1;
         for address in addresses(task) {
             // An older view may know the address from another task.
-            let serves = |(_, view): &(&String, &View)| {
+            let serves = |(_, view): &(&String, &FollowerView)| {
                 let record = view.endpoint(&address.0, address.1);
                 view.sequence >= *since && record.is_some_and(|it| it.state() == State::Serving)
             };

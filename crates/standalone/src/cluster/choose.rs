@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Cluster, CreateError, Creation, State};
-use crate::engine::{Engine, View};
+use crate::engine::{Engine, SchedulingView};
 use crate::scheduler::{Container, Node, PlacementError, Request};
 
 /// A container that is being created on an engine, and already counts towards its load.
@@ -34,7 +34,7 @@ impl Drop for Reservation<'_> {
 /// An engine at the time of the choice.
 struct Candidate<'s> {
     engine: &'s Arc<Engine>,
-    view: Arc<View>,
+    view: Arc<SchedulingView>,
     /// The engine's load, including containers being created.
     node: Arc<Node>,
 }

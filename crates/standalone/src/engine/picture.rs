@@ -42,12 +42,12 @@ pub(crate) struct Picture {
     pub(crate) error: String,
     pub(crate) updated_at: SystemTime,
     /// The scheduler's view of this picture, cached until the picture changes.
-    pub(super) view: Option<Arc<View>>,
+    pub(super) view: Option<Arc<SchedulingView>>,
 }
 
 /// An engine as the scheduler sees it. Cached, because the scheduler looks at all engines for each container.
 #[derive(Debug)]
-pub(crate) struct View {
+pub(crate) struct SchedulingView {
     pub(crate) node: Arc<Node>,
     /// The names of its containers, each with its leading slash.
     pub(crate) names: HashSet<String>,

@@ -77,7 +77,7 @@ impl Document {
 
 /// The times and results of a container's last run, as the engine reports them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct State {
+pub(crate) struct RunState {
     pub(crate) exit_code: i64,
     pub(crate) started_at: String,
     pub(crate) finished_at: String,
@@ -85,7 +85,7 @@ pub(crate) struct State {
     pub(crate) health: String,
 }
 
-impl State {
+impl RunState {
     /// When the container last started or ended, by the engine's clock.
     pub(super) fn since(&self) -> Option<SystemTime> {
         parse_rfc3339(&self.started_at).max(parse_rfc3339(&self.finished_at))
@@ -110,7 +110,7 @@ pub(crate) struct Record {
     pub(crate) run: Run,
     /// Whether the container ended because its engine did, and not by itself or because somebody stopped it.
     pub(crate) is_interrupted: bool,
-    pub(crate) state: State,
+    pub(crate) state: RunState,
     /// Creation time as the engine writes it, which sorts by time.
     pub(crate) created: String,
     /// The image that the container was created from.
@@ -178,7 +178,7 @@ impl Record {
             container: Arc::new(container),
             run: Run::read(&details["State"]),
             is_interrupted: false,
-            state: State::read(&details["State"]),
+            state: RunState::read(&details["State"]),
             created: text(&details["Created"]),
             image: text(&summary["Image"]),
             details: wishes.is_rescheduled().then(|| Document::of(&details)),

@@ -23,14 +23,14 @@ use std::time::Duration;
 use super::{KeyStore, START_TIMEOUT};
 use crate::{Host, wait_until};
 use parking_lot::{Condvar, Mutex};
-use state::State;
+use state::ConsulState;
 
 const PORT: u16 = 8500;
 
 /// The state that a stand-in's threads share.
 #[derive(Debug)]
 struct Shared {
-    state: Mutex<State>,
+    state: Mutex<ConsulState>,
     changed: Condvar,
 }
 
@@ -46,7 +46,7 @@ pub struct Consul {
 impl Consul {
     /// Starts a stand-in that accepts session TTLs of at least this length.
     pub fn start(host: Host, session_ttl_min: Duration) -> Self {
-        let state = Mutex::new(State::new(session_ttl_min));
+        let state = Mutex::new(ConsulState::new(session_ttl_min));
         let shared = Shared { state, changed: Condvar::new() };
         let mut consul = Self { host, shared: Arc::new(shared), is_over: Arc::default() };
         consul.restart();

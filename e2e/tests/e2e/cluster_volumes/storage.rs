@@ -10,10 +10,10 @@ use tonic::Status;
 
 /// The provider that the plugins of all nodes share.
 #[derive(Clone)]
-pub(super) struct Storage(Arc<Mutex<State>>);
+pub(super) struct Storage(Arc<Mutex<StorageState>>);
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct StorageState {
     pub(super) folder: PathBuf,
     pub(super) volumes: BTreeMap<String, Volume>,
     /// Nodes from which a volume may be detached while it is mounted there.
@@ -47,10 +47,13 @@ pub(super) enum Fault {
 
 impl Storage {
     pub(super) fn new(folder: &Path) -> Self {
-        Self(Arc::new(Mutex::new(State { folder: folder.join("storage"), ..State::default() })))
+        Self(Arc::new(Mutex::new(StorageState {
+            folder: folder.join("storage"),
+            ..StorageState::default()
+        })))
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, StorageState> {
         self.0.lock()
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::Shared;
-use super::state::{Pair, State};
+use super::state::{ConsulState, Pair};
 
 /// How often sessions are checked for expiry.
 const TICK: Duration = Duration::from_millis(50);
@@ -144,7 +144,7 @@ fn answer(request: &Request, shared: &Shared, is_over: &AtomicBool) -> (u16, u64
     (status, index, body)
 }
 
-fn found(state: &State, request: &Request) -> Vec<Value> {
+fn found(state: &ConsulState, request: &Request) -> Vec<Value> {
     let Some(key) = request.path.strip_prefix("/v1/kv/") else { return Vec::new() };
     let is_wanted = |name: &str| match request.query("recurse") {
         Some(_) => name.starts_with(key),
@@ -170,7 +170,7 @@ fn to_json(key: &str, pair: &Pair) -> Value {
     json
 }
 
-fn change(state: &mut State, request: &Request) -> (u16, String) {
+fn change(state: &mut ConsulState, request: &Request) -> (u16, String) {
     if let Some(key) = request.path.strip_prefix("/v1/kv/") {
         if request.method == "DELETE" {
             state.pairs.remove(key);

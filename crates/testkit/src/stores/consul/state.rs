@@ -29,7 +29,7 @@ struct Session {
 
 /// The whole state.
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct ConsulState {
     session_ttl_min: Duration,
     pub(super) pairs: BTreeMap<String, Pair>,
     sessions: BTreeMap<String, Session>,
@@ -41,7 +41,7 @@ pub(super) struct State {
     created: u64,
 }
 
-impl State {
+impl ConsulState {
     pub(super) fn new(session_ttl_min: Duration) -> Self {
         // Nobody can wait for a change after index 0.
         Self {
