@@ -128,12 +128,12 @@ impl Engine {
     }
 
     fn info(&self) -> Value {
-        documents::info(self.number, self.lock().len())
+        documents::info(self.number, self.containers.lock().len())
     }
 
     /// Returns all containers, or those whose IDs the filter names.
     fn list(&self, query: &str) -> Value {
-        let containers = self.lock();
+        let containers = self.containers.lock();
         let wanted = query.split('&').find_map(|pair| pair.strip_prefix("filters="));
         let is_wanted = |id: &str| wanted.is_none_or(|wanted| wanted.contains(id));
         let found = containers.values().filter(|container| is_wanted(&container.id));
@@ -141,7 +141,7 @@ impl Engine {
     }
 
     fn inspect(&self, id: &str) -> Answer {
-        match self.lock().get(id) {
+        match self.containers.lock().get(id) {
             Some(container) => json_answer(&documents::details(self.number, container)),
             None => missing(),
         }
@@ -156,13 +156,13 @@ impl Engine {
         let labels = body["Labels"].clone();
         let container = Container { id: id.clone(), name, labels, runs: false };
         self.publish("create", &container);
-        self.lock().insert(id.clone(), container);
+        self.containers.lock().insert(id.clone(), container);
         let created = json!({"Id": id, "Warnings": []}).to_string();
         text(StatusCode::CREATED, created.into())
     }
 
     fn start(&self, id: &str) -> Answer {
-        let mut containers = self.lock();
+        let mut containers = self.containers.lock();
         let Some(container) = containers.get_mut(id) else { return missing() };
         container.runs = true;
         self.publish("start", container);
@@ -179,10 +179,6 @@ impl Engine {
         let events = BroadcastStream::new(self.events.subscribe());
         let frames = events.filter_map(|event| event.ok().map(|event| Ok(Frame::data(event))));
         Response::new(BodyExt::boxed(StreamBody::new(frames)))
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<String, Container>> {
-        self.containers.lock()
     }
 }
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::body::Share;
 
@@ -55,13 +55,13 @@ impl BodyDrain {
 
     /// Keeps the request's share of the memory budget until the request is answered.
     pub(crate) fn hold(&self, share: Share) {
-        self.lock().share = Some(share);
+        self.0.lock().share = Some(share);
     }
 
     /// Takes the body away from its current reader and reads the rest.
     async fn read(self) {
         let (body, reader) = {
-            let mut shared = self.lock();
+            let mut shared = self.0.lock();
             (shared.body.take(), shared.reader.take())
         };
         if let Some(reader) = reader {
@@ -80,10 +80,6 @@ impl BodyDrain {
         // Give up on a client that is too slow.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, reading).await;
     }
-
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock()
-    }
 }
 
 impl HttpBody for BodyDrain {
@@ -94,7 +90,7 @@ impl HttpBody for BodyDrain {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let mut shared = self.lock();
+        let mut shared = self.0.lock();
         let Some(body) = &mut shared.body else {
             return Poll::Ready(Some(Err(axum::Error::new(io::Error::other(
                 "the request was refused",
@@ -106,11 +102,11 @@ impl HttpBody for BodyDrain {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.lock().body.as_ref().is_some_and(HttpBody::is_end_stream)
+        self.0.lock().body.as_ref().is_some_and(HttpBody::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.lock().body.as_ref().map(HttpBody::size_hint).unwrap_or_default()
+        self.0.lock().body.as_ref().map(HttpBody::size_hint).unwrap_or_default()
     }
 }
 

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Request, header};
 use http_body::{Body, Frame, SizeHint};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Wraps a client's connection.
@@ -44,15 +44,11 @@ impl Requests {
     pub fn track<B: Body>(&self, request: Request<B>) -> Request<TrackedBody<B>> {
         let is_last = request.headers().contains_key(header::UPGRADE);
         let has_body = !request.body().is_end_stream();
-        let mut sequence = self.lock();
+        let mut sequence = self.0.lock();
         sequence.begun += 1;
         sequence.is_between = !is_last && !has_body;
         let requests = (!is_last && has_body).then(|| self.clone());
         request.map(|inner| TrackedBody { inner, number: sequence.begun, requests })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sequence> {
-        self.0.lock()
     }
 }
 
@@ -78,7 +74,7 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
             && let Some(requests) = self.requests.take()
         {
             // A handler may read its body after a later request has begun.
-            let mut sequence = requests.lock();
+            let mut sequence = requests.0.lock();
             sequence.is_between |= sequence.begun == self.number;
         }
         Poll::Ready(frame)
@@ -144,7 +140,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientStream<S> {
         if self.pending.is_empty() {
             let start = buffer.filled().len();
             ready!(Pin::new(&mut self.inner).poll_read(context, buffer))?;
-            if std::mem::take(&mut self.requests.lock().is_between) {
+            if std::mem::take(&mut self.requests.0.lock().is_between) {
                 self.position = Position::Method;
             }
             if self.position == Position::Elsewhere {

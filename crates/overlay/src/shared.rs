@@ -11,10 +11,10 @@ use crate::view::NetworkView;
 
 /// By the IDs of networks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedNetworks(Arc<Mutex<BTreeMap<String, SharedNetwork>>>);
+pub(crate) struct SharedNetworks(Arc<Mutex<BTreeMap<String, NetworkEntry>>>);
 
 #[derive(Debug, Default)]
-pub(crate) struct SharedNetwork {
+pub(crate) struct NetworkEntry {
     /// None if the journal was lost, until the managers send the network again.
     pub(crate) definition: Option<Arc<Network>>,
     pub(crate) is_retired: bool,
@@ -41,8 +41,7 @@ impl SharedNetworks {
             (Some(network.definition.clone()), network.is_retired);
     }
 
-    /// The entries are consistent between any two statements that could panic.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SharedNetwork>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, NetworkEntry>> {
         self.0.lock()
     }
 }

@@ -27,7 +27,7 @@ use crate::scheduler::Scheduler;
 use choose::Pending;
 use intents::Intents;
 use late_creates::Strays;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use saved_engines::Remembered;
 use unregistered::Unnamed;
 
@@ -47,7 +47,7 @@ pub(crate) struct Cluster {
     /// How many times a failed creation is retried (`swarm.createretry`).
     pub(crate) create_retry: u32,
     options: EngineOptions,
-    state: Mutex<State>,
+    state: Mutex<ClusterState>,
     next_pending: AtomicU64,
     /// Events from all engines.
     pub(crate) events: Arc<EventHub>,
@@ -58,7 +58,7 @@ pub(crate) struct Cluster {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ClusterState {
     /// By address.
     engines: BTreeMap<String, Watched>,
     first_look: initial_scan::InitialScan,
@@ -107,10 +107,10 @@ impl Cluster {
     }
 
     fn take_in(&self, entries: &[HostPort], absence: Absence) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.first_look.discovered();
         state.discovery_error = None;
-        let State { engines, unnamed, departed, .. } = &mut *state;
+        let ClusterState { engines, unnamed, departed, .. } = &mut *state;
         let named = entries.iter().map(HostPort::to_string).collect();
         unnamed.note(Instant::now(), engines.keys(), &named, absence);
         for entry in entries {
@@ -128,21 +128,16 @@ impl Cluster {
 
     /// Notes why discovery can't list the engines.
     pub(crate) fn note_discovery_error(&self, error: &str) {
-        self.lock().discovery_error = Some(error.to_owned());
+        self.state.lock().discovery_error = Some(error.to_owned());
     }
 
     /// Why discovery can't list the engines at present.
     pub(crate) fn discovery_error(&self) -> Option<String> {
-        self.lock().discovery_error.clone()
+        self.state.lock().discovery_error.clone()
     }
 
     /// The engines, ordered by address.
     pub(crate) fn engines(&self) -> Vec<Arc<Engine>> {
-        self.lock().engines.values().map(|watched| watched.engine.clone()).collect()
-    }
-
-    // A panic while the lock is held leaves a stale reservation at worst.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        self.state.lock().engines.values().map(|watched| watched.engine.clone()).collect()
     }
 }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use connect::{Unsent, is_to_itself};
@@ -148,12 +148,12 @@ impl Engine {
 
     /// A copy of the current picture.
     pub(crate) fn picture(&self) -> Picture {
-        self.lock().clone()
+        self.picture.lock().clone()
     }
 
     /// `ID|host:port`; empty while the ID is unknown.
     pub(crate) fn id(&self) -> String {
-        self.id_in(&self.lock())
+        self.id_in(&self.picture.lock())
     }
 
     fn id_in(&self, picture: &Picture) -> String {
@@ -165,28 +165,28 @@ impl Engine {
 
     /// The engine's hostname.
     pub(crate) fn name(&self) -> String {
-        self.lock().specs.name.clone()
+        self.picture.lock().specs.name.clone()
     }
 
     /// Whether the engine answers.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.lock().health == Health::Healthy
+        self.picture.lock().health == Health::Healthy
     }
 
     /// Whether the engine was reached, or has failed often enough to count as unhealthy.
     pub(crate) fn was_tried(&self) -> bool {
-        let picture = self.lock();
+        let picture = self.picture.lock();
         picture.health != Health::Pending || picture.failures >= self.options.failure_retry
     }
 
     /// Whether the engine answered before, but no longer does.
     pub(crate) fn is_lost(&self) -> bool {
-        self.lock().health == Health::Unhealthy
+        self.picture.lock().health == Health::Unhealthy
     }
 
     /// The scheduler's view of the engine; `None` if it was never reached.
     pub(crate) fn view(&self) -> Option<Arc<SchedulingView>> {
-        let mut picture = self.lock();
+        let mut picture = self.picture.lock();
         if picture.health == Health::Pending {
             return None;
         }
@@ -232,7 +232,7 @@ impl Engine {
 
     /// Updates the engine's health from the result of a request.
     pub(crate) fn note<T>(&self, result: &Result<T, EngineError>) {
-        let mut picture = self.lock();
+        let mut picture = self.picture.lock();
         match result {
             Err(
                 EngineError::Broken { .. } | EngineError::NotPrimary | EngineError::NoMeans { .. },
@@ -279,13 +279,8 @@ impl Engine {
     }
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut Picture)) {
-        let mut picture = self.lock();
+        let mut picture = self.picture.lock();
         picture.view = None;
         change(&mut picture);
-    }
-
-    // A panic under the lock leaves a picture that the next events correct.
-    fn lock(&self) -> MutexGuard<'_, Picture> {
-        self.picture.lock()
     }
 }

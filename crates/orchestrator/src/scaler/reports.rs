@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use swarm_proto::load::TaskLoad;
 use swarm_proto::v1::Task;
 use swarm_store::Tables;
@@ -20,14 +20,10 @@ impl Reports {
                 && (0.0..f64::INFINITY).contains(&load.requests)
         };
         let valid: Vec<TaskLoad> = loads.into_iter().filter(is_valid).collect();
-        self.lock().extend(valid.into_iter().map(|load| (load.task_id.clone(), load)));
+        self.0.lock().extend(valid.into_iter().map(|load| (load.task_id.clone(), load)));
     }
 
     pub(super) fn take(&self) -> BTreeMap<String, TaskLoad> {
-        std::mem::take(&mut self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, TaskLoad>> {
-        self.0.lock()
+        std::mem::take(&mut self.0.lock())
     }
 }

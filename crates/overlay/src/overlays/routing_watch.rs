@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use swarm_base::log::causes;
 use swarm_network::netlink::RoutingChanges;
 use swarm_network::netns;
@@ -26,12 +26,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct RoutingWatches(Mutex<HashMap<String, JoinSet<()>>>);
 
-impl RoutingWatches {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, JoinSet<()>>> {
-        self.0.lock()
-    }
-}
-
 impl Overlays {
     /// Follows the containers of the previous daemon, which may have changed their routing meanwhile.
     pub(super) async fn watch_all_routing(&self) {
@@ -49,7 +43,7 @@ impl Overlays {
 
     /// Follows a container, unless it is followed already.
     pub(super) async fn watch_routing(&self, container: String, netns: PathBuf, is_outdated: bool) {
-        if self.inner.routing_watches.lock().contains_key(&container) {
+        if self.inner.routing_watches.0.lock().contains_key(&container) {
             return;
         }
         let runtime = Handle::current();
@@ -69,7 +63,7 @@ impl Overlays {
                     changes,
                     is_outdated,
                 ));
-                self.inner.routing_watches.lock().insert(container, task);
+                self.inner.routing_watches.0.lock().insert(container, task);
             }
             Err(error) => tracing::warn!(
                 container.id = container,
@@ -82,7 +76,7 @@ impl Overlays {
     /// Stops following a container that has left its last network.
     pub(super) fn unwatch_routing(&self, container: &str) {
         if self.endpoints(container).is_empty() {
-            self.inner.routing_watches.lock().remove(container);
+            self.inner.routing_watches.0.lock().remove(container);
         }
     }
 

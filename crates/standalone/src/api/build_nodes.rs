@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
@@ -38,7 +38,7 @@ impl BuildNodes {
     pub(super) fn note(&self, id: &str, place: &Place) {
         let now = Instant::now();
         {
-            let mut known = self.lock();
+            let mut known = self.known.lock();
             known.retain(|_, (_, at)| now.duration_since(*at) < KEPT);
             if known.len() >= BUILDS_MAX {
                 known.clear();
@@ -73,7 +73,7 @@ impl BuildNodes {
 
     /// The engine that a session has gone to before its build arrived, if it is among the candidates.
     pub(super) fn of_session(&self, id: &str, candidates: &[Arc<Engine>]) -> Option<Arc<Engine>> {
-        self.lock().get(id)?.0.clone().ok().filter(|engine| is_among(engine, candidates))
+        self.known.lock().get(id)?.0.clone().ok().filter(|engine| is_among(engine, candidates))
     }
 
     /// Waits until the engine is known; none if that takes too long.
@@ -84,7 +84,7 @@ impl BuildNodes {
                 tokio::pin!(more);
                 // Register before looking, so that no notification is missed.
                 more.as_mut().enable();
-                let known = self.lock().get(id).map(|(place, _)| place.clone());
+                let known = self.known.lock().get(id).map(|(place, _)| place.clone());
                 if let Some(place) = known {
                     return place;
                 }
@@ -92,11 +92,6 @@ impl BuildNodes {
             }
         };
         tokio::time::timeout(timeout, waiting).await.ok()
-    }
-
-    // A panic can't leave the map half changed.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Place, Instant)>> {
-        self.known.lock()
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::EXECS_MAX;
 use crate::engine::Cut;
@@ -19,7 +19,7 @@ pub(super) struct Followed(Mutex<BTreeMap<String, Cut>>);
 impl Followed {
     /// Records that a client follows the command; the caller marks the returned value if the connection is lost.
     pub(super) fn begin(&self, id: &str) -> Cut {
-        let mut followed = self.lock();
+        let mut followed = self.0.lock();
         if followed.len() >= EXECS_MAX {
             followed.clear();
         }
@@ -30,16 +30,11 @@ impl Followed {
 
     /// Whether a client's connection was lost and the client has not been told yet.
     pub(super) fn take_cut(&self, id: &str) -> bool {
-        let mut followed = self.lock();
+        let mut followed = self.0.lock();
         let was_cut = followed.get(id).is_some_and(Cut::is_cut);
         if was_cut {
             followed.remove(id);
         }
         was_cut
-    }
-
-    // A panic can't leave the map half changed.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Cut>> {
-        self.0.lock()
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Cluster, CreateError, Creation, State};
+use super::{Cluster, ClusterState, CreateError, Creation};
 use crate::engine::{Engine, SchedulingView};
 use crate::scheduler::{Container, Node, PlacementError, Request};
 
@@ -27,7 +27,7 @@ pub(crate) struct Reservation<'c> {
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.cluster.lock().pending.remove(&self.number);
+        self.cluster.state.lock().pending.remove(&self.number);
     }
 }
 
@@ -53,7 +53,7 @@ impl Cluster {
 
     /// Chooses the best engine for the request.
     pub(crate) fn choose(&self, request: &Request) -> Result<Arc<Engine>, PlacementError> {
-        let state = self.lock();
+        let state = self.state.lock();
         let candidates = candidates(&state);
         let best = self.scheduler.select(&candidates, request)?.next();
         best.map(|best| best.engine.clone()).ok_or(PlacementError::NoNodes)
@@ -61,7 +61,7 @@ impl Cluster {
 
     /// All engines that suit the request, the best first.
     pub(crate) fn candidates(&self, request: &Request) -> Result<Vec<Arc<Engine>>, PlacementError> {
-        let state = self.lock();
+        let state = self.state.lock();
         let candidates = candidates(&state);
         let ranked = self.scheduler.select(&candidates, request)?;
         Ok(ranked.map(|candidate| candidate.engine.clone()).collect())
@@ -76,7 +76,7 @@ impl Cluster {
         without: &[String],
     ) -> Result<Reservation<'_>, CreateError> {
         let name = &creation.name;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let candidates = candidates(&state);
         if !name.is_empty() && is_taken(&state, &candidates, creation) {
             return Err(CreateError::NameTaken(name.clone()));
@@ -106,7 +106,7 @@ impl Cluster {
 }
 
 /// The engines that were reached, including the containers being created on them.
-fn candidates(state: &State) -> Vec<Candidate<'_>> {
+fn candidates(state: &ClusterState) -> Vec<Candidate<'_>> {
     let mut pending: HashMap<&str, Vec<&Pending>> = HashMap::new();
     for one in state.pending.values() {
         pending.entry(&one.addr).or_default().push(one);
@@ -143,7 +143,7 @@ fn with_pending<'p>(
     counted
 }
 
-fn is_taken(state: &State, candidates: &[Candidate<'_>], creation: &Creation) -> bool {
+fn is_taken(state: &ClusterState, candidates: &[Candidate<'_>], creation: &Creation) -> bool {
     let slashed = format!("/{}", creation.name);
     let mut others = candidates
         .iter()

@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     fn look_first(&self) -> InitialScan {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let InitialScan::Discovered(at) = state.first_look
             && (at.elapsed() >= ENGINES_PATIENCE
                 || state.engines.values().all(|watched| watched.engine.was_tried()))

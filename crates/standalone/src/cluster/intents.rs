@@ -292,13 +292,13 @@ impl Cluster {
     /// Records that a creation failed, although engines may have created the container or may still do so. It is
     /// written to the store [later](Self::save_intents).
     pub(super) fn note_not_made(&self, id: &str, name: &str) {
-        self.lock().intents.note(Intent::new(id, name, "", Deed::NotMade, SystemTime::now()));
+        self.state.lock().intents.note(Intent::new(id, name, "", Deed::NotMade, SystemTime::now()));
     }
 
     /// Cancels the intent for this Swarm ID and name, if there is one: a user has given that name to a container.
     pub(crate) async fn cancel_intent(&self, id: &str, name: &str) -> Result<(), NotRemembered> {
         let intent = Intent::new(id, name, "", Deed::Wanted, SystemTime::now());
-        if !self.lock().intents.noted.contains_key(&intent.subject()) {
+        if !self.state.lock().intents.noted.contains_key(&intent.subject()) {
             return Ok(());
         }
         self.record(intent).await
@@ -309,7 +309,7 @@ impl Cluster {
         if !self.is_in_charge() {
             return Err(NotRemembered);
         }
-        self.lock().intents.note(intent);
+        self.state.lock().intents.note(intent);
         self.persist().await
     }
 
@@ -321,7 +321,7 @@ impl Cluster {
 
     /// The last command for this container, if copies may have missed it.
     pub(crate) fn intent(&self, found: &Found) -> Option<Intent> {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.intents.noted.is_empty() {
             return None;
         }
@@ -335,7 +335,7 @@ impl Cluster {
     pub(super) fn look_whole(&self, now: Instant, is_primary: bool) {
         let engines = self.engines();
         let is_whole = !engines.is_empty() && engines.iter().all(|engine| engine.is_healthy());
-        let intents = &mut self.lock().intents;
+        let intents = &mut self.state.lock().intents;
         intents.whole_since = intents.whole_since.or(Some(now)).filter(|_| is_whole);
         if is_primary && intents.is_settled(now) {
             let limit = milliseconds(SystemTime::now() - AGE_MIN);
@@ -350,9 +350,9 @@ impl Cluster {
         // One writer at a time, so that concurrent requests do not all write each other's intents.
         let _writer = self.remembered.lock().await;
         if !self.is_in_charge() {
-            self.lock().intents.resign();
+            self.state.lock().intents.resign();
         }
-        let unsaved = self.lock().intents.unsaved.clone();
+        let unsaved = self.state.lock().intents.unsaved.clone();
         for (key, intent) in unsaved {
             if let Some(records) = self.records.get()
                 && let Err(error) = records.write(&key, intent.as_ref()).await
@@ -361,7 +361,7 @@ impl Cluster {
                 tracing::debug!("Failed to save user commands in the store: {error}");
                 return false;
             }
-            let unsaved = &mut self.lock().intents.unsaved;
+            let unsaved = &mut self.state.lock().intents.unsaved;
             if unsaved.get(&key) == Some(&intent) {
                 unsaved.remove(&key);
             }
@@ -377,7 +377,7 @@ pub(crate) async fn share(cluster: Arc<Cluster>) {
         loop {
             let tell = &mut |values: Vec<String>, _| {
                 let is_in_charge = cluster.is_in_charge();
-                cluster.lock().intents.take_in(&values, is_in_charge);
+                cluster.state.lock().intents.take_in(&values, is_in_charge);
             };
             // Discovery logs that the store is unavailable.
             let _ = records.store.follow(&records.intents, tell).await;

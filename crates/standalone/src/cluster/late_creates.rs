@@ -43,18 +43,18 @@ impl Cluster {
     /// Notes that the container with this Swarm ID is at `made_at`, if anywhere, and that engines at `addrs` were asked
     /// to create it, too.
     pub(super) fn note_strays(&self, addrs: Vec<String>, made_at: Option<&str>, swarm_id: &str) {
-        self.lock().strays.note(addrs, made_at, swarm_id);
+        self.state.lock().strays.note(addrs, made_at, swarm_id);
     }
 
     /// Forgets all strays: another manager is the primary, and may place containers anywhere.
     pub(super) fn forget_strays(&self) {
-        self.lock().strays.0.clear();
+        self.state.lock().strays.0.clear();
     }
 
     /// The strays that have shown up.
     pub(super) fn strays<'a>(&self, all: &'a [Found], now: Instant) -> Vec<&'a Found> {
-        let mut state = self.lock();
-        let super::State { engines, strays, .. } = &mut *state;
+        let mut state = self.state.lock();
+        let super::ClusterState { engines, strays, .. } = &mut *state;
         strays.0.retain_mut(|stray| {
             let watched = engines.get(&stray.addr);
             if watched.is_some_and(|watched| watched.engine.is_healthy()) {

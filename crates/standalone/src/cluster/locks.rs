@@ -31,12 +31,12 @@ impl Locks {
 impl Cluster {
     /// Waits until the watchdog is done with a container.
     pub(crate) async fn lock_for_user(&self, swarm_id: &str) -> UserLock {
-        let lock = self.lock().locks.of(swarm_id);
+        let lock = self.state.lock().locks.of(swarm_id);
         lock.read_owned().await
     }
 
     /// Locks a container, unless it is being changed.
     pub(super) fn lock_for_watchdog(&self, swarm_id: &str) -> Option<OwnedRwLockWriteGuard<()>> {
-        self.lock().locks.of(swarm_id).try_write_owned().ok()
+        self.state.lock().locks.of(swarm_id).try_write_owned().ok()
     }
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::reschedule::is_moved;
-use super::{Cluster, Found, Records, State};
+use super::{Cluster, ClusterState, Found, Records};
 use crate::discovery::HostPort;
 use crate::engine::{Engine, Record, Report, ReportedContainer};
 use swarm_kv::StoreError;
@@ -201,8 +201,8 @@ impl Cluster {
                 engine.add(container);
             }
         }
-        let mut state = self.lock();
-        let State { engines: pool, departed, .. } = &mut *state;
+        let mut state = self.state.lock();
+        let ClusterState { engines: pool, departed, .. } = &mut *state;
         for (addr, told) in engines {
             let Ok(entry) = HostPort::parse(&addr) else { continue };
             match pool.get(&addr).or_else(|| departed.get(&addr)) {
@@ -250,7 +250,7 @@ impl Cluster {
     /// Whether this manager is the primary, and has read what its predecessors left in the store.
     pub(super) fn is_in_charge(&self) -> bool {
         let term = self.options.leadership.term();
-        term.is_some() && (self.records.get().is_none() || self.lock().loaded_term == term)
+        term.is_some() && (self.records.get().is_none() || self.state.lock().loaded_term == term)
     }
 
     /// Waits until this manager [is in charge](Self::is_in_charge).
@@ -282,7 +282,7 @@ impl Cluster {
             remembered.kept = None;
             return Ok(false);
         }
-        if remembered.kept.is_none() || self.lock().loaded_term != term {
+        if remembered.kept.is_none() || self.state.lock().loaded_term != term {
             // The previous primary may have known more about engines that this one can't reach.
             let values = records.store.values(&records.engines).await?;
             // The watch on the intents may lag behind, or be broken.
@@ -293,11 +293,11 @@ impl Cluster {
                 Some((key, Kept { engine, fingerprint: note.fingerprint(), made_of: None }))
             });
             remembered.kept = Some(kept.collect());
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.intents.load(&intents);
             state.loaded_term = term;
         }
-        if self.lock().first_look.is_undiscovered() {
+        if self.state.lock().first_look.is_undiscovered() {
             return Ok(false);
         }
         let (known, untried) = self.known();
@@ -329,7 +329,7 @@ impl Cluster {
     /// Engines with their containers to save, and the addresses of engines that were not tried yet.
     fn known(&self) -> (Vec<Known>, BTreeSet<String>) {
         let engines: Vec<Arc<Engine>> = {
-            let state = self.lock();
+            let state = self.state.lock();
             let all = state.engines.values().chain(state.departed.values());
             all.map(|watched| watched.engine.clone()).collect()
         };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::reschedule::is_moved;
-use super::{Cluster, Found, State};
+use super::{Cluster, ClusterState, Found};
 use crate::discovery::Absence;
 use crate::engine::{Engine, Watched};
 
@@ -59,11 +59,11 @@ impl Unnamed {
 impl Cluster {
     /// Removes engines from the pool that have not been listed for a while.
     pub(super) fn let_go(&self, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.first_look.is_undiscovered() {
             return;
         }
-        let State { engines, unnamed, departed, .. } = &mut *state;
+        let ClusterState { engines, unnamed, departed, .. } = &mut *state;
         for addr in unnamed.take(now) {
             if let Some(watched) = engines.remove(&addr) {
                 tracing::info!("Removed Engine {} at {addr}", watched.engine.name());
@@ -76,7 +76,7 @@ impl Cluster {
 
     /// Containers on engines that left the pool, which must be rescheduled if their engine is lost.
     pub(super) fn departed(&self) -> Vec<Found> {
-        self.lock().departed.values().flat_map(|watched| moved(&watched.engine)).collect()
+        self.state.lock().departed.values().flat_map(|watched| moved(&watched.engine)).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use http::{HeaderMap, Method, header};
 use nix::sys::socket::{setsockopt, sockopt};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use swarm_http_client::{Stream, dial, open, secure, within};
 use tokio::net::TcpStream;
@@ -98,7 +98,7 @@ impl Connections {
     /// An idle connection that still works, as far as is known.
     pub(super) async fn kept(&self) -> Option<Sender> {
         loop {
-            let mut sender = self.lock().pop()?;
+            let mut sender = self.idle.lock().pop()?;
             if !sender.is_closed() && sender.ready().await.is_ok() {
                 return Some(sender);
             }
@@ -107,7 +107,7 @@ impl Connections {
 
     /// Keeps a connection for reuse. Its last answer must have been read to the end.
     pub(super) fn keep(&self, sender: Sender) {
-        let mut idle = self.lock();
+        let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX && !sender.is_closed() {
             idle.push(sender);
         }
@@ -115,7 +115,7 @@ impl Connections {
 
     /// Drops all idle connections.
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.idle.lock().clear();
     }
 
     /// Opens a new connection.
@@ -164,11 +164,6 @@ impl Connections {
 
     pub(super) fn unreachable(&self, error: &dyn std::error::Error) -> EngineError {
         EngineError::Unreachable { addr: self.addr.clone(), problem: causes(error) }
-    }
-
-    // A panic under the lock leaves connections that are checked before they are used.
-    fn lock(&self) -> MutexGuard<'_, Vec<Sender>> {
-        self.idle.lock()
     }
 }
 

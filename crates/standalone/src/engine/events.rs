@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -108,7 +108,7 @@ impl Following {
 impl EventHub {
     /// Publishes an event to all followers.
     pub(crate) fn tell(&self, event: EngineEvent) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.followers.retain(|follower| follower.take(&event));
         state.recent_bytes += event.bytes;
         state.recent.push_back(event);
@@ -122,21 +122,16 @@ impl EventHub {
     pub(crate) fn follow(&self) -> (Vec<EngineEvent>, Following) {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let waiting = Arc::new(AtomicUsize::new(0));
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.followers.push(Follower { sender, waiting: waiting.clone() });
         (state.recent.iter().cloned().collect(), Following { receiver, waiting })
     }
 
     /// Number of followers.
     pub(crate) fn followers(&self) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.followers.retain(|follower| !follower.sender.is_closed());
         state.followers.len()
-    }
-
-    // Nothing can panic halfway through a change, so the state is always consistent.
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use axum::body::HttpBody;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// Whether an engine is lost now. An engine can be lost more than once.
@@ -18,12 +18,12 @@ pub(super) struct Loss(Mutex<CancellationToken>);
 impl Loss {
     /// Marks the engine as lost: everything that waits for it fails, and so does every new request until [`Loss::end`].
     pub(super) fn begin(&self) {
-        self.lock().cancel();
+        self.0.lock().cancel();
     }
 
     /// Marks the engine as answering again.
     pub(super) fn end(&self) {
-        let mut token = self.lock();
+        let mut token = self.0.lock();
         if token.is_cancelled() {
             *token = CancellationToken::new();
         }
@@ -31,11 +31,7 @@ impl Loss {
 
     /// A token that the next loss cancels. During a loss it is cancelled already.
     pub(super) fn token(&self) -> CancellationToken {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CancellationToken> {
-        self.0.lock()
+        self.0.lock().clone()
     }
 }
 

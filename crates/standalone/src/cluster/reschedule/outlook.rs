@@ -20,11 +20,11 @@ const WITNESS_TIME: Duration = Duration::from_secs(3);
 impl Cluster {
     /// Notes that a replica on another machine reaches this manager, but not one of the engines.
     pub(crate) fn note_witness(&self) {
-        self.lock().witnessed_at = Some(Instant::now());
+        self.state.lock().witnessed_at = Some(Instant::now());
     }
 
     pub(super) fn has_witness(&self, now: Instant) -> bool {
-        self.lock().witnessed_at.is_some_and(|at| now < at + WITNESS_TIME)
+        self.state.lock().witnessed_at.is_some_and(|at| now < at + WITNESS_TIME)
     }
 }
 
