@@ -105,7 +105,7 @@ mod tests {
                 endpoints,
                 ..NetworkUpdate::default()
             };
-            let mut view = View::default();
+            let mut view = OverlayView::default();
             view.apply(Frame { networks: vec![update], ..Frame::default() });
             let mut suspensions = Suspensions::default();
             suspensions.ended.insert("net".into(), [(task(2).address.into(), task(2))].into());

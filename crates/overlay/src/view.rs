@@ -240,9 +240,9 @@ mod tests {
     }
 
     /// The view of node 1. On the network `net`, the service `web` has the address 7 on node 2.
-    fn view() -> View {
+    fn view() -> OverlayView {
         let update = with_endpoints("net", vec![endpoint(7, "web", 2)]);
-        let mut view = View::default();
+        let mut view = OverlayView::default();
         view.apply(Frame {
             is_snapshot: true,
             own_number: 1,

@@ -81,7 +81,7 @@ async fn serve(answer: &'static str, tls: Option<ServerConfig>) -> String {
     let tls = tls.map(|tls| TlsAcceptor::from(Arc::new(tls)));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let mut stream: Box<dyn Connection> = match &tls {
+            let mut stream: Box<dyn Stream> = match &tls {
                 None => Box::new(stream),
                 Some(tls) => match tls.accept(stream).await {
                     Ok(stream) => Box::new(stream),

@@ -50,7 +50,7 @@ impl OverlayState {
     /// Whether the managers say that the endpoint with this address serves.
     pub(crate) fn is_announced(&self, id: &str, address: Ipv4Addr) -> bool {
         let record = self.view.networks.get(id).and_then(|network| network.endpoints.get(&address));
-        record.is_some_and(|record| record.state() == endpoint_record::OverlayState::Serving)
+        record.is_some_and(|record| record.state() == endpoint_record::State::Serving)
     }
 
     pub(crate) fn attach(

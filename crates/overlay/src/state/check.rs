@@ -6,7 +6,7 @@ use swarm_network::firewall::Family;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use swarm_proto::endpoints::Frame;
-use swarm_proto::endpoints::endpoint_record::OverlayState as EndpointState;
+use swarm_proto::endpoints::endpoint_record::State as EndpointState;
 
 use super::{OverlayState, plan};
 use crate::definition::Definition;
