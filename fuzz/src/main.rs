@@ -14,11 +14,14 @@ const CRATES: &[&[(&str, Target)]] = &[
     swarm_dns::fuzzing::TARGETS,
     swarm_dockerfile::fuzzing::TARGETS,
     swarm_engine::fuzzing::TARGETS,
+    swarm_image::fuzzing::TARGETS,
     swarm_interlock::fuzzing::TARGETS,
+    swarm_oci::fuzzing::TARGETS,
     swarm_orchestrator::fuzzing::TARGETS,
     swarm_raft::fuzzing::TARGETS,
     swarm_scheduler::fuzzing::TARGETS,
     swarm_standalone::fuzzing::TARGETS,
+    swarm_takeover::fuzzing::TARGETS,
     swarm_template::fuzzing::TARGETS,
 ];
 

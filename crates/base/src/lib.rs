@@ -8,6 +8,7 @@ mod backoff;
 pub mod calendar;
 mod class;
 mod duration;
+pub mod error;
 pub mod file;
 pub mod header;
 mod listen;

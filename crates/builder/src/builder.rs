@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use swarm_engine::build::blocking;
-use swarm_engine::registry::RegistryClient;
-use swarm_engine::{Engine, Error, Result};
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result};
+use swarm_engine::Engine;
+use swarm_registry::RegistryClient;
 use tokio::io::AsyncRead;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -121,7 +122,7 @@ impl Builder {
             imports: OnceLock::new(),
             granted: self.0.settings.entitlements.clone(),
             progress: progress.until(cancel.clone()),
-            started: swarm_engine::timestamp::now_nanos(),
+            started: swarm_syntax::timestamp::now_nanos(),
             request,
             client,
             cancel,

@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarm_archive::transfer::{Archive, blocking};
+use swarm_base::error::Result;
 use swarm_dockerfile::ImageConfig;
-use swarm_engine::build::{Assembly, blocking, pack};
-use swarm_engine::image::{Digest, Image, Reference};
-use swarm_engine::registry::{RegistryAuth, RegistryClient};
-use swarm_engine::{Archive, Result};
+use swarm_engine::build::pack;
+use swarm_image::{Assembly, Digest, Image, Reference};
+use swarm_registry::{RegistryAuth, RegistryClient};
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::Cache;

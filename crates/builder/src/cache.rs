@@ -21,9 +21,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use swarm_engine::build::{Scratch, blocking, io_error};
-use swarm_engine::image::Digest;
-use swarm_engine::{Engine, Result, timestamp};
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Result, io as io_error};
+use swarm_engine::Engine;
+use swarm_engine::build::Scratch;
+use swarm_image::Digest;
+use swarm_syntax::timestamp;
 use tokio::sync::OwnedMutexGuard;
 
 use self::prune::Prune;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use async_trait::async_trait;
-use swarm_engine::Result;
-use swarm_engine::registry::RegistryAuth;
+use swarm_base::error::Result;
+use swarm_registry::RegistryAuth;
 use tokio::net::UnixStream;
 
 /// The client of a build. Dropping a future cancels its call.

@@ -12,11 +12,11 @@ use std::mem::replace;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::graph::{Copy, Folder};
 use swarm_dockerfile::{Patterns, wildcard};
-use swarm_engine::build::{io_error, is_archive, unpack};
-use swarm_engine::image::Digest;
-use swarm_engine::{Error, Result};
+use swarm_engine::build::{is_archive, unpack};
+use swarm_image::Digest;
 use tokio_util::sync::CancellationToken;
 
 use self::select::{Item, select};

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use bytes::Bytes;
+use swarm_base::error::Error;
 use swarm_dockerfile::graph::Lines;
-use swarm_engine::Error;
 
 /// The error of a build.
 #[derive(Debug)]

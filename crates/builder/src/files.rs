@@ -5,9 +5,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use swarm_engine::Result;
-use swarm_engine::build::{BaseImage, Overlay, io_error};
-use swarm_engine::image::Digest;
+use swarm_base::error::{Result, io as io_error};
+use swarm_engine::build::Overlay;
+use swarm_image::{BaseImage, Digest};
 
 use crate::cache::{Cache, Held};
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::graph::{Base, Lines};
 use swarm_dockerfile::{
     DOCKERFILE_BYTES_MAX, Dockerfile, ImageConfig, Options, Patterns, Plan, Planning,
 };
-use swarm_engine::build::{blocking, io_error};
-use swarm_engine::image::Platform;
-use swarm_engine::{Error, Result};
+use swarm_image::Platform;
 
 use crate::failure::prefixed;
 use crate::files::Files;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use swarm_dockerfile::ImageConfig;
-use swarm_engine::timestamp;
+use swarm_syntax::timestamp;
 
 use crate::portable::listing;
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use swarm_base::error::{Error, Result};
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Network, Node, Operation};
-use swarm_engine::registry::RegistryClient;
-use swarm_engine::{Engine, Error, Result};
+use swarm_engine::Engine;
+use swarm_registry::RegistryClient;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::Cache;

@@ -8,7 +8,7 @@ pub(crate) mod import;
 pub(crate) mod listing;
 pub(crate) mod recipe;
 
-use swarm_engine::image::Reference;
+use swarm_image::Reference;
 
 /// The caches that a build reads and writes, besides the node's own.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::Value;
-use swarm_engine::{Error, Result, parse_size};
+use swarm_base::error::{Error, Result};
+use swarm_syntax::parse_size;
 
 use crate::{Entitlement, Prune};
 

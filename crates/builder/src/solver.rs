@@ -11,10 +11,10 @@ use std::sync::{Arc, OnceLock};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
+use swarm_base::error::Error;
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Mount, NodeId, Operation};
-use swarm_engine::Error;
-use swarm_engine::image::Digest;
+use swarm_image::Digest;
 
 use self::node::{report, start_task};
 use crate::files::{Files, Stack};

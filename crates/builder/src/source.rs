@@ -13,11 +13,10 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::ImageConfig;
 use swarm_dockerfile::graph::{Git, InlineFile};
-use swarm_engine::build::io_error;
-use swarm_engine::registry::web;
-use swarm_engine::{Error, Result};
+use swarm_registry::web;
 
 use self::upload::Upload;
 use crate::files::{Files, Folder, Stack};

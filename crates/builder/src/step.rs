@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use serde::Serialize;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result};
 use swarm_dockerfile::graph::{self, Copy, CopySource, NodeId, Operation, Run, Source};
-use swarm_engine::build::blocking;
-use swarm_engine::image::Digest;
-use swarm_engine::{Error, Result, timestamp};
+use swarm_image::Digest;
+use swarm_syntax::timestamp;
 
 use crate::cache::Held;
 use crate::cache::record::{Kind, Record};

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use swarm_api::PruneBuildCache;
+use swarm_base::error::{Error, Result};
 use swarm_builder::{Prune, Usage};
-use swarm_engine::{Error, Result};
 use swarm_syntax::{filter, timestamp};
 
 /// An entry of `BuildCache`.

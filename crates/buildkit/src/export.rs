@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use swarm_base::error::{Error, Result};
 use swarm_builder::{Built, CacheExport, Client as _, Progress, Reporter};
-use swarm_engine::image::{self, Digest, Reference};
-use swarm_engine::registry::PushRequest;
-use swarm_engine::{Error, Result};
+use swarm_image as image;
+use swarm_image::{Digest, Reference};
+use swarm_registry::PushRequest;
 
 use crate::session::client::Caller;
 use crate::{Shared, unsupported};

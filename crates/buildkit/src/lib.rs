@@ -19,14 +19,15 @@ pub mod fuzzing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_builder::{Builder, Built, Settings, Upload};
-use swarm_engine::registry::RegistryClient;
-use swarm_engine::{Engine, Error, ErrorClass, Result};
-use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
-
 pub use grpc::options::ulimit;
 use rendezvous::{Handover, Rendezvous};
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
+use swarm_builder::{Builder, Built, Settings, Upload};
+use swarm_engine::Engine;
+use swarm_registry::RegistryClient;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 /// How often an HTTP/2 client is pinged, and how long it may take to answer. A client whose machine is gone would
 /// otherwise keep its build running.

@@ -15,7 +15,7 @@ use http::HeaderMap;
 use serde_json::Value;
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, BuildBackend, BuildConnection, BuildOptions, PruneBuildCache};
-use swarm_engine::Error;
+use swarm_base::error::Error;
 use tokio::sync::oneshot;
 
 use crate::{BuildKit, cache, grpc, session};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use swarm_engine::{Error, Result};
+use swarm_base::error::{Error, Result};
 use tokio::sync::watch;
 
 /// How long one call waits for another. BuildKit waits 3 to 6 s, which a busy client can miss.

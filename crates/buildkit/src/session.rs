@@ -15,7 +15,7 @@ use http::{HeaderMap, HeaderValue, Uri};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use prost::Message;
-use swarm_engine::{Error, Result};
+use swarm_base::error::{Error, Result};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;

@@ -86,7 +86,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
     if arguments.get(1).is_some_and(|command| command == "shim") {
         let arguments = swarm_daemon::open_files::restore(&arguments[2..]);
-        return exit_code(swarm_engine::shim::main(arguments));
+        return exit_code(swarm_shim::main(arguments));
     }
     let words = swarm_standalone::spelled_out(arguments.get(1..).unwrap_or_default());
     // Options may precede the command.

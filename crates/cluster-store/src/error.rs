@@ -1,7 +1,7 @@
 //! Why an operation on the cluster store failed.
 
 use swarm_allocator::network::{AddressError, NetworkError};
-use swarm_engine::ErrorClass;
+use swarm_base::ErrorClass;
 use swarm_kv::StoreError;
 
 /// Why an operation failed. The texts are for users.
@@ -41,7 +41,7 @@ pub enum Error {
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(transparent)]
-    Engine(#[from] swarm_engine::Error),
+    Engine(#[from] swarm_base::error::Error),
 }
 
 impl Error {

@@ -24,28 +24,28 @@ use bollard_stubs::models::{
     ImageSummary, NetworkCreateRequest, NetworkInspect, SystemInfo, Volume, VolumeCreateRequest,
     VolumePruneResponse,
 };
+pub(crate) use describe::engine_id;
+use error::refused;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use swarm_engine::image::{self, Digest, ImportOptions, Platform, Reference, RemoveOptions};
-use swarm_engine::registry::{PullRequest, RegistryAuth, RegistryClient, parse_auth, web};
-use swarm_engine::volume::CreateVolume;
-use swarm_engine::{
-    AttachOptions, Engine, ExecStreams, ListOptions, LogEntry, LogOptions, Output, StopOptions,
-    WaitCondition,
-};
-
 use swarm_api::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
     ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, OutputStream,
     ProgressStream, ReadLogs, WaitUntil,
 };
 use swarm_api::{ApiError, Filters};
+use swarm_engine::volume::CreateVolume;
+use swarm_engine::{
+    AttachOptions, Engine, ExecStreams, ListOptions, LogEntry, LogOptions, Output, StopOptions,
+    WaitCondition,
+};
+use swarm_image as image;
+use swarm_image::{Digest, ImportOptions, Platform, Reference, RemoveOptions};
+use swarm_registry::{PullRequest, RegistryAuth, RegistryClient, parse_auth, web};
 
 use crate::Flags;
-pub(crate) use describe::engine_id;
-use error::refused;
 
 /// The embedded engine as an [`EngineBackend`].
 #[derive(Clone)]

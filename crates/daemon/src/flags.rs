@@ -120,7 +120,7 @@ pub struct Flags {
     pub(crate) insecure_registries: Vec<String>,
     /// Get a registry's credentials for the images of tasks from docker-credential-NAME (registry=NAME)
     #[arg(long = "credential-helper", value_name = "list")]
-    pub(crate) credential_helpers: Vec<swarm_engine::registry::CredentialHelper>,
+    pub(crate) credential_helpers: Vec<swarm_registry::CredentialHelper>,
     /// Default OCI runtime for containers
     #[arg(long, value_name = "string")]
     pub(crate) default_runtime: Option<String>,

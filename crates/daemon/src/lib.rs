@@ -28,23 +28,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail};
-use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
-use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
-use swarm_buildkit::BuildKit;
-use swarm_cluster_store::ClusterStore;
-use swarm_engine::events::EventBus;
-use swarm_engine::registry::{Proxies, RegistryConfig, Transfers};
-use swarm_engine::{Engine, EngineConfig, LogDefaults};
-use swarm_network::firewall::forwarding;
-use swarm_network::{Bridge, BridgeConfig};
-use swarm_node::{LocalState, Node, NodeConfig};
-use swarm_proto::v1::TaskPolicy;
-use swarm_proto::v1::watch_message::Event;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
-use tracing::{info, warn};
-
 pub use client::Client;
 use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
@@ -52,7 +35,23 @@ pub use flags::Flags;
 use listen::{Bound, Sockets};
 use root_lock::RootLock;
 use shutdown::Ending;
+use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
+use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
+use swarm_buildkit::BuildKit;
+use swarm_cluster_store::ClusterStore;
+use swarm_engine::{Engine, EngineConfig, LogDefaults};
+use swarm_events::EventBus;
+use swarm_network::firewall::forwarding;
+use swarm_network::{Bridge, BridgeConfig};
+use swarm_node::{LocalState, Node, NodeConfig};
+use swarm_proto::v1::TaskPolicy;
+use swarm_proto::v1::watch_message::Event;
+use swarm_registry::{Proxies, RegistryConfig, Transfers};
 pub use takeover::{TakeoverFlags, take_over};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tracing::{info, warn};
 
 /// Cluster changes that may wait to be published as events. Beyond that, the store waits.
 const CHANGES_WAITING_MAX: usize = 64;
@@ -77,7 +76,7 @@ pub fn run(flags: Flags, arguments: &[String]) -> anyhow::Result<()> {
     if !nix::unistd::geteuid().is_root() {
         bail!("swarm daemon needs to be started with root privileges");
     }
-    swarm_engine::check_kernel()?;
+    swarm_oci::kernel::check_kernel()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(serve(flags, command_line, arguments, level))
 }
@@ -209,7 +208,7 @@ async fn serve(
     state.global = global;
     tasks.spawn(Server::serve_tunnels(tunnels, state.clone(), flags.allow_service_privileged));
     swarm_base::memory::keep_trimmed();
-    swarm_engine::shim::forget_code();
+    swarm_shim::forget_code();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
     tasks.spawn(systemd::notify_ready(node.clone()));
     Server::serve(listeners, state, async {

@@ -76,7 +76,7 @@ where
         let level =
             event.metadata().level().as_str().to_ascii_lowercase().replace("warn", "warning");
         line.insert("level".to_owned(), level.into());
-        line.insert("time".to_owned(), swarm_engine::timestamp::now().into());
+        line.insert("time".to_owned(), swarm_syntax::timestamp::now().into());
         writeln!(out, "{}", Value::Object(line))
     }
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use swarm_base::terminal;
-use swarm_engine::takeover::{Item, Options, Takeover, Verdict};
+use swarm_takeover::{Item, Options, Takeover, Verdict};
 
 use crate::directories;
 use crate::flags::DATA_ROOT;

@@ -7,8 +7,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::Path;
 
-use crate::image::tarball::inside;
-use crate::rootfs::Root;
+use swarm_archive::tarball::inside;
+use swarm_files::root::Root;
 
 const FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
 const KERNEL_FOLDERS: [&str; 3] = ["dev", "proc", "sys"];

@@ -3,18 +3,12 @@
 //! [`Engine::run_step`](crate::Engine::run_step) runs its commands. The builder itself is in a crate of its own.
 
 mod archive;
-mod assembly;
 mod overlay;
 mod scratch;
 
 pub use archive::{is_archive, pack, receive, unpack};
-pub use assembly::{Assembly, BaseImage};
 pub use overlay::Overlay;
 pub use scratch::Scratch;
 
 pub use crate::container::step::{Step, StepExit};
-pub use crate::error::io as io_error;
-pub use crate::image::layer::start_writeback;
-pub use crate::transfer::blocking;
-pub use crate::tree_removal::remove_tree;
 pub use crate::volume::copy_up::copy_content;

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::path::{Component, PathBuf};
 
 use bollard_stubs::models::HostConfigLogConfig;
+use swarm_base::error::{Error, Result};
 
 use crate::container::log_config;
 use crate::defaults::ContainerDefaults;
-use crate::error::{Error, Result};
 
 /// Name of the built-in runtime.
 pub(crate) const BUILT_IN_RUNTIME: &str = "swarm";
@@ -31,7 +31,7 @@ pub struct EngineConfig {
     /// The cgroup under which every container gets its own, such as `/swarm`.
     pub cgroup_parent: PathBuf,
     /// The time for real-time scheduling that the containers share.
-    pub realtime: crate::Realtime,
+    pub realtime: swarm_oci::cgroup::Realtime,
     /// Name of the default runtime; `None` is the built-in one.
     pub default_runtime: Option<String>,
     /// External OCI runtimes by name.
@@ -99,7 +99,7 @@ impl EngineConfig {
             shim_exe,
             shim_args: vec!["shim".to_owned()],
             cgroup_parent: PathBuf::from("/swarm"),
-            realtime: crate::Realtime::default(),
+            realtime: swarm_oci::cgroup::Realtime::default(),
             default_runtime: None,
             runtimes: HashMap::new(),
             log_defaults: LogDefaults::default(),
@@ -152,7 +152,9 @@ impl EngineConfig {
             typ: Some(driver.to_owned()),
             config: Some(self.log_defaults.options.clone()),
         };
-        match !crate::LOG_DRIVERS.contains(&driver) && crate::plugin::is_installed(self, driver) {
+        match !swarm_log_drivers::LOG_DRIVERS.contains(&driver)
+            && crate::plugin::is_installed(self, driver)
+        {
             true => log_config::check_common(&log),
             false => log_config::check(&log),
         }
@@ -170,12 +172,12 @@ impl EngineConfig {
     }
 
     /// Folder of one container's durable state.
-    pub(crate) fn container_dir(&self, id: &str) -> PathBuf {
+    pub fn container_dir(&self, id: &str) -> PathBuf {
         self.data_root.join("containers").join(id)
     }
 
     /// Folder of one container's overlay.
-    pub(crate) fn overlay_dir(&self, id: &str) -> PathBuf {
+    pub fn overlay_dir(&self, id: &str) -> PathBuf {
         self.data_root.join("overlay").join(id)
     }
 

@@ -1,10 +1,10 @@
 //! What the daemon's flags give to containers that do not ask for something else.
 
 use bollard_stubs::models::{HostConfig, HostConfigCgroupnsModeEnum, ResourcesUlimits};
+use swarm_base::error::Result;
+use swarm_oci::spec::ulimits;
 
 use crate::container::security::Security;
-use crate::error::Result;
-use crate::spec::ulimits;
 
 /// Defaults of options of `docker run`.
 #[derive(Debug, Clone, Default)]

@@ -9,17 +9,17 @@ use std::sync::{Arc, OnceLock};
 
 use nix::sys::statfs;
 use parking_lot::Mutex;
+use swarm_base::error::Result;
+use swarm_events::EventBus;
+use swarm_image::{Digest, ImageStore, ImageUser};
 use swarm_network::Bridge;
+use swarm_oci::apparmor;
+use swarm_oci::cgroup::{CgroupLayout, LimitSupport};
+use swarm_shim::ReadOnlyExecutable;
 
-use crate::apparmor;
-use crate::cgroup::{CgroupLayout, LimitSupport};
 use crate::config::EngineConfig;
 use crate::container::exec_instance::Execs;
 use crate::container::{Container, ContainerId, Leases, Registry};
-use crate::error::Result;
-use crate::events::EventBus;
-use crate::executable::ReadOnlyExecutable;
-use crate::image::{Digest, ImageStore, ImageUser};
 use crate::network::NetworkStore;
 use crate::plugin::Plugins;
 use crate::volume::VolumeStore;
@@ -181,6 +181,11 @@ impl Engine {
             Ok(statfs::XFS_SUPER_MAGIC) => "xfs",
             Ok(_) | Err(_) => "<unknown>",
         }
+    }
+
+    /// The names of this node's CDI devices, and why others were left out.
+    pub fn cdi_devices(&self) -> (Vec<String>, Vec<String>) {
+        swarm_oci::cdi::devices(&self.inner.config.cdi_spec_dirs)
     }
 
     /// The limits that containers can have on this machine.

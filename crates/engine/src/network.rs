@@ -17,10 +17,11 @@ mod store;
 
 pub use crate::container::{Lease, LeaseRequest, Lessor};
 pub(crate) use addressing::parse_optional;
-pub(crate) use adopt::StoredNetworks;
+pub use adopt::StoredNetworks;
 pub use create::{check_name, check_request};
+pub use definition::BRIDGE;
 pub use definition::is_predefined;
-pub(crate) use definition::{BRIDGE, HOST, NONE};
+pub(crate) use definition::{HOST, NONE};
 pub(crate) use options::check_interface_name;
 pub(crate) use store::{Network, NetworkStore};
 pub(crate) use swarm_proto::network::GATEWAY_BRIDGE;

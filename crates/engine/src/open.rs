@@ -4,22 +4,23 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use swarm_base::error::{Result, io as io_error};
+use swarm_events::EventBus;
+use swarm_image::ImageStore;
 use swarm_network::Bridge;
+use swarm_oci::cgroup::{CgroupLayout, LimitSupport};
+use swarm_oci::seccomp;
+use swarm_oci::spec::capabilities;
 use swarm_overlay::Overlays;
+use swarm_shim::ReadOnlyExecutable;
 
-use crate::cgroup::{CgroupLayout, LimitSupport};
+use crate::base_layer;
 use crate::config::EngineConfig;
 use crate::engine::{Engine, Inner};
-use crate::error::{Result, io as io_error};
-use crate::events::EventBus;
-use crate::executable::ReadOnlyExecutable;
-use crate::image::ImageStore;
 use crate::network::NetworkStore;
 use crate::plugin::Plugins;
-use crate::spec::capabilities;
 use crate::volume::VolumeStore;
 use crate::volume::plugin::PluginVolumes;
-use crate::{base_layer, seccomp};
 
 impl Engine {
     /// Opens the engine on its data folders, adopts the containers that still run, and starts those whose restart

@@ -26,7 +26,7 @@ pub use client::Endpoint;
 pub(crate) use client::Failure;
 pub use config::Kind;
 pub use install::InstallRequest;
-pub(crate) use logs::log_plugin;
+pub use logs::log_plugin;
 pub use privileges::Privilege;
 pub use store::Plugins;
 pub(crate) use store::is_installed;

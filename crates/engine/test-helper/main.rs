@@ -9,7 +9,7 @@ fn main() -> std::process::ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.split_first() {
         Some((applet, rest)) if applet == "shim" => {
-            let code = swarm_engine::shim::main(rest);
+            let code = swarm_shim::main(rest);
             std::process::ExitCode::from(u8::try_from(code).unwrap_or(1))
         }
         Some((applet, rest)) if applet == "daemon" => daemon(rest),

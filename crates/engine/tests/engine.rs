@@ -22,10 +22,9 @@ use bollard_stubs::models::{
 };
 use futures::StreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use swarm_engine::image::{ImportOptions, Platform, Reference, RemoveOptions};
-use swarm_engine::{
-    Engine, EngineConfig, ErrorClass, LogOptions, LogSource, StopOptions, WaitCondition,
-};
+use swarm_base::ErrorClass;
+use swarm_engine::{Engine, EngineConfig, LogOptions, LogSource, StopOptions, WaitCondition};
+use swarm_image::{ImportOptions, Platform, Reference, RemoveOptions};
 use swarm_testkit::{Cgroup, require, require_root};
 
 const HELPER: &str = env!("CARGO_BIN_EXE_engine-test-helper");

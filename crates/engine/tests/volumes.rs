@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown, symlink};
 
-use swarm_engine::ErrorClass;
+use swarm_base::ErrorClass;
 use swarm_engine::volume::{CreateVolume, VolumeStore};
 use tempfile::TempDir;
 

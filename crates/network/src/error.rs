@@ -126,3 +126,14 @@ pub enum Error {
     #[error("interrupted: the daemon is shutting down")]
     Interrupted,
 }
+
+/// The message includes all causes, since Docker shows them in one line.
+impl From<Error> for swarm_base::error::Error {
+    fn from(error: Error) -> Self {
+        let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| {
+            (*cause).source()
+        });
+        let message = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        Self::system(message).with_source(error)
+    }
+}

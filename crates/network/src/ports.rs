@@ -35,6 +35,18 @@ impl fmt::Display for Protocol {
     }
 }
 
+/// Parses a port with its protocol, such as `80/udp`. The default is TCP.
+pub fn parse_port(text: &str) -> Option<(u16, Protocol)> {
+    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let protocol = match protocol {
+        "tcp" => Protocol::Tcp,
+        "udp" => Protocol::Udp,
+        "sctp" => Protocol::Sctp,
+        _ => return None,
+    };
+    Some((number.parse().ok()?, protocol))
+}
+
 /// The requested host port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum HostPort {

@@ -53,3 +53,13 @@ pub enum Error {
 pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::File { path: path.into(), source }
 }
+
+impl From<Error> for swarm_base::error::Error {
+    fn from(error: Error) -> Self {
+        let class = match error {
+            Error::FixedIpv6(_) => swarm_base::ErrorClass::InvalidParameter,
+            _ => swarm_base::ErrorClass::System,
+        };
+        Self::new(class, swarm_base::log::causes(&error)).with_source(error)
+    }
+}

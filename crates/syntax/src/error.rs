@@ -12,3 +12,9 @@ impl Error {
         Self(message.into())
     }
 }
+
+impl From<Error> for swarm_base::error::Error {
+    fn from(error: Error) -> Self {
+        Self::invalid(error.to_string())
+    }
+}

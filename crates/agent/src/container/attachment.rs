@@ -11,8 +11,10 @@ use async_trait::async_trait;
 use bollard_stubs::models::NetworkCreateRequest;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
+use swarm_base::ErrorClass;
+use swarm_base::error::Error;
+use swarm_engine::Engine;
 use swarm_engine::network::{Lease, LeaseRequest, Lessor};
-use swarm_engine::{Engine, Error, ErrorClass};
 use swarm_proto::Channel;
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
 use swarm_proto::v1::{
@@ -55,7 +57,7 @@ impl Lessor for Attachments {
         self.own_networks.lock().get(network_id).cloned()
     }
 
-    fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, swarm_engine::Result<Lease>> {
+    fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, swarm_base::error::Result<Lease>> {
         Box::pin(async move {
             let attach = async {
                 loop {

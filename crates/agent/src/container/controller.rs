@@ -11,9 +11,10 @@ use bollard_stubs::models::{
     ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
 };
 use futures::StreamExt as _;
+use swarm_base::ErrorClass;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{
-    Engine, ErrorClass, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
+    Engine, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
 };
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
@@ -503,11 +504,11 @@ fn nanos(instant: &prost_types::Timestamp) -> u64 {
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn gone_or_stopped(error: &swarm_engine::Error) -> bool {
+fn gone_or_stopped(error: &swarm_base::error::Error) -> bool {
     matches!(error.class(), ErrorClass::NotFound | ErrorClass::NotModified)
 }
 
-fn fatal(error: &swarm_engine::Error) -> ControllerError {
+fn fatal(error: &swarm_base::error::Error) -> ControllerError {
     ControllerError::Fatal(error.to_string())
 }
 

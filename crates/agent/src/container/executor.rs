@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
-use swarm_engine::registry::{RegistryClient, RegistryConfig};
 use swarm_engine::{Engine, ListOptions};
 use swarm_proto::Channel;
 use swarm_proto::v1::task_spec::Runtime;
@@ -14,6 +13,7 @@ use swarm_proto::v1::{
     DataPath, EngineDescription, GenericResource, Node, NodeDescription, Platform,
     PluginDescription, Resources, Task, TaskPolicy,
 };
+use swarm_registry::{RegistryClient, RegistryConfig};
 use tokio::sync::watch;
 use tonic::Status;
 use tracing::warn;

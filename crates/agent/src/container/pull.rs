@@ -9,9 +9,9 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, WeakShared};
 use parking_lot::Mutex;
-use swarm_engine::Error;
-use swarm_engine::image::Reference;
-use swarm_engine::registry::{PullRequest, RegistryClient, parse_auth};
+use swarm_base::error::Error;
+use swarm_image::Reference;
+use swarm_registry::{PullRequest, RegistryClient, parse_auth};
 
 use crate::controller::ControllerError;
 

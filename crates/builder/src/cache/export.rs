@@ -1,7 +1,7 @@
 //! Turns snapshots into layers of the image store. Their files move there, so they are on the disk only once.
 
-use swarm_engine::Result;
-use swarm_engine::build::{Assembly, io_error};
+use swarm_base::error::{Result, io as io_error};
+use swarm_image::Assembly;
 use tokio_util::sync::CancellationToken;
 
 use super::record::Layer;

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use swarm_archive::transfer::blocking;
+use swarm_base::error::Result;
 use swarm_dockerfile::graph::Sharing;
-use swarm_engine::Result;
-use swarm_engine::build::blocking;
-use swarm_engine::image::Digest;
+use swarm_image::Digest;
 use tokio::sync::RwLock;
 
 use super::record::Record;

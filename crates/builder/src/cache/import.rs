@@ -1,8 +1,7 @@
 //! Makes snapshots of the layers that other builds have made. Their files stay in the image store.
 
-use swarm_engine::Result;
-use swarm_engine::build::Assembly;
-use swarm_engine::image::Digest;
+use swarm_base::error::Result;
+use swarm_image::{Assembly, Digest};
 
 use super::record::{self, Layer, Record};
 use super::{Cache, Held};

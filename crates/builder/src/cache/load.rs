@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::Deserialize;
-use swarm_engine::build::io_error;
-use swarm_engine::build::remove_tree;
-use swarm_engine::image::Digest;
-use swarm_engine::{Engine, Result};
+use swarm_base::error::{Result, io as io_error};
+use swarm_engine::Engine;
+use swarm_files::tree_removal::remove_tree;
+use swarm_image::Digest;
 
 use super::prune::Prune;
 use super::record::{FILE, Kind, Record, VERSION};

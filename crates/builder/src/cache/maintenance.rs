@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::MutexGuard;
-use swarm_engine::Result;
-use swarm_engine::build::remove_tree;
-use swarm_engine::image::Digest;
+use swarm_base::error::Result;
+use swarm_files::tree_removal::remove_tree;
+use swarm_image::Digest;
 
 use super::prune::{Prune, choose};
 use super::record::{FILE, Kind};

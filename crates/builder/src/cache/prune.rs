@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::{Duration, SystemTime};
 
-use swarm_engine::Result;
+use swarm_base::error::Result;
 
 use super::usage::{Filters, Usage};
 

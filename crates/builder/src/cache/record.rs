@@ -4,8 +4,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use swarm_engine::image::Digest;
-use swarm_engine::timestamp;
+use swarm_image::Digest;
+use swarm_syntax::timestamp;
 
 /// Version of the file's format.
 pub(super) const VERSION: u32 = 1;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use regex::Regex;
-use swarm_engine::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 use super::record::Record;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use swarm_engine::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 use crate::frontend::read_small;
 

@@ -5,10 +5,9 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::graph::CopySource;
 use swarm_dockerfile::{Patterns, wildcard};
-use swarm_engine::build::io_error;
-use swarm_engine::{Error, Result};
 
 use crate::tree::walk::names;
 use crate::tree::{resolve, status};

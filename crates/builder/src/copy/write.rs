@@ -13,8 +13,9 @@ use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
 use rustix::fs::{XattrFlags, lsetxattr};
+use swarm_archive::layer::start_writeback;
 use swarm_dockerfile::{Mode, Patterns};
-use swarm_engine::build::{copy_content, start_writeback};
+use swarm_engine::build::copy_content;
 use tokio_util::sync::CancellationToken;
 
 use crate::tree::digest::{Attributes, check};

@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use swarm_engine::build::Assembly;
-use swarm_engine::image::Digest;
+use swarm_image::{Assembly, Digest};
 
 use super::listing::{Lineage, ListedStep};
 use crate::files::Stack;

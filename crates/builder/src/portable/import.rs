@@ -5,21 +5,20 @@
 use std::collections::{HashMap, HashSet};
 
 use futures::future::join_all;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result};
 use swarm_dockerfile::ImageConfig;
-use swarm_engine::build::{Assembly, BaseImage, blocking};
-use swarm_engine::image::{Digest, Platform, Progress, Reference};
-use swarm_engine::registry::{PullRequest, RemoteCache};
-use swarm_engine::{Error, Result};
+use swarm_image::{Assembly, BaseImage, Digest, Platform, Progress, Reference};
+use swarm_registry::{PullRequest, RemoteCache};
 
 use super::listing::{self, Lineage, ListedStep};
-use crate::Reporter;
 use crate::cache::Held;
 use crate::cache::record::Record;
 use crate::failure::prefixed;
 use crate::files::Stack;
 use crate::job::Job;
 use crate::source::image::with_downloads;
-use crate::step;
+use crate::{Reporter, step};
 
 /// The start of the title of the task that reads a cache.
 pub const IMPORTING: &str = "importing cache manifest from ";

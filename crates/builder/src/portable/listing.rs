@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use swarm_base::error::{Error, Result};
 use swarm_dockerfile::ImageConfig;
-use swarm_engine::image::Digest;
-use swarm_engine::{Error, Result};
+use swarm_image::Digest;
 
 /// The field of the config. A format that older daemons would misunderstand needs another name.
 pub(crate) const FIELD: &str = "swarm.cache.v1";

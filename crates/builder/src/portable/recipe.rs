@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use swarm_base::error::Result;
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{Node, NodeId};
-use swarm_engine::Result;
-use swarm_engine::image::Digest;
+use swarm_image::Digest;
 
 use crate::files::Files;
 use crate::job::Job;

@@ -5,8 +5,7 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::Arc;
 
-use swarm_engine::Result;
-use swarm_engine::build::io_error;
+use swarm_base::error::{Result, io as io_error};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::MountPoint;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::graph::{Access, Mount, Run, Sharing, Source};
-use swarm_engine::build::{Overlay, blocking, io_error};
-use swarm_engine::image::Digest;
-use swarm_engine::{Error, Result};
+use swarm_engine::build::Overlay;
+use swarm_image::Digest;
 
 use super::Agent;
 use super::secrets::{SecretFolder, grant};

@@ -6,9 +6,10 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use swarm_base::error::{Result, io as io_error};
 use swarm_dockerfile::graph::Access;
-use swarm_engine::build::{Scratch, io_error};
-use swarm_engine::{Engine, Result};
+use swarm_engine::Engine;
+use swarm_engine::build::Scratch;
 
 /// A mounted tmpfs that only root can enter.
 pub(super) struct SecretFolder(Scratch);

@@ -8,8 +8,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use swarm_engine::build::io_error;
-use swarm_engine::{Engine, Result};
+use swarm_base::error::{Result, io as io_error};
+use swarm_engine::Engine;
 
 use crate::tree::{resolve, status};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_base::error::Error;
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{NodeId, Operation};
-use swarm_engine::Error;
 
 use crate::failure::cancelled;
 use crate::files::{Files, Stack};

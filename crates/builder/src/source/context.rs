@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use swarm_archive::transfer::blocking;
+use swarm_base::error::Result;
 use swarm_dockerfile::Patterns;
 use swarm_dockerfile::graph::Sharing;
-use swarm_engine::Result;
-use swarm_engine::build::blocking;
 
 use crate::cache::record::{Kind, Record};
 use crate::files::Files;

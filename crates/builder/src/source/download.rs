@@ -5,12 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::graph::Download;
-use swarm_engine::build::io_error;
-use swarm_engine::image::Digest;
-use swarm_engine::image::digest::Hasher;
-use swarm_engine::registry::web;
-use swarm_engine::{Error, Result};
+use swarm_image::Digest;
+use swarm_registry::web;
+use swarm_syntax::digest::Hasher;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::single_name;

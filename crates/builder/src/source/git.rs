@@ -5,21 +5,20 @@
 
 mod login;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_dockerfile::Patterns;
 use swarm_dockerfile::graph::Git;
-use swarm_engine::build::remove_tree;
-use swarm_engine::build::{blocking, io_error};
-use swarm_engine::image::digest::is_lower_hex;
-use swarm_engine::registry::web::without_password;
-use swarm_engine::{Error, Result};
+use swarm_files::tree_removal::remove_tree;
+use swarm_registry::web::without_password;
+use swarm_syntax::digest::is_lower_hex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 

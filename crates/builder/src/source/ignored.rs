@@ -2,13 +2,12 @@
 //!
 //! The client leaves out what `.dockerignore` matches, as far as it can read that file. The rest is done here.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use swarm_base::error::{Result, io as io_error};
 use swarm_dockerfile::Patterns;
-use swarm_engine::Result;
-use swarm_engine::build::{io_error, remove_tree};
+use swarm_files::tree_removal::remove_tree;
 
 use crate::frontend::{IGNORE_FILE, read_patterns, read_small};
 use crate::tree::resolve;

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use swarm_engine::Result;
-use swarm_engine::build::BaseImage;
-use swarm_engine::image::{Image, Message, Platform, Progress, Reference};
-use swarm_engine::registry::PullRequest;
+use swarm_base::error::Result;
+use swarm_image::{BaseImage, Image, Message, Platform, Progress, Reference};
+use swarm_registry::PullRequest;
 use tokio::sync::mpsc;
 
 use crate::Reporter;

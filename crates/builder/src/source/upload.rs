@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use swarm_base::error::{Result, io as io_error};
 use swarm_dockerfile::DOCKERFILE_BYTES_MAX;
-use swarm_engine::build::{Scratch, io_error, is_archive, receive, unpack};
-use swarm_engine::{Engine, Result};
+use swarm_engine::Engine;
+use swarm_engine::build::{Scratch, is_archive, receive, unpack};
 use tokio::io::AsyncRead;
 use tokio_util::sync::CancellationToken;
 

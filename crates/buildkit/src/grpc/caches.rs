@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use bollard_buildkit_proto::moby::buildkit::v1::{CacheOptionsEntry, SolveRequest};
+use swarm_base::error::{Error, Result};
 use swarm_builder::{CacheExport, CacheOptions, InlineCache};
-use swarm_engine::image::Reference;
-use swarm_engine::{Error, Result};
+use swarm_image::Reference;
 
 use crate::unsupported;
 

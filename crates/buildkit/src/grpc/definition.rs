@@ -5,7 +5,7 @@
 use bollard_buildkit_proto::pb::file_action::Action;
 use bollard_buildkit_proto::pb::{Definition, FileAction, Input, Op, SourceOp, op};
 use prost::Message as _;
-use swarm_engine::Result;
+use swarm_base::error::Result;
 use swarm_http::percent::encoded;
 use swarm_syntax::digest::Digest;
 

@@ -15,7 +15,7 @@ const SOURCE: &str = "github.com/moby/buildkit/errdefs.Source+json";
 const SOURCE_BYTES_MAX: usize = 256 << 10;
 
 /// Clients print every code except this one in front of the message.
-pub(super) fn refusal(error: swarm_engine::Error) -> Status {
+pub(super) fn refusal(error: swarm_base::error::Error) -> Status {
     Status::unknown(error.to_string())
 }
 

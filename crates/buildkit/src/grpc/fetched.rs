@@ -7,10 +7,10 @@ use bollard_buildkit_proto::moby::buildkit::v1::frontend::{
     ReadFileRequest, ReadFileResponse, StatFileRequest, StatFileResponse,
 };
 use bytes::Bytes;
+use swarm_archive::transfer::blocking;
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_builder::{DirectoryView, Progress};
-use swarm_engine::build::{blocking, io_error};
-use swarm_engine::registry::web;
-use swarm_engine::{Error, Result};
+use swarm_registry::web;
 use tokio::io::AsyncReadExt as _;
 
 use super::definition::Source;

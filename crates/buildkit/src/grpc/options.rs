@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use bollard_stubs::models::{HostConfig, ResourcesUlimits};
+use swarm_base::error::{Error, Result};
 use swarm_builder::{Context, Request};
-use swarm_engine::image::Reference;
-use swarm_engine::{Error, Result};
+use swarm_image::Reference;
 
 use crate::unsupported;
 

@@ -6,7 +6,7 @@ use bollard_buildkit_proto::google::protobuf::Timestamp;
 use bollard_buildkit_proto::moby::buildkit::v1::Vertex;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use swarm_engine::timestamp;
+use swarm_syntax::timestamp;
 
 pub(super) const MEDIA_TYPE: &str = "application/vnd.buildkit.otlp.json.v0";
 /// With these limits, the traces of the whole history take a few megabytes.

@@ -10,7 +10,7 @@ use bollard_buildkit_proto::moby::buildkit::v1::{
 };
 use bollard_buildkit_proto::pb;
 use swarm_builder::{Prune, Usage};
-use swarm_engine::image::Platform;
+use swarm_image::Platform;
 use tonic::Status;
 
 use super::error::refusal;

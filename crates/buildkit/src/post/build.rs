@@ -10,10 +10,10 @@ use prost::Message as _;
 use serde_json::{Value, json};
 use swarm_api::BuildOptions;
 use swarm_api::engine_backend::{BodyReader, ProgressStream};
+use swarm_base::error::{Error, Result};
 use swarm_builder::{CacheOptions, Context, Entitlement, Failure, InlineCache, Progress, Request};
-use swarm_engine::image::Reference;
-use swarm_engine::registry::{RegistryAuth, parse_registry_config};
-use swarm_engine::{Error, Result};
+use swarm_image::Reference;
+use swarm_registry::{RegistryAuth, parse_registry_config};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 

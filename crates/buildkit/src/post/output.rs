@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt as _, stream};
 use serde_json::{Value, json};
 use swarm_api::engine_backend::ProgressStream;
 use swarm_builder::Failure;
-use swarm_engine::image::Reference;
+use swarm_image::Reference;
 
 /// How much of its output a quiet build keeps, to show it if it fails.
 const QUIET_BYTES_MAX: usize = 1 << 20;

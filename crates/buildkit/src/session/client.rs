@@ -8,9 +8,9 @@ use bollard_buildkit_proto::moby::buildkit::secrets::v1::{GetSecretRequest, GetS
 use bollard_buildkit_proto::moby::filesync::v1::{CredentialsRequest, CredentialsResponse};
 use bollard_buildkit_proto::moby::sshforward::v1::CheckAgentRequest;
 use futures::StreamExt as _;
+use swarm_base::error::{Error, Result};
 use swarm_builder::{Client, Selection};
-use swarm_engine::registry::RegistryAuth;
-use swarm_engine::{Error, Result};
+use swarm_registry::RegistryAuth;
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 use tonic::{Code, Status};

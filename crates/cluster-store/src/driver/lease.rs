@@ -20,7 +20,7 @@ use crate::{Error, Result};
 const ECHO_MAX: Duration = Duration::from_millis(500);
 
 impl Lessor for ClusterStore {
-    fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, swarm_engine::Result<Lease>> {
+    fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, swarm_base::error::Result<Lease>> {
         Box::pin(async move {
             let LeaseRequest { container_id: container, names, .. } = request.clone();
             let endpoint = Endpoint {
@@ -36,7 +36,7 @@ impl Lessor for ClusterStore {
                     }
                     _ => error.to_string(),
                 };
-                swarm_engine::Error::new(error.class(), message)
+                swarm_base::error::Error::new(error.class(), message)
             })?;
             self.await_echo(&lease, &endpoint).await;
             Ok(lease)

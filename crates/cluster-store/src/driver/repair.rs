@@ -141,7 +141,7 @@ impl ClusterStore {
                 .overlays()
                 .detach(id, container)
                 .await
-                .map_err(swarm_engine::Error::from)?;
+                .map_err(swarm_base::error::Error::from)?;
         }
         Ok(true)
     }

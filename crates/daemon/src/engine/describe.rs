@@ -9,11 +9,12 @@ use bollard_stubs::models::{
     RegistryServiceConfig, Runtime, SystemInfo, SystemInfoCgroupDriverEnum,
     SystemInfoCgroupVersionEnum, SystemInfoDefaultAddressPools,
 };
-use swarm_engine::registry::{Proxies, RegistryConfig};
-use swarm_engine::{Engine, ListOptions, image};
+use swarm_api::engine_backend::EngineResult;
+use swarm_engine::{Engine, ListOptions};
+use swarm_image as image;
+use swarm_registry::{Proxies, RegistryConfig};
 
 use super::error::refused;
-use swarm_api::engine_backend::EngineResult;
 
 const DEFAULT_RUNTIME: &str = "swarm";
 
@@ -191,7 +192,7 @@ fn plugins() -> PluginsInfo {
         volume: names(&["local"]),
         network: names(&["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]),
         authorization: None,
-        log: names(&swarm_engine::LOG_DRIVERS),
+        log: names(&swarm_log_drivers::LOG_DRIVERS),
     }
 }
 

@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters, PluginBackend, PullPlugin};
 use swarm_engine::Engine;
-use swarm_engine::image::Reference;
 use swarm_engine::plugin::{InstallRequest, Kind};
+use swarm_image::Reference;
 
 use super::error::refused;
 use super::{EmbeddedEngine, credentials, progress};

@@ -6,21 +6,20 @@
 
 use futures::{StreamExt, stream};
 use serde_json::Value;
-use swarm_engine::image::{Message, Progress};
+use swarm_api::ApiError;
+use swarm_api::engine_backend::{EngineResult, ProgressStream};
+use swarm_image::{Message, Progress};
 use tokio::sync::mpsc::Receiver;
 use tokio::task::JoinHandle;
 
-use swarm_api::ApiError;
-use swarm_api::engine_backend::{EngineResult, ProgressStream};
-
 use super::error::refused;
 
-type Job = JoinHandle<swarm_engine::Result<Option<Message>>>;
+type Job = JoinHandle<swarm_base::error::Result<Option<Message>>>;
 
 /// Runs the work. Its result, if any, is the last message.
 pub(crate) async fn run<F>(work: impl FnOnce(Progress) -> F) -> EngineResult<ProgressStream>
 where
-    F: Future<Output = swarm_engine::Result<Option<Message>>> + Send + 'static,
+    F: Future<Output = swarm_base::error::Result<Option<Message>>> + Send + 'static,
 {
     let (progress, mut messages) = Progress::channel();
     let job = tokio::spawn(work(progress));
@@ -64,11 +63,12 @@ mod tests {
 
     #[tokio::test]
     async fn reports_failures_before_and_after_the_first_message() {
-        let early = run(|_| async { Err(swarm_engine::Error::not_found("no such thing")) }).await;
+        let early =
+            run(|_| async { Err(swarm_base::error::Error::not_found("no such thing")) }).await;
         assert_eq!(early.err(), Some(ApiError::not_found("no such thing")));
         let late = run(|progress| async move {
             progress.send(Message::status("begun")).await;
-            Err(swarm_engine::Error::system("broken"))
+            Err(swarm_base::error::Error::system("broken"))
         });
         let messages: Vec<_> = late.await.expect("begun").collect().await;
         let texts: Vec<_> = messages.iter().map(Value::to_string).collect();

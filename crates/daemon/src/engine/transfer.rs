@@ -7,8 +7,8 @@ use swarm_api::engine_backend::transfer::{CommitContainer, Credentials, ImageTra
 use swarm_api::engine_backend::{EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters};
 use swarm_engine::CommitOptions;
-use swarm_engine::image::Reference;
-use swarm_engine::registry::{AuthConfig, PushRequest};
+use swarm_image::Reference;
+use swarm_registry::{AuthConfig, PushRequest};
 
 use super::error::refused;
 use super::{EmbeddedEngine, credentials, progress};

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use bollard_stubs::models::{HostConfigCgroupnsModeEnum, ResourcesUlimits};
 use clap::Args;
-use swarm_engine::{ContainerDefaults, EngineConfig, Realtime};
+use swarm_engine::{ContainerDefaults, EngineConfig};
+use swarm_oci::cgroup::Realtime;
 
 use super::boolean;
 
@@ -123,7 +124,7 @@ fn has_selinux() -> bool {
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {
-    swarm_engine::parse_size(text)
+    swarm_syntax::parse_size(text)
         .and_then(|size| size.try_into().ok())
         .ok_or("expected a size such as 64M")
 }

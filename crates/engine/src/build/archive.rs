@@ -6,17 +6,16 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use nix::fcntl::OFlag;
+use swarm_archive::decompress;
+use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::tarball::{Member, Tarball};
+use swarm_archive::transfer::{Archive, Cancellable, Transfer, blocking, produce};
+use swarm_base::error::{Result, io as io_error};
+use swarm_files::root::open_in_root;
 use tokio::io::AsyncRead;
 use tokio_util::sync::CancellationToken;
 
-use crate::Archive;
 use crate::container::copy::extract::extract_below;
-use crate::error::{Result, io as io_error};
-use crate::image::decompress;
-use crate::image::pack::{Source, pack_folder};
-use crate::image::tarball::{Member, Tarball};
-use crate::rootfs::open_in_root;
-use crate::transfer::{Cancellable, Transfer, blocking, produce};
 
 /// Whether the bytes begin with a tar archive, compressed or not.
 pub fn is_archive(content: impl Read + Send) -> bool {

@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, umount2};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::overlay::mount_open_layers;
+use swarm_image::LAYERS_MAX;
 
 use super::Scratch;
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::image::LAYERS_MAX;
-use crate::rootfs::mount_open_layers;
 
 /// With these options the upper folder is a complete layer: it refers to nothing in the lower ones.
 const SELF_CONTAINED: &str = ",index=off,redirect_dir=off,metacopy=off";

@@ -6,12 +6,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, umount2};
+use swarm_base::error::{Result, io as io_error};
+use swarm_files::durable::scratch_path;
+use swarm_files::tree_removal::remove_tree;
 
 use crate::container::propagation::mounts_below;
 use crate::engine::Engine;
-use crate::error::{Result, io as io_error};
-use crate::image::durable::scratch_path;
-use crate::tree_removal::remove_tree;
 
 /// A folder that only root can enter. Dropping it removes it in the background.
 #[derive(Debug)]

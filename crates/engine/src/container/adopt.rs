@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
+use swarm_files::set_aside::set_aside;
+use swarm_syntax::timestamp;
+
 use super::health::{Health, HealthCheck};
 use super::load::{Found, load_all};
 use super::shim_client::ShimClient;
 use super::{Container, ContainerId, Status, restart_policy};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result};
-use crate::set_aside::set_aside;
-use crate::timestamp;
 
 impl Engine {
     /// Connects to the shims that still run, handles containers that ended in the meantime, and starts those that start

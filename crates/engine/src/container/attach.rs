@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
+use swarm_base::error::{Error, Result, io as io_error};
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -20,7 +21,6 @@ use super::log_entry::LogSource;
 use super::progress::Progress;
 use super::{Container, Record, shim_client};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
 
 /// How long a client waits for the exit code after the output has ended. Only a plugin that hangs takes this long.
 const END_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 //!
 //! Mirrors moby's `linux_parser.go`: at most one option of each kind.
 
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 /// The options of each kind.
 const KINDS: [&[&str]; 5] = [

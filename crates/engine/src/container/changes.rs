@@ -9,9 +9,9 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::{ChangeType, FilesystemChange};
+use swarm_base::error::{Result, io as io_error};
 
 use crate::engine::Engine;
-use crate::error::{Result, io as io_error};
 
 const MODIFIED: ChangeType = ChangeType::_0;
 const ADDED: ChangeType = ChangeType::_1;

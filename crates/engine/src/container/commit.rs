@@ -8,18 +8,17 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bollard_stubs::models::{ContainerConfig, ImageConfig};
+use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::tarball::COPY_BYTES;
+use swarm_archive::transfer::{Cancellable, blocking};
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
+use swarm_image::{Child, Digest, Image, Reference, StagedLayer, changes};
 
 use super::create::merge;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::image::child::Child;
-use crate::image::layers::StagedLayer;
-use crate::image::pack::{Source, pack_folder};
-use crate::image::tarball::COPY_BYTES;
-use crate::image::{Digest, Image, Reference, changes};
-use crate::rootfs::Root;
-use crate::transfer::{Cancellable, blocking};
 
 /// An empty file in the container's bundle while a commit has paused it.
 const PAUSE_MARK: &str = "paused-by-commit";

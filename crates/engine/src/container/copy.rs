@@ -13,6 +13,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
+use swarm_archive::pack::{Packer, Source};
+use swarm_archive::transfer::{Archive, Transfer};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
 use swarm_syntax::copy::{ExtractOptions, PathStat};
 use tokio::io::AsyncRead;
 use tokio::sync::oneshot;
@@ -20,13 +24,6 @@ use tokio::sync::oneshot;
 use self::view::View;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::image::pack::{Packer, Source};
-use crate::rootfs::Root;
-use crate::transfer::Transfer;
-
-/// A tar archive, in pieces. If it is incomplete, its last item is an error.
-pub type Archive = stream::BoxStream<'static, Result<bytes::Bytes>>;
 
 /// What a copy sees.
 #[derive(Debug, Clone, Copy)]

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use bollard_stubs::models::HostConfig;
-
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 const CPUS_ONLINE: &str = "/sys/devices/system/cpu/online";
 const MEMORY_NODES_ONLINE: &str = "/sys/devices/system/node/online";

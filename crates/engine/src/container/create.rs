@@ -11,11 +11,11 @@ use bollard_stubs::models::{
     ContainerConfig, ContainerCreateBody, ContainerCreateResponse, HostConfig, HostConfigLogConfig,
     ImageConfig,
 };
+use swarm_base::error::{Result, io as io_error};
+use swarm_image::Platform;
 
 use super::{Container, ContainerId, Record, health, names, unsupported_limits, validate};
 use crate::engine::Engine;
-use crate::error::{Result, io as io_error};
-use crate::image::Platform;
 
 /// Maximum number of attempts to generate a name that is not taken.
 const NAME_ATTEMPTS_MAX: u32 = 6;

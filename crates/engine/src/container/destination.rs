@@ -10,8 +10,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use nix::sys::statfs::{PROC_SUPER_MAGIC, statfs};
-
-use crate::rootfs::Root;
+use swarm_files::root::Root;
 
 /// The kernel's limit on links in a path.
 const LINKS_MAX: usize = 40;

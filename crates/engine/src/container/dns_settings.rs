@@ -6,8 +6,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use bollard_stubs::models::HostConfig;
-
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 /// The longest domain name, with its final dot.
 const DOMAIN_BYTES_MAX: usize = 254;

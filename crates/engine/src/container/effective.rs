@@ -1,10 +1,10 @@
 //! Fills in the defaults of options that are not set, as `docker inspect` shows them.
 
 use bollard_stubs::models::{ContainerConfig, HostConfig, HostConfigCgroupnsModeEnum};
+use swarm_oci::spec;
 
 use crate::config::DOCKERS_RUNTIME;
 use crate::engine::Engine;
-use crate::spec;
 
 /// The stored limit of processes after `docker update` has lifted it. Docker shows 0 then. Records may have 0 or -1 from
 /// a container's creation, for which Docker shows no value.

@@ -13,6 +13,15 @@ use bollard_stubs::models::{ExecConfig, ExecInspectResponse, ProcessConfig};
 use futures::future::BoxFuture;
 use oci_spec::runtime::Spec;
 use serde::de::DeserializeOwned;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
+use swarm_oci::spec::capabilities::CapabilitySet;
+use swarm_oci::spec::user::ProcessUser;
+use swarm_oci::spec::{capabilities, process, user};
+use swarm_shim::{
+    CONFIG_FILE, EXEC_FILE, EXEC_FOLDER, ExecCommand, ExitRecord, LaunchReply, ShimConfig,
+};
 use tokio::net::unix::OwnedWriteHalf;
 
 use super::attach::{Output, connect};
@@ -23,14 +32,6 @@ use super::record::{Record, Status};
 use super::shim_client::{ShimClient, ShimEnd, launch};
 use super::{Container, exec_request, start};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::rootfs::Root;
-use crate::shim::{
-    CONFIG_FILE, EXEC_FILE, EXEC_FOLDER, ExecCommand, ExitRecord, LaunchReply, ShimConfig,
-};
-use crate::spec::capabilities::{self, CapabilitySet};
-use crate::spec::process;
-use crate::spec::user::{self, ProcessUser};
 
 /// The file in an exec's folder that holds its [`ExecConfig`], for the next daemon.
 const REQUEST_FILE: &str = "request.json";

@@ -1,8 +1,7 @@
 //! Checks the request for an exec, so that what no process can be given is refused before anything is created.
 
 use bollard_stubs::models::ExecConfig;
-
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 /// The kernel never accepts more for arguments and environment together. The daemon keeps requests in memory, and
 /// repeats the command in events.

@@ -4,13 +4,14 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_shim::ExitRecord;
+use swarm_syntax::timestamp;
+
 use super::health::HealthStatus;
 use super::restart_policy::{self, Ended};
 use super::shim_client::ShimEnd;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::shim::ExitRecord;
-use crate::timestamp;
 
 /// Exit code of a container whose shim was lost, as in Docker.
 const LOST_EXIT_CODE: i32 = 255;
@@ -42,7 +43,7 @@ impl Engine {
             tracing::warn!(container.id = %container.id, lines, "the last lines of the container's log could not be written");
         }
         if let Ok(error) =
-            fs::read_to_string(container.bundle.join(crate::shim::LOGGER_FAILURE_FILE))
+            fs::read_to_string(container.bundle.join(swarm_shim::LOGGER_FAILURE_FILE))
         {
             tracing::warn!(container.id = %container.id, error, "the log driver lost lines of the container");
         }
@@ -124,8 +125,10 @@ impl Engine {
         self.remove_memory_files(&container.id);
         self.remove_shm(&container.id);
         if container.read(|record| record.host.device_requests.iter().flatten().next().is_some()) {
-            crate::cdi::run_poststop_hooks(container.id.to_string(), container.bundle.clone())
-                .await;
+            let id = container.id.to_string();
+            let bundle = container.bundle.clone();
+            let hooks = move || swarm_oci::cdi::run_poststop_hooks(&id, bundle);
+            let _ = tokio::task::spawn_blocking(hooks).await;
         }
         let _ = fs::remove_dir_all(&container.bundle);
     }

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::path::Path;
 
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_network::hosts::Hosts;
 use swarm_network::{Attachment, resolv};
 
@@ -13,7 +14,6 @@ use super::sandbox::Sandbox;
 use super::{Container, Record};
 use crate::config::EngineConfig;
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
 use crate::network::{GATEWAY_BRIDGE, HOST};
 
 /// Their names, in the container's folder and in `/etc`.

@@ -13,9 +13,8 @@ use bollard_stubs::models::{
     ContainerConfig, Health as HealthJson, HealthConfig, HealthStatusEnum, HealthcheckResult,
 };
 use serde::{Deserialize, Serialize};
-
-use crate::error::{Error, Result};
-use crate::timestamp;
+use swarm_base::error::{Error, Result};
+use swarm_syntax::timestamp;
 
 /// The number of results that `docker inspect` shows.
 const RESULTS_MAX: usize = 5;

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-
-use crate::image::digest::is_lower_hex;
+use swarm_syntax::digest::is_lower_hex;
 
 /// A container's full ID: 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,7 +22,7 @@ impl ContainerId {
     }
 
     /// The ID that is the name of a container's folder; `None` if the name is not an ID.
-    pub(crate) fn of_folder(folder: &Path) -> Option<Self> {
+    pub fn of_folder(folder: &Path) -> Option<Self> {
         let name = folder.file_name()?.to_str()?;
         (name.len() == 64 && is_lower_hex(name)).then(|| Self(name.to_owned()))
     }

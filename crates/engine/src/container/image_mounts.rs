@@ -5,11 +5,12 @@
 
 use std::path::PathBuf;
 
+use swarm_base::error::Result;
+use swarm_files::overlay::Overlay;
+
 use super::Record;
 use super::mounts::IMAGE;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::rootfs::Overlay;
 
 impl Record {
     /// The IDs of the mounted images, each with its index among the mount points.
@@ -41,6 +42,7 @@ impl Engine {
 
     fn image_overlay(&self, record: &Record, index: usize) -> Overlay {
         let own = self.inner.config.overlay_dir(record.id.as_str());
-        Overlay::new(own.join(format!("image-{index}"))).labelled(record.selinux.as_ref())
+        Overlay::new(own.join(format!("image-{index}")))
+            .labelled(record.selinux.as_ref().map(|labels| labels.mount_option()))
     }
 }

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use swarm_base::error::{Result, io as io_error};
+use swarm_files::overlay::{Overlay, is_mount_point};
+
 use super::{Container, ContainerId};
 use crate::engine::Engine;
-use crate::error::{Result, io as io_error};
-use crate::rootfs::{Overlay, is_mount_point};
 
 impl Engine {
     /// Removes a container whose creation was interrupted. No client has received its ID.

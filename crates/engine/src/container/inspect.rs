@@ -7,14 +7,14 @@ use bollard_stubs::models::{
     ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, DriverData,
     NetworkSettings, PortBinding,
 };
+use swarm_base::error::Result;
 use swarm_network::Attachment;
+use swarm_syntax::timestamp;
 
 use super::effective::{Defaults, without_empty_lists};
 use super::mounts::shown_mounts;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::timestamp;
 
 impl Engine {
     /// Everything about a container.

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use bollard_stubs::models::EventMessageTypeEnum;
 use parking_lot::{Mutex, MutexGuard};
+use swarm_base::error::Result;
+use swarm_events::EventBus;
+use swarm_files::overlay::Overlay;
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
@@ -21,9 +24,6 @@ use super::record::{Record, Status};
 use super::selection::created;
 use super::shim_client::ShimClient;
 use crate::config::EngineConfig;
-use crate::error::Result;
-use crate::events::EventBus;
-use crate::rootfs::Overlay;
 
 /// How long to wait before retrying to save a record that could not be written.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ impl Container {
             folder: config.container_dir(id.as_str()),
             bundle: config.bundle_dir(id.as_str()),
             overlay: Overlay::new(config.overlay_dir(id.as_str()))
-                .labelled(record.selinux.as_ref()),
+                .labelled(record.selinux.as_ref().map(|labels| labels.mount_option())),
             cgroup: match record.host.cgroup_parent.as_deref().unwrap_or_default() {
                 "" => config.cgroup(id.as_str()),
                 parent => PathBuf::from("/").join(parent).join(id.as_str()),

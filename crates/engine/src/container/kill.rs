@@ -1,9 +1,10 @@
 //! Sends signals to a container (`docker kill`).
 
+use swarm_base::error::{Error, Result};
+
 use super::stop::{await_auto_removal, stop_signal};
 use super::{Record, signal};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 
 impl Engine {
     /// Sends a signal to the container's init process (`SIGKILL` by default). A container that is killed this way

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use bollard_stubs::models::HostConfig;
+use swarm_base::error::Result;
+use swarm_oci::selinux::{Labels, random_level};
+use swarm_oci::spec::is_privileged;
+use swarm_oci::spec::mounts::MountSource;
 
 use super::mounts::{VOLUME, default_files};
 use super::security::Security;
 use super::{Container, Record, namespaces};
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::selinux::{Labels, random_level};
-use crate::spec::is_privileged;
-use crate::spec::mounts::MountSource;
 
 impl Engine {
     /// As in Docker, a container that shares a namespace gets the labels of its owner, and the host has none.

@@ -8,15 +8,14 @@ use bollard_stubs::models::{
     ContainerSummary, ContainerSummaryHostConfig, ContainerSummaryNetworkSettings,
     ContainerSummaryStateEnum, EndpointSettings,
 };
-use swarm_syntax::human_duration;
+use swarm_base::error::Result;
+use swarm_syntax::{human_duration, timestamp};
 
 use super::mounts::shown_mounts;
 use super::ports::ports;
 use super::selection::{ListOptions, Selection};
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::timestamp;
 
 /// Everything but the time that a container's summary depends on besides its record.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard_stubs::models::ContainerSummary;
+use swarm_base::error::{Error, Result};
+use swarm_syntax::timestamp;
 
 use super::list::{Surroundings, status_text};
 use super::selection::ListOptions;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::timestamp;
 
 /// How long an entry lasts, so that a daemon at rest holds none. Dashboards ask several times within this.
 const LIFETIME: Duration = Duration::from_secs(60);

@@ -5,11 +5,13 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
 
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::record_file;
+use swarm_files::set_aside::set_aside;
+
 use super::record::FILE;
 use super::{ContainerId, Record};
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::record_file;
-use crate::set_aside::set_aside;
 
 /// The contents of the containers' folder.
 #[derive(Debug, Default)]

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use regex::Regex;
+use swarm_base::error::{Error, Result};
+use swarm_log_drivers::{Options, Origin};
 
 use super::log_config::{self, JSON_FILE};
 use super::record::Record;
-use crate::error::{Error, Result};
-use crate::log_driver::{Options, Origin};
 
 /// Longer attributes are left out of a log file, since its readers limit the length of lines.
 const WRITTEN_BYTES_MAX: usize = 16 * 1024;

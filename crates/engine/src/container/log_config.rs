@@ -4,10 +4,10 @@
 //! All files have the format of `json-file`. A driver with a receiver also keeps a cache for `docker logs`.
 
 use bollard_stubs::models::HostConfigLogConfig;
+use swarm_base::error::{Error, Result};
+use swarm_log_drivers::{Buffer, Destination, Forwarding, Options};
 
 use super::{Record, log_attributes};
-use crate::error::{Error, Result};
-use crate::log_driver::{Buffer, Destination, Forwarding, Options};
 use crate::plugin::{Plugins, log_plugin};
 
 pub(super) const JSON_FILE: &str = "json-file";

@@ -12,10 +12,10 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use swarm_syntax::timestamp;
 
 use super::log_archives::{Archive, Archives};
 use super::log_entry::{LogEntry, LogSource};
-use crate::timestamp;
 
 /// How much is read at once.
 pub(super) const BLOCK_BYTES: u64 = 64 * 1024;

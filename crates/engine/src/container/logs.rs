@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_syntax::timestamp;
 use tokio::sync::mpsc;
 
 use super::log_entry::{LogEntry, LogOptions};
 use super::log_files::{LogFiles, SET_BACK_NANOS_MAX};
 use super::{Container, log_attributes, log_config};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::timestamp;
 
 /// How often a followed log is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
+use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::rootfs::Root;
-use crate::spec::mounts::{MountSource, ResolvedMount};
 
 /// The content and attributes of a file. It has no `Debug`, so that it can't end up in a log.
 pub struct MemoryFile {

@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use bollard_stubs::models::{Mount, MountBindOptions, MountTmpfsOptions, MountType};
+use swarm_base::error::{Error, Result};
 
 use super::Record;
-use crate::error::{Error, Result};
 
 /// The options of a tmpfs besides its size and mode. Docker accepts no others.
 const TMPFS_OPTIONS: [&str; 2] = ["exec", "noexec"];

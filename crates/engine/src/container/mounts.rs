@@ -8,15 +8,15 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use bollard_stubs::models::{Mount, MountPoint, MountType};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
+use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::destination::{self, Destinations};
 use super::{
     Container, ContainerId, Record, bind_mode, files, mount_options, propagation, subpath,
 };
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::rootfs::Root;
-use crate::spec::mounts::{MountSource, ResolvedMount};
 use crate::volume::CreateVolume;
 
 /// The kinds of mount points in the API.

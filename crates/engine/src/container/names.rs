@@ -2,7 +2,7 @@
 
 mod words;
 
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 use words::{ADJECTIVES, NOUNS};
 
 /// Checks a name that the user chose.

@@ -10,12 +10,13 @@ use std::path::PathBuf;
 use bollard_stubs::models::HostConfig;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use oci_spec::runtime::{LinuxNamespaceType, Spec};
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_oci::spec::SHM_SIZE_BYTES;
+use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::{ContainerId, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::spec::SHM_SIZE_BYTES;
-use crate::spec::mounts::{MountSource, ResolvedMount};
 
 /// The longest chain of containers that each share the namespace of the next.
 const CHAIN_MAX: usize = 16;
@@ -56,7 +57,7 @@ impl Shared {
 }
 
 /// The container that a mode names.
-pub(crate) fn owner(mode: &Option<String>) -> Option<&str> {
+pub fn owner(mode: &Option<String>) -> Option<&str> {
     mode.as_deref()?.strip_prefix("container:")
 }
 

@@ -3,12 +3,21 @@
 //! Only the kernel knows for certain whether a container is paused, so nothing is written to disk, and a new daemon asks
 //! the kernel.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_oci::cgroup::Freezer;
 
 use super::exec::require_running;
 use super::{Container, Record};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
+
+/// How often to check whether all processes are frozen.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// About ten seconds. A process that waits for a lost file server never freezes.
+const POLLS_MAX: u32 = 4000;
 
 impl Engine {
     /// Freezes all processes of a running container. A container that is paused already is a conflict.
@@ -25,7 +34,11 @@ impl Engine {
         let freezer = self.inner.cgroups.freezer(&container.cgroup);
         let freezer = freezer
             .ok_or_else(|| Error::system(format!("{failed}: the host has no freezer cgroup")))?;
-        freezer.freeze().await.map_err(io_error(failed))?;
+        if let Err(error) = freeze(&freezer).await {
+            // Some processes may be frozen already.
+            let _ = freezer.thaw();
+            return Err(io_error(failed)(error));
+        }
         set_paused(&container, true);
         container.publish(&self.inner.events, "pause", &[]);
         Ok(())
@@ -68,6 +81,17 @@ impl Container {
     pub(crate) fn is_paused(&self) -> bool {
         self.read(|record| record.state.paused)
     }
+}
+
+/// Waits until all processes are frozen.
+async fn freeze(freezer: &Freezer) -> io::Result<()> {
+    for _ in 0..POLLS_MAX {
+        if freezer.try_freeze()? {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, "a process does not freeze"))
 }
 
 fn set_paused(container: &Arc<Container>, paused: bool) {

@@ -1,22 +1,15 @@
 //! The ports of a container: those that it exposes, and those that are published on the host.
 
 use bollard_stubs::models::{PortSummary, PortSummaryTypeEnum};
+use swarm_base::error::{Error, Result};
 use swarm_network::{Attachment, Protocol};
 
 use super::record::Record;
-use crate::error::{Error, Result};
 
 /// Parses `80/tcp`.
 pub(crate) fn parse_port(text: &str) -> Result<(u16, Protocol)> {
-    let invalid = || Error::invalid(format!("invalid port specification: \"{text}\""));
-    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = match protocol {
-        "tcp" => Protocol::Tcp,
-        "udp" => Protocol::Udp,
-        "sctp" => Protocol::Sctp,
-        _ => return Err(invalid()),
-    };
-    Ok((number.parse().map_err(|_| invalid())?, protocol))
+    swarm_network::ports::parse_port(text)
+        .ok_or_else(|| Error::invalid(format!("invalid port specification: \"{text}\"")))
 }
 
 /// The ports that a container exposes, and the host ports on which they are published.

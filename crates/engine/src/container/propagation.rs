@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::error::{Error, Result, io as io_error};
+use swarm_base::error::{Error, Result, io as io_error};
 
 /// Rejects a propagation that the source's own mount does not support.
 pub(crate) fn check(source: &Path, propagation: &str) -> Result<()> {

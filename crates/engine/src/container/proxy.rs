@@ -13,13 +13,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair, sockopt};
 use nix::sys::time::{TimeVal, TimeValLike};
 use nix::unistd::Pid;
+use swarm_base::error::{Error, Result};
 use swarm_network::proxy::ProxiedPort;
+use swarm_shim::hand_over;
 use tokio::process::{Child, Command};
 
 use super::Container;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::shim::hand_over;
 
 /// File in the bundle with the proxy's process ID. The proxy keeps it locked for as long as it lives.
 const LOCK_FILE: &str = "proxy.lock";

@@ -1,12 +1,12 @@
 //! `docker container prune`.
 
 use bollard_stubs::models::EventMessageTypeEnum;
+use swarm_base::error::Result;
+use swarm_syntax::filter::PruneSelection;
 
 use super::Status;
 use super::selection::ListOptions;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::image::filter::PruneSelection;
 
 /// The result of pruning containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

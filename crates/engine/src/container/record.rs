@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::{ContainerConfig, EndpointSettings, HostConfig, Mount, MountPoint};
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::record_file;
 use swarm_network::Attachment;
 
 use super::health::{Health, HealthStatus};
 use super::id::ContainerId;
 use super::network::settings::requested;
 use super::sandbox::Sandbox;
-use crate::error::{Error, Result, io as io_error};
 use crate::network::BRIDGE;
-use crate::record_file;
 
 /// Version of the file's format.
 pub(crate) const VERSION: u32 = 1;
@@ -25,43 +25,49 @@ pub(crate) const FILE: &str = "config.json";
 
 /// The persistent record of a container.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     pub(crate) version: u32,
-    pub(crate) id: ContainerId,
-    pub(crate) name: String,
+    /// Its full ID.
+    pub id: ContainerId,
+    /// Its name, without a leading slash.
+    pub name: String,
     /// RFC 3339.
-    pub(crate) created: String,
+    pub created: String,
     /// The image as the user named it.
-    pub(crate) image: String,
+    pub image: String,
     /// The image's ID.
-    pub(crate) image_id: String,
+    pub image_id: String,
     /// The configuration with the image's defaults merged in.
-    pub(crate) config: ContainerConfig,
-    pub(crate) host: HostConfig,
+    pub config: ContainerConfig,
+    /// Its settings that concern the host.
+    pub host: HostConfig,
     /// Whether `networks` is complete. Records of the first release name their only network in `host`.
     #[serde(default)]
     pub(crate) lists_networks: bool,
     /// The container's networks by name, with the requested settings.
-    pub(crate) networks: HashMap<String, EndpointSettings>,
-    pub(crate) mounts: Vec<MountPoint>,
+    pub networks: HashMap<String, EndpointSettings>,
+    /// Its volumes, binds and other mounts.
+    pub mounts: Vec<MountPoint>,
     /// The options of the mounts from `--volumes-from`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) inherited_mounts: Vec<Mount>,
+    pub inherited_mounts: Vec<Mount>,
     /// `None` if SELinux does not confine the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) selinux: Option<crate::selinux::Labels>,
+    pub(crate) selinux: Option<swarm_oci::selinux::Labels>,
     /// The targets of the container's secrets and configs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) memory_files: Vec<PathBuf>,
-    pub(crate) state: State,
-    pub(crate) restart_count: i64,
+    /// Whether it runs, and how its last run ended.
+    pub state: State,
+    /// How often its restart policy has started it again.
+    pub restart_count: i64,
     /// The user stopped the container, so `unless-stopped` does not start it.
-    pub(crate) manually_stopped: bool,
+    pub manually_stopped: bool,
     #[serde(default)]
     pub(crate) sandbox: Sandbox,
     /// The links on the default bridge, by alias.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) links: BTreeMap<String, ContainerId>,
+    pub links: BTreeMap<String, ContainerId>,
     /// The endpoint on the default bridge in a record of the first release. [`Record::load`] moves it to `sandbox`.
     #[serde(default, skip_serializing)]
     pub(crate) attachment: Option<Attachment>,
@@ -70,11 +76,16 @@ pub(crate) struct Record {
 /// The stage of a container's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Status {
+pub enum Status {
+    /// It has never run.
     Created,
+    /// Its process exists.
     Running,
+    /// It waits for its restart policy to start it again.
     Restarting,
+    /// Its last run has ended.
     Exited,
+    /// It is being removed.
     Removing,
 }
 
@@ -93,18 +104,23 @@ impl Status {
 
 /// A container's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct State {
-    pub(crate) status: Status,
+pub struct State {
+    /// The stage of its lifecycle.
+    pub status: Status,
     /// Whether the processes of a running container are frozen.
     #[serde(skip)]
     pub(crate) paused: bool,
     pub(crate) pid: i32,
-    pub(crate) exit_code: i32,
-    pub(crate) error: String,
-    pub(crate) oom_killed: bool,
+    /// The exit code of its last run.
+    pub exit_code: i32,
+    /// Why its last start failed, if it did.
+    pub error: String,
+    /// Whether the kernel killed one of its processes for lack of memory.
+    pub oom_killed: bool,
     /// Nanoseconds since the epoch; 0 means never.
-    pub(crate) started_at: u64,
-    pub(crate) finished_at: u64,
+    pub started_at: u64,
+    /// When its last run ended, in the unit of `started_at`.
+    pub finished_at: u64,
     /// The result of the health check; `None` if there is no check.
     #[serde(default)]
     pub(crate) health: Option<Health>,
@@ -118,7 +134,7 @@ pub(crate) struct State {
 
 impl State {
     /// The state of a container that never ran.
-    pub(crate) fn created() -> Self {
+    pub fn created() -> Self {
         Self {
             status: Status::Created,
             paused: false,
@@ -137,12 +153,12 @@ impl State {
 
 impl Record {
     /// The record of a new container, still without a name, an image, networks and mounts.
-    pub(crate) fn new(id: ContainerId, config: ContainerConfig, host: HostConfig) -> Self {
+    pub fn new(id: ContainerId, config: ContainerConfig, host: HostConfig) -> Self {
         Self {
             version: VERSION,
             id,
             name: String::new(),
-            created: crate::timestamp::now(),
+            created: swarm_syntax::timestamp::now(),
             image: String::new(),
             image_id: String::new(),
             config,
@@ -164,7 +180,7 @@ impl Record {
 
     /// Reads a container's record. A newer format gives [`ErrorClass::NotImplemented`]; any other error means that the
     /// record is damaged.
-    pub(crate) fn load(path: &Path) -> Result<Self> {
+    pub fn load(path: &Path) -> Result<Self> {
         let mut record: Self = record_file::read(path, VERSION)?;
         if !std::mem::replace(&mut record.lists_networks, true) {
             let settings = record.networks.drain().map(|(_, settings)| settings);
@@ -190,7 +206,7 @@ impl Record {
     }
 
     /// The value of `--network`.
-    pub(crate) fn network_mode(&self) -> &str {
+    pub fn network_mode(&self) -> &str {
         self.host.network_mode.as_deref().unwrap_or(BRIDGE)
     }
 
@@ -208,7 +224,7 @@ impl Record {
     }
 
     /// Writes the record; `durable` waits for the disk. After an error the previous version is still there.
-    pub(crate) fn save(&self, folder: &Path, durable: bool) -> Result<()> {
+    pub fn save(&self, folder: &Path, durable: bool) -> Result<()> {
         let path = folder.join(FILE);
         let text = serde_json::to_vec(self)
             .map_err(|e| Error::system(format!("{}: {e}", path.display())).with_source(e))?;

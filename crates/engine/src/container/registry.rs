@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use swarm_base::error::{Error, Result};
+
 use super::id::ContainerId;
 use super::instance::Container;
-use crate::error::{Error, Result};
 
 /// All containers of the engine.
 #[derive(Debug, Default)]

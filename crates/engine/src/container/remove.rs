@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use swarm_base::error::{Error, Result, io as io_error};
+
 use super::record::FILE;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
 
 impl Engine {
     /// Removes a container; a running one only with `force`. `volumes` removes its anonymous volumes as well.

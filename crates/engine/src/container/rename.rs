@@ -1,8 +1,9 @@
 //! `docker rename`.
 
+use swarm_base::error::{Error, Result};
+
 use super::names;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 
 impl Engine {
     /// Renames a container.

@@ -11,10 +11,9 @@ use nix::fcntl::{AtFlags, OFlag};
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, fstatat, makedev, mknodat};
 use nix::unistd::{UnlinkatFlags, fchownat, unlinkat};
 use oci_spec::runtime::{LinuxDevice, LinuxDeviceType, Spec};
-
-use crate::error::{Error, Result, io as io_error};
-use crate::image::tarball::inside;
-use crate::rootfs::Root;
+use swarm_archive::tarball::inside;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::Root;
 
 /// Takes those devices out of the specification, and creates them in the root of a container that does not run.
 pub(super) fn create(specification: &mut Spec, root: &Root) -> Result<()> {

@@ -2,10 +2,9 @@
 
 use bollard_stubs::models::HostConfig;
 use oci_spec::runtime::LinuxSeccomp;
-
-use crate::error::{Error, Result};
-use crate::spec::capabilities::CapabilitySet;
-use crate::{apparmor, seccomp};
+use swarm_base::error::{Error, Result};
+use swarm_oci::spec::capabilities::CapabilitySet;
+use swarm_oci::{apparmor, seccomp};
 
 /// The parsed options.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -79,5 +78,5 @@ pub(super) fn apparmor_profile(host: &HostConfig) -> Option<String> {
     let options = host.security_opt.iter().flatten().rev();
     let mut wanted =
         options.filter_map(|option| option.strip_prefix("apparmor")?.strip_prefix(['=', ':']));
-    apparmor::profile(apparmor::is_supported(), wanted.next(), crate::spec::is_privileged(host))
+    apparmor::profile(apparmor::is_supported(), wanted.next(), swarm_oci::spec::is_privileged(host))
 }

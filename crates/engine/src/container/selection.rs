@@ -7,15 +7,14 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use bollard_stubs::models::{MountPoint, PortSummary};
+use swarm_base::error::{Error, Result};
+use swarm_syntax::expressions::Expressions;
+use swarm_syntax::filter::Filters;
+use swarm_syntax::{filter, filter_keys as filters, timestamp};
 
 use super::ports::ports;
 use super::{Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::expressions::Expressions;
-use crate::filters;
-use crate::image::filter::{self, Filters};
-use crate::timestamp;
 
 const STATUSES: [&str; 7] =
     ["created", "running", "paused", "restarting", "removing", "exited", "dead"];

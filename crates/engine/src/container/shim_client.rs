@@ -13,6 +13,10 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_shim::{
+    ExitRecord, LaunchReply, ReadOnlyExecutable, SOCKET_FILE, receive_file, send_file,
+};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -20,9 +24,6 @@ use tokio::process::Command;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::config::EngineConfig;
-use crate::error::{Error, Result, io as io_error};
-use crate::executable::ReadOnlyExecutable;
-use crate::shim::{ExitRecord, LaunchReply, SOCKET_FILE, receive_file, send_file};
 
 /// How many answers are buffered. Requests are made one at a time.
 const ANSWERS_MAX: usize = 4;

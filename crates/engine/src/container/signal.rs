@@ -1,6 +1,6 @@
 //! The signals that stop or kill a container.
 
-use crate::error::Result;
+use swarm_base::error::Result;
 
 /// The signal that `docker stop` sends unless the image or the container sets another one.
 pub(crate) const STOP_SIGNAL: i32 = libc::SIGTERM;

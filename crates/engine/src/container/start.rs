@@ -9,6 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::HostConfig;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::record_file;
+use swarm_files::root::Root;
+use swarm_oci::spec::mounts::ResolvedMount;
+use swarm_oci::spec::{NetworkNamespace, SpecInput, capabilities, devices, user};
+use swarm_oci::{apparmor, cdi, seccomp, spec};
+use swarm_shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig, home};
+use swarm_syntax::timestamp;
 
 use super::health::{Health, HealthCheck};
 use super::memory_files::MemoryFile;
@@ -16,13 +25,8 @@ use super::sandbox::Sandbox;
 use super::security::Security;
 use super::shim_client::{ShimClient, launch};
 use super::{Container, Record, Status, log_attributes, log_config, unsupported_limits};
+use crate::base_layer;
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io as io_error};
-use crate::rootfs::Root;
-use crate::shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig, home};
-use crate::spec::mounts::ResolvedMount;
-use crate::spec::{self, NetworkNamespace, SpecInput, capabilities, devices, user};
-use crate::{apparmor, base_layer, cdi, record_file, seccomp, timestamp};
 
 /// An exit record is smaller than this.
 const EXIT_RECORD_BYTES: usize = 256;
@@ -281,7 +285,7 @@ impl Engine {
             late_mounts.extend(spec::mounts::take_nested(&mut specification));
             super::root_devices::create(&mut specification, &root)?;
         }
-        self.grant_realtime(&cgroup, host)?;
+        self.inner.cgroups.grant_realtime(&cgroup, host, self.inner.config.realtime)?;
         if let Some(labels) = &record.selinux {
             self.relabel_mounts(container, record, labels)?;
             labels.label_process(&mut specification);
@@ -387,7 +391,7 @@ pub(super) fn write_json(path: &Path, value: &impl serde::Serialize) -> Result<(
 
 /// The runtime's error in Docker's words. A command that can't be run is the caller's mistake.
 fn launch_error(message: &str, exit_code: i32) -> Error {
-    if message.starts_with(crate::log_driver::OPEN_FAILED) {
+    if message.starts_with(swarm_log_drivers::OPEN_FAILED) {
         return Error::system(message);
     }
     let class = match exit_code {

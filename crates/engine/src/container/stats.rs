@@ -12,11 +12,11 @@ use bollard_stubs::models::{
     ContainerMemoryStats, ContainerNetworkStats, ContainerPidsStats, ContainerStatsResponse,
     ContainerThrottlingData,
 };
+use swarm_base::error::Result;
+use swarm_syntax::timestamp;
 
 use super::{Container, Record};
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::timestamp;
 
 /// The length of a tick in `/proc/stat` and `cpuacct.stat`.
 const NANOS_PER_TICK: u64 = 10_000_000;

@@ -15,6 +15,7 @@ use bollard_stubs::models::{
 };
 use bytes::Bytes;
 use futures::StreamExt;
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_network::netns;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -26,7 +27,6 @@ use super::shim_client::{ShimClient, launch};
 use super::start::Attachers;
 use super::{Container, ContainerId, Record, validate};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
 
 /// The file in a step's folder that names its cgroup.
 const CGROUP_FILE: &str = "cgroup";
@@ -88,7 +88,7 @@ impl Engine {
     pub fn has_device(&self, name: &str) -> bool {
         let (driver, device_ids) = (Some("cdi".to_owned()), Some(vec![name.to_owned()]));
         let request = DeviceRequest { driver, device_ids, ..DeviceRequest::default() };
-        crate::cdi::resolve(&self.inner.config.cdi_spec_dirs, &[request]).is_ok()
+        swarm_oci::cdi::resolve(&self.inner.config.cdi_spec_dirs, &[request]).is_ok()
     }
 
     /// Removes the steps of a daemon that was killed.

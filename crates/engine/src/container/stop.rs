@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
+use swarm_shim::StopSettings;
+
 use super::{Container, Record, Status, signal};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result};
-use crate::shim::StopSettings;
 
 /// The grace period, unless the container or the caller sets another one.
 const STOP_TIMEOUT_SECONDS: i64 = 10;

@@ -12,11 +12,11 @@ use std::path::{Component, Path, PathBuf};
 
 use nix::fcntl::{OFlag, ResolveFlag};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::{open_resolved, through_proc};
 
 use super::ContainerId;
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::rootfs::{open_resolved, through_proc};
 
 /// Whether a path is relative and stays below its start, judged by its text.
 pub(super) fn is_local(path: &Path) -> bool {

@@ -6,11 +6,11 @@ use std::collections::HashSet;
 
 use bollard_stubs::models::ContainerTopResponse;
 use regex::Regex;
+use swarm_base::error::{Error, Result, io as io_error};
 use tokio::process::Command;
 
 use super::exec::require_running;
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
 
 impl Engine {
     /// Lists the container's processes. `options` are those of `ps`; `-ef` if empty.

@@ -8,13 +8,13 @@ use std::time::Duration;
 use bollard_stubs::models::{ContainerConfig, HostConfig, MountPoint};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_oci::spec::NetworkNamespace;
 
 use super::shim_client::{ShimClient, launch};
 use super::start::Attachers;
 use super::{Container, ContainerId, Record, files};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::spec::NetworkNamespace;
 
 /// The exit code of a run whose shim was lost.
 const UNKNOWN_EXIT_CODE: i32 = 255;

@@ -2,9 +2,8 @@
 //! `verifyPlatformContainerResources`.
 
 use bollard_stubs::models::HostConfig;
-
-use crate::cgroup::LimitSupport;
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
+use swarm_oci::cgroup::LimitSupport;
 
 /// Removes the limits from `host`, and returns the warnings.
 ///

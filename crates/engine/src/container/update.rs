@@ -6,12 +6,12 @@
 use std::fs;
 
 use bollard_stubs::models::{ContainerUpdateBody, HostConfig, RestartPolicyNameEnum};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_oci::spec::resources;
 
 use super::effective::PIDS_LIMIT_LIFTED;
 use super::{Container, Status, unsupported_limits, validate};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io as io_error};
-use crate::spec::resources;
 
 /// The marker's name.
 const PENDING: &str = "limits-pending";
@@ -86,14 +86,14 @@ impl Engine {
         from: &HostConfig,
         to: &HostConfig,
     ) -> Result<()> {
-        self.grant_realtime(&container.cgroup, to)?;
+        self.inner.cgroups.grant_realtime(&container.cgroup, to, self.inner.config.realtime)?;
         let support = self.limit_support();
         // The record may be from a boot with more controllers.
         let mut from = from.clone();
         unsupported_limits::discard(&mut from, &support)?;
         let mut resources = resources::change(&from, to, &support)?;
         let block_io = self.inner.cgroups.take_block_io(&container.cgroup, &mut resources);
-        crate::cgroup::limit(&container.cgroup, &resources, to.oom_kill_disable == Some(true))?;
+        swarm_oci::cgroup::limit(&container.cgroup, &resources, to.oom_kill_disable == Some(true))?;
         let applied = block_io.map_or(Ok(()), |limits| limits.apply());
         applied.map_err(io_error("limiting block I/O"))
     }

@@ -1,10 +1,10 @@
 //! What a task's container has used, for services that scale by load.
 
+use swarm_base::error::Result;
 use swarm_network::netns;
 use swarm_network::nft::connections;
 
 use crate::engine::Engine;
-use crate::error::Result;
 
 /// The use of a running container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

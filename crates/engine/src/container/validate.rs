@@ -6,19 +6,19 @@
 use bollard_stubs::models::{
     ContainerConfig, HostConfig, HostConfigIsolationEnum, RestartPolicyNameEnum,
 };
+use swarm_base::error::{Error, Result};
+use swarm_oci::cgroup::Realtime;
+use swarm_oci::spec::{capabilities, devices, ulimits};
 
 use super::security::Security;
 use super::{cpuset, dns_settings, health, log_config, signal};
-use crate::Realtime;
 use crate::config::EngineConfig;
-use crate::error::{Error, Result};
-use crate::spec::{capabilities, devices, ulimits};
 
 /// The lowest memory limit that a container can have.
 const MEMORY_BYTES_MIN: i64 = 6 * 1024 * 1024;
 
 /// Checks a request, and returns Docker's warnings.
-pub(crate) fn check(
+pub fn check(
     config: &ContainerConfig,
     host: &HostConfig,
     engine: &EngineConfig,

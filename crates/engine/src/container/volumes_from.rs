@@ -1,11 +1,11 @@
 //! `--volumes-from`: a container gets the volumes and binds that other containers have when it is created.
 
 use bollard_stubs::models::{Mount, MountPoint};
+use swarm_base::error::{Error, Result};
 
 use super::Record;
 use super::mounts::{TMPFS, VOLUME, is_anonymous};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 
 impl Engine {
     /// Puts the other containers' mounts into a new record. The last container wins at each destination.

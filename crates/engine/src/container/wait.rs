@@ -1,10 +1,10 @@
 //! Waits for a container (`docker wait`), based on its record and never on events.
 
 use bollard_stubs::models::{ContainerWaitExitError, ContainerWaitResponse};
+use swarm_base::error::Result;
 
 use super::progress::Progress;
 use crate::engine::Engine;
-use crate::error::Result;
 
 /// The condition to wait for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

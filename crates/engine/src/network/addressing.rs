@@ -7,9 +7,8 @@ use std::str::FromStr;
 use bollard_stubs::models::IpamConfig;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result};
 use swarm_network::ipam::is_host;
-
-use crate::error::{Error, Result};
 
 /// One subnet of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

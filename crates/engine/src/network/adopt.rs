@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::NetworkCreateRequest;
 use ipnet::IpNet;
+use swarm_base::error::{Error, Result};
+use swarm_files::record_file;
 
 use super::create::define;
 use super::definition::{Definition, VERSION};
 use super::store::save;
-use crate::error::{Error, Result};
-use crate::record_file;
 
 /// The networks in a data root, and those that are to be added.
-pub(crate) struct StoredNetworks {
+pub struct StoredNetworks {
     folder: PathBuf,
     definitions: Vec<Definition>,
     /// The subnets of bridges that have existed, which includes the default bridge.
@@ -21,7 +21,8 @@ pub(crate) struct StoredNetworks {
 }
 
 impl StoredNetworks {
-    pub(crate) fn read(data_root: &Path) -> Self {
+    /// Reads the networks of a data root, and skips files that are damaged.
+    pub fn read(data_root: &Path) -> Self {
         let files = |folder: &Path| {
             let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|e| e.path());
             paths.filter(|path| path.extension().is_some_and(|ending| ending == "json"))
@@ -40,7 +41,7 @@ impl StoredNetworks {
     }
 
     /// Checks a network. Returns what stores it, or nothing if it is stored already.
-    pub(crate) fn plan(
+    pub fn plan(
         &mut self,
         id: &str,
         created: String,

@@ -3,10 +3,10 @@
 //! So each node can have its own settings for a network of the swarm. The messages are libnetwork's.
 
 use bollard_stubs::models::NetworkCreateRequest;
+use swarm_base::error::{Error, Result};
 
 use super::definition::Definition;
 use super::store::NetworkStore;
-use crate::error::{Error, Result};
 
 /// The network whose settings a request wants.
 pub(super) fn source(request: &NetworkCreateRequest) -> Option<&str> {

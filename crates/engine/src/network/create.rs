@@ -5,8 +5,10 @@ use std::path::Path;
 
 use bollard_stubs::models::{IpamConfig, NetworkCreateRequest};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use swarm_base::error::{Error, Result};
 use swarm_network::netlink::Netlink;
 use swarm_network::{Bridge, BridgeConfig};
+use swarm_syntax::timestamp;
 
 use super::addressing::{self, Subnet};
 use super::config_only;
@@ -15,8 +17,6 @@ use super::gateway_bridge::GATEWAY_INTERFACE;
 use super::lan_options::{IPVLAN, MACVLAN};
 use super::options::{ENABLE_IPV4, ENABLE_IPV6};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::timestamp;
 
 /// The longest name in DNS, where `CONTAINER.NETWORK` is looked up.
 const NAME_BYTES_MAX: usize = 253;

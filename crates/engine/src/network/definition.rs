@@ -4,14 +4,15 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
+use swarm_syntax::timestamp;
 
 use super::addressing::Subnet;
-use crate::timestamp;
 
 /// The newest version of the file's format. A network is written in the oldest one that can express it.
 pub(super) const VERSION: u32 = 3;
 
-pub(crate) const BRIDGE: &str = "bridge";
+/// The name of the default network, and of its driver.
+pub const BRIDGE: &str = "bridge";
 pub(crate) const HOST: &str = "host";
 pub(crate) const NONE: &str = "none";
 

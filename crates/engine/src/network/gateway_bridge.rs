@@ -5,6 +5,8 @@
 
 use bollard_stubs::models::NetworkCreateRequest;
 use ipnet::{IpNet, Ipv4Net};
+use swarm_base::ErrorClass;
+use swarm_base::error::Result;
 use swarm_network::free_subnet;
 use tokio::sync::watch;
 
@@ -12,7 +14,6 @@ use super::GATEWAY_BRIDGE;
 use super::create::ipv4;
 use super::definition::Definition;
 use crate::engine::Engine;
-use crate::error::{ErrorClass, Result};
 
 /// The bridge's interface. It has a name of our own, since a dockerd on the same host may have such a bridge.
 pub(super) const GATEWAY_INTERFACE: &str = "swarm_gwbridge";

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use ipnet::IpNet;
+use swarm_base::error::{Error, Result};
 use swarm_network::LanConfig;
 use swarm_network::netlink::LanKind;
 
 use super::definition::Definition;
 use super::options::check_interface_name;
-use crate::error::{Error, Result};
 
 pub(super) const MACVLAN: &str = "macvlan";
 pub(super) const IPVLAN: &str = "ipvlan";

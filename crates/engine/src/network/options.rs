@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use ipnet::{Ipv4Net, Ipv6Net};
+use swarm_base::error::{Error, Result};
 use swarm_network::{BridgeConfig, DirectAccess, GatewayMode};
 
 use super::addressing::parse_optional;
 use super::definition::Definition;
-use crate::error::{Error, Result};
 
 const NAME: &str = "com.docker.network.bridge.name";
 const ICC: &str = "com.docker.network.bridge.enable_icc";

@@ -6,16 +6,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bollard_stubs::models::{IpamConfig, NetworkInspect, NetworkTaskInfo, PeerInfo, ServiceInfo};
+use swarm_base::error::{Error, Result};
 use swarm_overlay::{Overlays, ServiceSummary, TaskSummary};
 use swarm_proto::network::OVERLAY;
 use swarm_proto::v1;
+use swarm_syntax::timestamp;
 
 use super::addressing::Subnet;
 use super::definition::Definition;
 use super::store::Network;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::timestamp;
 
 /// The length of the IDs that `docker network ls` shows.
 const SHORT_ID: usize = 12;

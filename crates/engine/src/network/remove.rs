@@ -1,13 +1,13 @@
 //! `docker network rm` and `docker network prune`.
 
 use bollard_stubs::models::EventMessageTypeEnum;
+use swarm_base::error::{Error, Result};
+use swarm_syntax::filter::{Filters, PruneSelection};
 
 use super::GATEWAY_BRIDGE;
 use super::definition::{Definition, is_predefined};
 use super::store::Network;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::image::filter::{Filters, PruneSelection};
 
 impl Engine {
     /// Removes a network on which no container runs.

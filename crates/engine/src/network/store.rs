@@ -10,16 +10,16 @@ use std::sync::Arc;
 
 use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
 use parking_lot::{Mutex, MutexGuard};
+use swarm_base::error::{Error, Result, io as io_error};
 use swarm_base::file::{self, Durability};
+use swarm_events::EventBus;
+use swarm_files::record_file;
 use swarm_network::{AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, Lan};
 
 use super::addressing::Subnet;
 use super::definition::{BRIDGE, Definition, HOST, NONE, VERSION};
 use super::options;
 use crate::config::EngineConfig;
-use crate::error::{Error, Result, io as io_error};
-use crate::events::EventBus;
-use crate::record_file;
 
 /// A network of this node.
 #[derive(Debug)]

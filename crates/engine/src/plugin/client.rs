@@ -16,12 +16,12 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarm_archive::tarball::inside;
+use swarm_base::error::Error;
 use swarm_ca::AnyCertificate;
+use swarm_files::root::{Root, through_proc};
 
 use super::discovery::{Address, Tls};
-use crate::error::Error;
-use crate::image::tarball::inside;
-use crate::rootfs::{Root, through_proc};
 
 /// How long a call may take. Docker gives a volume plugin as long to create or mount a volume.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(120);

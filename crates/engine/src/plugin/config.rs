@@ -5,9 +5,8 @@
 use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
-
-use crate::error::{Error, Result};
-use crate::spec::capabilities;
+use swarm_base::error::{Error, Result};
+use swarm_oci::spec::capabilities;
 
 /// What a plugin provides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

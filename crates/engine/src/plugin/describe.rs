@@ -1,11 +1,10 @@
 //! `docker plugin ls` and `inspect`.
 
 use serde_json::{Value, json};
+use swarm_base::error::Result;
+use swarm_syntax::filter::{Filters, boolean, values};
 
 use super::store::{Managed, Plugins, Record};
-use crate::error::Result;
-use crate::image::Filters;
-use crate::image::filter::{boolean, values};
 
 impl Plugins {
     /// Describes the managed plugins that pass the filters `enabled` and `capability`.

@@ -8,8 +8,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-
-use crate::error::{Error, Result, io};
+use swarm_base::error::{Error, Result, io};
 
 /// Where Docker looks for spec files.
 const SPEC_FOLDERS: [&str; 2] = ["/etc/docker/plugins", "/usr/lib/docker/plugins"];

@@ -9,6 +9,16 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::transfer::blocking;
+use swarm_archive::{decompress, layer};
+use swarm_base::error::{Error, Result, io};
+use swarm_files::durable;
+use swarm_files::durable::ScratchFolder;
+use swarm_files::tree_removal::remove_tree;
+use swarm_image::{Digest, Message, Progress, Reference};
+use swarm_registry::{RegistryAuth, RegistryClient};
+use swarm_syntax::digest::HashingReader;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 
@@ -18,14 +28,6 @@ use super::privileges::{self, Privilege};
 use super::settings::Settings;
 use super::store::{CONTENT, Content, Managed, Record, VERSION};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io};
-use crate::image::digest::HashingReader;
-use crate::image::durable::{self, ScratchFolder};
-use crate::image::pack::{Source, pack_folder};
-use crate::image::{Digest, Message, Progress, Reference, decompress, layer};
-use crate::registry::{RegistryAuth, RegistryClient};
-use crate::transfer::blocking;
-use crate::tree_removal::remove_tree;
 
 /// Real configs have a few kilobytes.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
@@ -71,7 +73,7 @@ impl Engine {
     pub fn plugin_name(remote: &Reference, wanted: &str) -> Result<String> {
         match wanted {
             "" => {
-                let tag = remote.tag().unwrap_or(crate::image::reference::DEFAULT_TAG);
+                let tag = remote.tag().unwrap_or(swarm_syntax::reference::DEFAULT_TAG);
                 Ok(remote.name_only().with_tag(tag)?.familiar())
             }
             wanted => local_name(wanted),

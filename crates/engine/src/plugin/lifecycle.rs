@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use bollard_stubs::models::EventMessageTypeEnum;
+use swarm_base::error::{Error, Result};
 use tokio::sync::MutexGuard;
 
 use super::process::Supervisor;
 use super::sandbox;
 use super::store::{Managed, not_found};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 
 impl Engine {
     /// Adopts or starts the enabled plugins in the background. Their users wait for them; the daemon does not.

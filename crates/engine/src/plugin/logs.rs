@@ -11,6 +11,9 @@ use bollard_stubs::models::HostConfig;
 use nix::sys::stat::Mode;
 use serde::de::IgnoredAny;
 use serde_json::json;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io};
+use swarm_log_drivers::{LOG_DRIVERS, OPEN_FAILED, open_pipe};
 
 use super::client::{Endpoint, Failure};
 use super::config::Kind;
@@ -18,8 +21,6 @@ use super::store::Plugins;
 use super::{log_sockets, sandbox};
 use crate::container::Record;
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result, io};
-use crate::log_driver::{LOG_DRIVERS, OPEN_FAILED, open_pipe};
 
 /// How long a plugin has to read a container's last lines. Plugins drop the rest once they are told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -117,7 +118,7 @@ impl Plugins {
 }
 
 /// The container's log driver, unless it is built in.
-pub(crate) fn log_plugin(host: &HostConfig) -> Option<&str> {
+pub fn log_plugin(host: &HostConfig) -> Option<&str> {
     host.log_config.as_ref()?.typ.as_deref().filter(|driver| !LOG_DRIVERS.contains(driver))
 }
 

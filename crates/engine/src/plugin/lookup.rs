@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde::Deserialize;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
 use tokio::sync::watch;
 
 use super::client::{CALL_MAX, Endpoint, Failure};
@@ -11,7 +13,6 @@ use super::config::Kind;
 use super::discovery::{self, Found};
 use super::process::START_MAX;
 use super::store::{Managed, Plugins, not_found};
-use crate::error::{Error, ErrorClass, Result};
 
 /// How long a list waits for a plugin's first answer. `docker info` and the node's registration wait as long.
 const LIST_ACTIVATION_MAX: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! What a plugin asks for beyond an ordinary container. The user grants it at `docker plugin install`.
 
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result};
 
 use super::config::Config;
-use crate::error::{Error, Result};
 
 /// A permission that a plugin needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_base::Backoff;
+use swarm_base::error::{Error, Result, io};
+use swarm_files::root::{Root, through_proc};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -17,8 +19,6 @@ use super::sandbox;
 use super::store::Managed;
 use crate::container::unlisted::{Run, Unlisted};
 use crate::engine::Engine;
-use crate::error::{Error, Result, io};
-use crate::rootfs::{Root, through_proc};
 
 /// How long a plugin may take until it listens. Docker waits about as long.
 pub(super) const START_MAX: Duration = Duration::from_secs(15);

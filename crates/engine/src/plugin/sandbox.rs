@@ -10,11 +10,11 @@ use bollard_stubs::models::{
     ContainerConfig, DeviceMapping, HostConfig, HostConfigLogConfig, MountPoint,
 };
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use swarm_base::error::{Error, Result, io};
 
 use super::config::Mount;
 use super::store::{Managed, Record};
 use crate::container::propagation::{self, mounts_below};
-use crate::error::{Error, Result, io};
 
 /// Where a plugin creates its socket.
 const SOCKETS: &str = "/run/docker/plugins";

@@ -1,9 +1,9 @@
 //! `docker plugin set`: the parts of a plugin's config that the user may change.
 
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result};
 
 use super::config::{Config, Device, Mount};
-use crate::error::{Error, Result};
 
 /// The values that the plugin runs with.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -10,6 +10,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result, io};
+use swarm_files::tree_removal::remove_tree;
+use swarm_files::{durable, record_file};
+use swarm_image::{Digest, Reference};
+use swarm_syntax::digest::is_lower_hex;
 use tokio::sync::watch;
 
 use super::config::Config;
@@ -18,11 +23,6 @@ use super::process::Supervisor;
 use super::settings::Settings;
 use crate::config::EngineConfig;
 use crate::container::ContainerId;
-use crate::error::{Error, Result, io};
-use crate::image::digest::is_lower_hex;
-use crate::image::{Digest, Reference, durable};
-use crate::record_file;
-use crate::tree_removal::remove_tree;
 
 pub(super) const VERSION: u32 = 1;
 const FILE: &str = "plugin.json";
@@ -63,13 +63,13 @@ pub(super) struct Managed {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) version: u32,
-    pub(super) name: String,
+    pub name: String,
     /// Where it came from.
     pub(super) reference: String,
     pub(super) is_enabled: bool,
     /// The `--timeout` of `docker plugin enable`; 0 is the default.
     pub(super) timeout_seconds: u64,
-    pub(super) config: Config,
+    pub config: Config,
     pub(super) settings: Settings,
     pub(super) content: Content,
 }

@@ -16,11 +16,11 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, lseek};
+use swarm_archive::layer::copy_xattrs;
+use swarm_base::error::{Result, io as io_error};
+use swarm_files::root::through_proc;
 
 use super::store::VolumeStore;
-use crate::error::{Result, io as io_error};
-use crate::image::layer::copy_xattrs;
-use crate::rootfs::through_proc;
 
 impl VolumeStore {
     /// Fills an empty volume from folder `inside` of a root file system. Does nothing if the volume has content or the
@@ -128,7 +128,8 @@ fn next(file: &File, at: u64, what: Whence) -> io::Result<Option<u64>> {
     }
 }
 
-pub(crate) fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
+/// Gives `to` the attributes of `from`, such as its owner and its mode.
+pub fn copy_attributes(from: &Path, to: &Path) -> io::Result<()> {
     let status = fs::symlink_metadata(from)?;
     lchown(to, Some(status.uid()), Some(status.gid()))?;
     if !status.is_symlink() {

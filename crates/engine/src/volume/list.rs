@@ -5,13 +5,12 @@ use std::path::Path;
 use std::{fs, io};
 
 use bollard_stubs::models::{Volume, VolumeUsageData};
+use swarm_base::error::Result;
+use swarm_syntax::expressions::Expressions;
+use swarm_syntax::filter::{Filters, boolean, check_keys, has_label, values};
+use swarm_syntax::filter_keys as filters;
 
 use super::store::{VolumeStore, VolumeUsers};
-use crate::error::Result;
-use crate::expressions::Expressions;
-use crate::filters;
-use crate::image::Filters;
-use crate::image::filter::{boolean, check_keys, has_label, values};
 
 impl VolumeStore {
     /// Lists volumes by name.

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use swarm_base::error::{Error, Result, io};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::mount_options::MountOptions;
 use super::store::{VolumeStore, no_such_volume};
-use crate::error::{Error, Result, io};
 
 impl VolumeStore {
     /// Prepares the volume for a container; returns the folder to bind. Repeated calls for the same container are

@@ -5,8 +5,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
 use nix::mount::MsFlags;
-
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 const KNOWN: [&str; 3] = ["type", "device", "o"];
 /// The options that are flags of mount(2): the one that sets a flag, the one that clears it, and the flag.

@@ -1,6 +1,6 @@
 //! Volume names: Docker's rule, which also keeps them inside the store's folder.
 
-use crate::error::{Error, Result};
+use swarm_base::error::{Error, Result};
 
 /// Docker's pattern, as its message shows it.
 const ALLOWED: &str = "[a-zA-Z0-9][a-zA-Z0-9_.-]";

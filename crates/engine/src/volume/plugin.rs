@@ -9,4 +9,4 @@ mod driver;
 mod records;
 mod verbs;
 
-pub(crate) use records::{PluginVolumes, Record};
+pub use records::{PluginVolumes, Record};

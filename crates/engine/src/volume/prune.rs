@@ -1,13 +1,13 @@
 //! `docker volume prune`.
 
 use bollard_stubs::models::VolumePruneResponse;
+use swarm_base::ErrorClass;
+use swarm_base::error::Result;
+use swarm_syntax::filter::{Filters, boolean, check_keys, has_label, values};
+use swarm_syntax::filter_keys as filters;
 
 use super::list::size_of;
 use super::store::{ANONYMOUS_LABEL, VolumeStore, VolumeUsers};
-use crate::error::{ErrorClass, Result};
-use crate::filters;
-use crate::image::Filters;
-use crate::image::filter::{boolean, check_keys, has_label, values};
 
 impl VolumeStore {
     /// Removes volumes that no container refers to: the anonymous ones, or with `all=true` every one. `known` returns a

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bollard_stubs::models::{EventMessageTypeEnum, Mount, Volume, VolumeScopeEnum};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result, io};
+use swarm_events::{EventBus, Listener};
+use swarm_files::durable;
+use swarm_syntax::timestamp;
 
 use super::mount_options::MountOptions;
 use super::name;
-use crate::error::{Error, Result, io};
-use crate::events::{EventBus, Listener};
-use crate::image::durable;
-use crate::timestamp;
 
 const VERSION: u32 = 1;
 pub(super) const DRIVER: &str = "local";
@@ -175,7 +175,7 @@ impl VolumeStore {
     }
 
     /// Stores a volume of another engine for the next daemon. `fill` gets its folder before it is complete.
-    pub(crate) fn adopt(
+    pub fn adopt(
         &self,
         request: CreateVolume,
         created_at: String,

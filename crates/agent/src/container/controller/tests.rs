@@ -5,10 +5,10 @@ use std::io::Cursor;
 
 use futures::FutureExt as _;
 use swarm_engine::EngineConfig;
-use swarm_engine::image::{ImportOptions, Reference};
-use swarm_engine::registry::{RegistryClient, RegistryConfig};
+use swarm_image::{ImportOptions, Reference};
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Annotations, ContainerSpec, TaskSpec};
+use swarm_registry::{RegistryClient, RegistryConfig};
 
 use super::*;
 

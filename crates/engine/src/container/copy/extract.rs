@@ -11,15 +11,15 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::Mode;
 use nix::unistd::linkat;
+use swarm_archive::layer::{Place, Unpacker, apply_attributes, is_folder, shown};
+use swarm_archive::tarball::{Member, inside};
+use swarm_base::error::{Result, io as io_error};
+use swarm_files::root::through_proc;
+use swarm_oci::spec::user;
 use swarm_syntax::copy::ExtractOptions;
 use tar::EntryType;
 
 use super::view::{ROOT, View};
-use crate::error::{Result, io as io_error};
-use crate::image::layer::{Place, Unpacker, apply_attributes, is_folder, shown};
-use crate::image::tarball::{Member, inside};
-use crate::rootfs::through_proc;
-use crate::spec::user;
 
 /// Unpacks `archive` into `folder`. `user` is the container's `user[:group]`.
 pub(super) fn extract(

@@ -5,13 +5,14 @@
 
 use std::path::{Path, PathBuf};
 
+use swarm_base::error::Result;
+use swarm_files::root::through_proc;
+use swarm_oci::spec::mounts::MountSource;
+
 use super::view::{Layout, Mount};
 use crate::container::mounts::{IMAGE, default_files, skips_copy_up};
 use crate::container::{Container, Record, mount_options, subpath};
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::rootfs::through_proc;
-use crate::spec::mounts::MountSource;
 
 impl Engine {
     /// Mounts the container's root, unless it is mounted already.

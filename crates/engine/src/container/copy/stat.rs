@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
+use swarm_archive::tarball::inside;
+use swarm_files::root::Root;
 use swarm_syntax::copy::PathStat;
+use swarm_syntax::timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::container::destination::Destinations;
-use crate::image::tarball::inside;
-use crate::rootfs::Root;
-use crate::timestamp;
 
 /// Opens a path with `O_PATH`. A link at its end is followed only if `/` or `/.` comes after it.
 pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {

@@ -18,11 +18,11 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, mknodat, umask};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use nix::unistd::{chdir, pivot_root};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::root::{Root, through_proc};
 
 use crate::container::destination::Destinations;
 use crate::container::subpath;
-use crate::error::{Error, Result, io as io_error};
-use crate::rootfs::{Root, through_proc};
 
 /// Where the container's root is, relative to the thread's working directory, which becomes the namespace's root.
 pub(super) const ROOT: &str = "container";

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::error::Result;
+use swarm_syntax::timestamp;
 use tokio::sync::watch;
 
 use super::probe::probe;
@@ -10,8 +12,6 @@ use super::{Health, HealthCheck, HealthStatus, ProbeResult};
 use crate::container::Container;
 use crate::container::progress::Progress;
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::timestamp;
 
 /// The result of waiting for a container's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

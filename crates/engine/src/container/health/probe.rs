@@ -6,13 +6,13 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use swarm_syntax::timestamp;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::{HealthCheck, ProbeResult};
 use crate::container::Container;
 use crate::engine::Engine;
-use crate::timestamp;
 
 /// Docker's words for a command that took too long.
 const TIMED_OUT: &str = "Health check exceeded timeout";

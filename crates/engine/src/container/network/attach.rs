@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use swarm_base::error::{Error, Result};
 use swarm_network::{AttachRequest, netns};
+use swarm_oci::spec::NetworkNamespace;
 
 use super::plan::{check_attachable, check_disjoint};
 use super::port_requests::port_requests;
@@ -10,9 +12,7 @@ use super::{ipv6, settings};
 use crate::container::sandbox::Sandbox;
 use crate::container::{Container, Record, proxy};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 use crate::network::{GATEWAY_BRIDGE, HOST, NONE, Network, is_predefined};
-use crate::spec::NetworkNamespace;
 
 impl Engine {
     /// Connects a container to its networks and writes its files in `/etc`. `record` is the copy that this start uses;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bollard_stubs::models::EndpointSettings;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
 
 use super::plan::{check_attachable, check_combination};
 use super::settings;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result};
 use crate::network::{GATEWAY_BRIDGE, is_predefined};
 
 impl Engine {

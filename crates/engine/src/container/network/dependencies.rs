@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_base::error::{Error, Result};
+use swarm_oci::spec::NetworkNamespace;
+
 use crate::container::{Container, Record, files};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 use crate::network::HOST;
-use crate::spec::NetworkNamespace;
 
 /// How long an automatic start waits for the containers that it needs. After a reboot they all start at once.
 const WAIT_MAX: Duration = Duration::from_secs(30);

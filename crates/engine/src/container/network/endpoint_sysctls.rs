@@ -3,11 +3,11 @@
 //! Users can't know the interface's name in advance, so they write `IFNAME` in its place.
 
 use bollard_stubs::models::EndpointSettings;
+use swarm_base::error::{Error, Result};
 use swarm_network::{netns, sysctl};
 
 use crate::container::Record;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 
 const OPTION: &str = "com.docker.network.endpoint.sysctls";
 

@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
+use swarm_base::error::Result;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 
 use super::port_requests::{keep_chosen, port_requests};
 use crate::container::{Container, Record, proxy};
 use crate::engine::Engine;
-use crate::error::Result;
 use crate::network::GATEWAY_BRIDGE;
 
 impl Engine {

@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
+use swarm_base::error::Result;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 
 use super::endpoint_sysctls;
 use crate::container::Record;
 use crate::engine::Engine;
-use crate::error::Result;
 
 /// Whether the container turns IPv6 off on all of its interfaces.
 pub(crate) fn is_off(record: &Record) -> bool {

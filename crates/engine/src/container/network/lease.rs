@@ -9,6 +9,8 @@ use std::sync::Arc;
 use bollard_stubs::models::{EndpointSettings, NetworkCreateRequest};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
 use tokio::sync::watch;
 
 use super::plan::check_combination;
@@ -16,7 +18,6 @@ use super::resolver::dns_names;
 use super::settings;
 use crate::container::{Container, Record};
 use crate::engine::Engine;
-use crate::error::{Error, ErrorClass, Result};
 use crate::network::is_predefined;
 
 /// A container's address on an overlay network.

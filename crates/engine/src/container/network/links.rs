@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use swarm_base::error::{Error, Result};
+
 use super::link_env;
 use super::settings::split_link;
 use crate::container::{Container, ContainerId, Record};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 use crate::network::{BRIDGE, is_predefined};
 
 impl Engine {

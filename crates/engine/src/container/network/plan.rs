@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use bollard_stubs::models::EndpointSettings;
+use swarm_base::error::{Error, Result};
 
 use super::settings;
 use crate::container::Record;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
 use crate::network::{HOST, NONE, Network, is_predefined};
 
 impl Engine {

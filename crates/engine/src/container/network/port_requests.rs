@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bollard_stubs::models::{HostConfig, PortBinding};
+use swarm_base::error::{Error, Result};
 use swarm_network::{Attachment, HostPort, PortRequest};
 
 use crate::container::Record;
 use crate::container::ports::parse_port;
-use crate::error::{Error, Result};
 use crate::network::parse_optional;
 
 /// The ports to publish: those with bindings, and all exposed ones for `-P`.

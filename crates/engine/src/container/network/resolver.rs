@@ -10,13 +10,13 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use bollard_stubs::models::EndpointSettings;
+use swarm_base::error::{Result, io as io_error};
 use swarm_dns::{ADDRESS, Endpoint, Sandbox, Supervisor, Upstream};
 use swarm_network::resolv;
 
 use super::settings::split_link;
 use crate::container::{Record, files};
 use crate::engine::Engine;
-use crate::error::{Result, io as io_error};
 use crate::network::is_predefined;
 
 /// The labels that `docker stack` and Compose give to their containers and networks.

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use bollard_stubs::models::EndpointSettings;
+use swarm_base::error::{Error, Result};
 use swarm_network::AttachRequest;
 use swarm_network::ipam::is_host;
 
-use crate::error::{Error, Result};
 use crate::network::{Network, check_interface_name, is_predefined, parse_optional};
 
 /// The limit for the aliases, links and link-local addresses of an endpoint. The DNS server serves no other container

@@ -6,15 +6,15 @@
 use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::{ContainerConfig, HostConfig, MountPoint, MountType, Volume};
+use swarm_archive::tarball::inside;
+use swarm_base::error::{Error, Result};
+use swarm_image::Digest;
 
 use super::driver::{Driver, Reported};
 use super::records::Mounted;
 use super::verbs::{describe, is_plugin, lookup_failed};
 use crate::container::{ContainerId, Record};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::image::Digest;
-use crate::image::tarball::inside;
 use crate::plugin::{Failure, Kind};
 use crate::volume::store::ANONYMOUS_LABEL;
 use crate::volume::{CreateVolume, copy_up, mount};
@@ -114,7 +114,7 @@ impl Engine {
             return self.inner.volumes.copy_up_into(name, into, rootfs, inside);
         }
         let filled = mount::aside(|| copy_up::copy_into_empty(rootfs, inside, into));
-        filled.map_err(crate::error::io(format!("fill volume {name}")))
+        filled.map_err(swarm_base::error::io(format!("fill volume {name}")))
     }
 
     async fn mount_plugin_volume(&self, name: &str, driver: &str, container: &str) -> Result<()> {

@@ -13,18 +13,18 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarm_base::error::{Result, io};
 use swarm_base::file::{self, Durability};
+use swarm_files::record_file;
+use swarm_image::Digest;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::config::EngineConfig;
-use crate::error::{Result, io};
-use crate::image::Digest;
-use crate::record_file;
 
 const VERSION: u32 = 1;
 
 /// The known volumes of all plugins.
-pub(crate) struct PluginVolumes {
+pub struct PluginVolumes {
     root: PathBuf,
     mounts_root: PathBuf,
     records: Mutex<BTreeMap<String, Record>>,
@@ -35,12 +35,17 @@ pub(crate) struct PluginVolumes {
 
 /// A volume of a plugin.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Record {
-    pub(crate) name: String,
-    pub(crate) driver: String,
-    pub(crate) is_global: bool,
-    pub(crate) options: HashMap<String, String>,
-    pub(crate) labels: HashMap<String, String>,
+pub struct Record {
+    /// The volume's name.
+    pub name: String,
+    /// The plugin's name.
+    pub driver: String,
+    /// Whether the plugin has the volume on all nodes.
+    pub is_global: bool,
+    /// The options that it was created with.
+    pub options: HashMap<String, String>,
+    /// Its labels, which the plugin never sees.
+    pub labels: HashMap<String, String>,
 }
 
 /// The volumes of one container by name. A folder is unknown until the plugin has answered.
@@ -59,7 +64,8 @@ struct Versioned<T> {
 }
 
 impl PluginVolumes {
-    pub(crate) fn open(config: &EngineConfig) -> Self {
+    /// Loads the records from the data root.
+    pub fn open(config: &EngineConfig) -> Self {
         let root = config.data_root.join("plugin-volumes");
         let mounts_root = config.exec_root.join("plugin-mounts");
         let records = read_all::<Record>(&root).map(|(_, record)| (record.name.clone(), record));
@@ -72,7 +78,8 @@ impl PluginVolumes {
         }
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<Record> {
+    /// The record of a volume, if the engine knows it.
+    pub fn get(&self, name: &str) -> Option<Record> {
         self.records.lock().get(name).cloned()
     }
 
@@ -84,7 +91,8 @@ impl PluginVolumes {
         self.records.lock().values().any(|record| record.driver == driver)
     }
 
-    pub(crate) fn insert(&self, record: Record) -> Result<()> {
+    /// Stores the record of a volume.
+    pub fn insert(&self, record: Record) -> Result<()> {
         write(&self.path(&record.name), &record, Durability::Synced)?;
         self.records.lock().insert(record.name.clone(), record);
         Ok(())

@@ -9,12 +9,12 @@ use std::time::Duration;
 use bollard_stubs::models::{Volume, VolumeScopeEnum};
 use futures::future::join_all;
 use serde_json::{Map, Value};
+use swarm_base::error::{Error, Result};
+use swarm_syntax::filter::Filters;
 
 use super::driver::{Driver, Reported};
 use super::records::Record;
 use crate::engine::Engine;
-use crate::error::{Error, Result};
-use crate::image::Filters;
 use crate::plugin::{Failure, Kind};
 use crate::volume::store::{ANONYMOUS_LABEL, DRIVER, no_such_volume};
 use crate::volume::{CreateVolume, list};
@@ -217,7 +217,9 @@ pub(super) fn describe(record: Record, reported: Reported) -> Volume {
         name: record.name,
         driver: record.driver,
         mountpoint: reported.mountpoint,
-        created_at: Some(reported.created_at.unwrap_or_else(|| crate::timestamp::ZERO.to_owned())),
+        created_at: Some(
+            reported.created_at.unwrap_or_else(|| swarm_syntax::timestamp::ZERO.to_owned()),
+        ),
         labels: record.labels,
         options: record.options,
         scope: Some(scope),

@@ -1,0 +1,44 @@
+//! Applies an unpacked layer to a plain folder, for roots that are no overlay.
+
+use std::os::unix::fs::{FileTypeExt, MetadataExt, lchown};
+use std::path::Path;
+use std::{fs, io};
+
+use swarm_files::tree_removal::remove_tree;
+
+use super::whiteout;
+
+/// Moves the files of `layer` into `root`, and carries out its deletions. Follows no links, provided that nothing else
+/// changes the two folders.
+pub fn merge(layer: &Path, root: &Path) -> io::Result<()> {
+    let mut folders = vec![(layer.to_owned(), root.to_owned())];
+    while let Some((from, to)) = folders.pop() {
+        if whiteout::is_opaque(&from) || !fs::symlink_metadata(&to).is_ok_and(|it| it.is_dir()) {
+            remove(&to)?;
+            fs::create_dir(&to)?;
+        }
+        let status = fs::symlink_metadata(&from)?;
+        lchown(&to, Some(status.uid()), Some(status.gid()))?;
+        fs::set_permissions(&to, status.permissions())?;
+        for entry in fs::read_dir(&from)?.collect::<io::Result<Vec<_>>>()? {
+            let (status, target) = (entry.metadata()?, to.join(entry.file_name()));
+            if status.is_dir() {
+                folders.push((entry.path(), target));
+                continue;
+            }
+            remove(&target)?;
+            let is_whiteout = status.file_type().is_char_device() && status.rdev() == 0;
+            if !is_whiteout {
+                fs::rename(entry.path(), target)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(status) if status.is_dir() => remove_tree(path),
+        _ => swarm_base::file::remove(path),
+    }
+}

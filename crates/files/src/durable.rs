@@ -1,0 +1,133 @@
+//! Writes that survive a power cut whole or not at all: temporary file, fsync, rename, fsync of the folder.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use crate::tree_removal::remove_tree;
+use nix::fcntl::AT_FDCWD;
+use nix::unistd::syncfs;
+
+/// Writes `bytes` to `dest` atomically; `scratch` is a folder on the same file system.
+pub fn write(scratch: &Path, dest: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = scratch_path(scratch);
+    let outcome = write_synced(&temporary, bytes).and_then(|()| fs::rename(&temporary, dest));
+    if outcome.is_err() {
+        let _ = fs::remove_file(&temporary);
+        return outcome;
+    }
+    sync_folder(dest.parent().unwrap_or(dest))
+}
+
+/// Waits until everything on the file system of `path` has reached the disk.
+pub fn flush_file_system(path: &Path) -> io::Result<()> {
+    Ok(syncfs(File::open(path)?)?)
+}
+
+/// Moves a finished folder to `dest`; see [`move_folder`].
+pub fn publish_folder(from: &Path, dest: &Path) -> io::Result<bool> {
+    flush_file_system(from)?;
+    move_folder(from, dest)
+}
+
+/// Moves a folder whose content has reached the disk to `dest`. Returns whether `dest` was free: an existing folder
+/// stays, as both have the same content.
+pub fn move_folder(from: &Path, dest: &Path) -> io::Result<bool> {
+    match nix::fcntl::renameat2(
+        AT_FDCWD,
+        from,
+        AT_FDCWD,
+        dest,
+        nix::fcntl::RenameFlags::RENAME_NOREPLACE,
+    ) {
+        Ok(()) => {}
+        Err(nix::Error::EEXIST | nix::Error::ENOTEMPTY) => {
+            remove_tree(from)?;
+            return Ok(false);
+        }
+        Err(error) => return Err(error.into()),
+    }
+    sync_folder(dest.parent().unwrap_or(dest))?;
+    Ok(true)
+}
+
+/// Removes a folder atomically: a crash midway leaves only scratch files. After an error the folder is still complete.
+pub fn remove_folder(scratch: &Path, folder: &Path) -> io::Result<()> {
+    let removed = scratch_path(scratch);
+    match fs::rename(folder, &removed) {
+        Ok(()) => {
+            drop(ScratchFolder(removed));
+            Ok(())
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns an unused path in the scratch folder.
+pub fn scratch_path(scratch: &Path) -> PathBuf {
+    scratch.join(hex::encode(rand::random::<[u8; 16]>()))
+}
+
+/// A folder in scratch that is removed on drop, unless it was moved away.
+pub struct ScratchFolder(PathBuf);
+
+impl ScratchFolder {
+    /// Creates an empty directory in `scratch`.
+    pub fn new(scratch: &Path) -> io::Result<Self> {
+        let path = scratch_path(scratch);
+        fs::create_dir(&path)?;
+        Ok(Self(path))
+    }
+
+    /// Its path.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for ScratchFolder {
+    fn drop(&mut self) {
+        if let Err(error) = remove_tree(&self.0)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %self.0.display(), %error, "can't remove scratch folder before the next start");
+        }
+    }
+}
+
+/// Whether this machine caused the error (disk full, no permission), not the data being stored.
+pub fn is_host_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        FileTooLarge, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull,
+    };
+    matches!(
+        error.kind(),
+        StorageFull | QuotaExceeded | ReadOnlyFilesystem | PermissionDenied | FileTooLarge
+    )
+}
+
+/// Creates the scratch folder, or empties it of what a crash left. The folder itself is never removed, as a full disk
+/// might not allow it to be created again.
+pub fn fresh_scratch(scratch: &Path) -> io::Result<()> {
+    fs::create_dir_all(scratch)?;
+    for entry in fs::read_dir(scratch)?.flatten() {
+        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        let path = entry.path();
+        let removed = if is_folder { remove_tree(&path) } else { fs::remove_file(&path) };
+        if let Err(error) = removed {
+            tracing::warn!(path = %path.display(), %error, "can't remove scratch file before the next start");
+        }
+    }
+    Ok(())
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn sync_folder(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}

@@ -1,0 +1,73 @@
+//! Freezes and thaws the processes of a cgroup: with the controller `freezer` of v1, or `cgroup.freeze` of v2.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::CgroupLayout;
+
+/// The freezer of one cgroup.
+#[derive(Debug)]
+pub struct Freezer {
+    folder: PathBuf,
+    is_unified: bool,
+}
+
+impl CgroupLayout {
+    /// The freezer of `cgroup`; `None` if the host has none.
+    pub fn freezer(&self, cgroup: &Path) -> Option<Freezer> {
+        let is_unified = self.v1("freezer").is_none();
+        self.directory("freezer", cgroup).map(|folder| Freezer { folder, is_unified })
+    }
+}
+
+impl Freezer {
+    /// Orders the processes to freeze, and returns whether all of them have.
+    ///
+    /// v1 misses processes that fork meanwhile, so the caller repeats this until it returns true.
+    pub fn try_freeze(&self) -> io::Result<bool> {
+        let (order, report, done) = if self.is_unified {
+            ("1", self.folder.join("cgroup.events"), "frozen 1")
+        } else {
+            ("FROZEN", self.control(), "FROZEN")
+        };
+        fs::write(self.control(), order)?;
+        Ok(fs::read_to_string(report)?.lines().any(|line| line == done))
+    }
+
+    /// Lets the processes continue.
+    pub fn thaw(&self) -> io::Result<()> {
+        fs::write(self.control(), if self.is_unified { "0" } else { "THAWED" })
+    }
+
+    /// Whether the processes are frozen, or about to be.
+    pub fn is_set(&self) -> bool {
+        let state = fs::read_to_string(self.control()).unwrap_or_default();
+        ["1", "FROZEN", "FREEZING"].contains(&state.trim())
+    }
+
+    fn control(&self) -> PathBuf {
+        self.folder.join(if self.is_unified { "cgroup.freeze" } else { "freezer.state" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_versions_freeze_and_thaw() {
+        for (is_unified, file, frozen, thawed) in
+            [(true, "cgroup.freeze", "1", "0"), (false, "freezer.state", "FROZEN", "THAWED")]
+        {
+            let folder = tempfile::tempdir().expect("a folder");
+            fs::write(folder.path().join("cgroup.events"), "populated 1\nfrozen 1\n")
+                .expect("a file");
+            let freezer = Freezer { folder: folder.path().to_owned(), is_unified };
+            let state = || fs::read_to_string(folder.path().join(file)).expect("a file");
+            assert!(freezer.try_freeze().expect("an order"));
+            assert_eq!((state().as_str(), freezer.is_set()), (frozen, true));
+            freezer.thaw().expect("thawed");
+            assert_eq!((state().as_str(), freezer.is_set()), (thawed, false));
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! SELinux labels of containers, in the policy `container-selinux`. Mirrors opencontainers/selinux.
+//!
+//! All containers have the same types. A pair of categories that no other container has keeps them apart.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use oci_spec::runtime::Spec;
+use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
+use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result, io as io_error};
+
+/// The extended attribute that holds the label of a file.
+pub const ATTRIBUTE: &str = "security.selinux";
+/// The number of categories in the policy.
+const CATEGORIES: u16 = 1024;
+/// The host would stop working if these had the label of a container.
+const SYSTEM_FOLDERS: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /opt /proc /root /run /sbin /srv /sys /tmp \
+                              /usr /var /var/lib /var/log";
+
+/// The labels of one container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Labels {
+    /// The label of the container's processes.
+    pub process: String,
+    /// The label of its files.
+    pub mount: String,
+}
+
+/// A random level with two categories.
+pub fn random_level() -> String {
+    let low = rand::random_range(0..CATEGORIES - 1);
+    format!("s0:c{low},c{}", rand::random_range(low + 1..CATEGORIES))
+}
+
+impl Labels {
+    /// The labels for the values of `--security-opt label=…`; `None` for `disable`.
+    pub fn new(options: &[String], level: &str) -> Result<Option<Self>> {
+        let (mut user, mut role, mut level) = ("system_u", "system_r", level);
+        let (mut process_type, mut file_type) = ("container_t", "container_file_t");
+        for option in options {
+            // The label becomes a part of the options of mounts.
+            let is_plain = option.chars().all(|c| c.is_ascii_alphanumeric() || "_.,:-".contains(c));
+            match option.split_once(':').filter(|(_, value)| is_plain && !value.is_empty()) {
+                None if option == "disable" => return Ok(None),
+                Some(("user", value)) => user = value,
+                Some(("role", value)) => role = value,
+                Some(("type", value)) => process_type = value,
+                Some(("filetype", value)) => file_type = value,
+                Some(("level", value)) => level = value,
+                _ => {
+                    return Err(Error::invalid(format!(
+                        "bad label option {option:?}, valid options 'disable' or 'user, role, level, type, filetype' followed by ':' and a value"
+                    )));
+                }
+            }
+        }
+        Ok(Some(Self {
+            process: format!("{user}:{role}:{process_type}:{level}"),
+            mount: format!("{user}:object_r:{file_type}:{level}"),
+        }))
+    }
+
+    /// What is appended to the options of a mount.
+    pub fn mount_option(&self) -> String {
+        format!(",context=\"{}\"", self.mount)
+    }
+
+    /// Sets the process's label in a specification.
+    pub fn label_process(&self, spec: &mut Spec) {
+        if let Some(process) = spec.process_mut() {
+            process.set_selinux_label(Some(self.process.clone()));
+        }
+    }
+
+    /// Leaves it to an external runtime which mounts get the label.
+    pub fn label_all_mounts(&self, spec: &mut Spec) {
+        if let Some(linux) = spec.linux_mut() {
+            linux.set_mount_label(Some(self.mount.clone()));
+        }
+    }
+
+    /// Adds the label to the mounts that create a file system. libcontainer would also add it to those of message queues
+    /// and cgroups, which exist already, and the kernel refuses that.
+    pub fn label_each_mount(&self, spec: &mut Spec) {
+        for mount in spec.mounts_mut().iter_mut().flatten() {
+            if matches!(mount.typ().as_deref(), Some("tmpfs" | "devpts")) {
+                let mut options = mount.options().clone().unwrap_or_default();
+                // libcontainer passes each option by itself, so the label's comma needs no quotes.
+                options.push(format!("context={}", self.mount));
+                mount.set_options(Some(options));
+            }
+        }
+    }
+
+    /// Lets this container use everything at and below `path`; with `is_shared`, all containers.
+    pub fn relabel(&self, path: &Path, is_shared: bool) -> Result<()> {
+        let failed = || io_error(format!("relabeling {}", path.display()));
+        let path = path.canonicalize().map_err(failed())?;
+        if SYSTEM_FOLDERS.split_whitespace().any(|folder| path == Path::new(folder)) {
+            return Err(Error::invalid(format!(
+                "SELinux relabeling of {} is not allowed",
+                path.display()
+            )));
+        }
+        let without_level: Vec<_> = self.mount.split(':').take(3).collect();
+        let label =
+            if is_shared { format!("{}:s0", without_level.join(":")) } else { self.mount.clone() };
+        match relabel_tree(&path, &label) {
+            // File systems such as NFS have no labels.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            other => other.map_err(failed()),
+        }
+    }
+}
+
+/// Looks at every file, as Docker does. Under some policies, a new file gets the categories of the container that creates
+/// it, and the next container could not read it.
+fn relabel_tree(top: &Path, label: &str) -> io::Result<()> {
+    let mut left = vec![top.to_owned()];
+    while let Some(path) = left.pop() {
+        match relabel_file(&path, label).and_then(|()| add_entries(&path, &mut left)) {
+            // Another container may remove files meanwhile.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn relabel_file(path: &Path, label: &str) -> io::Result<()> {
+    let mut present = [0_u8; 256];
+    let length = lgetxattr(path, ATTRIBUTE, &mut present[..]).unwrap_or(0);
+    if present[..length].split(|byte| *byte == 0).next() != Some(label.as_bytes()) {
+        lsetxattr(path, ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?;
+    }
+    Ok(())
+}
+
+/// Adds the entries of `path` to the list if it is a directory.
+fn add_entries(path: &Path, list: &mut Vec<PathBuf>) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        for entry in fs::read_dir(path)? {
+            list.push(entry?.path());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(options: &[&str]) -> Result<Option<Labels>> {
+        Labels::new(
+            &options.iter().map(|option| (*option).to_owned()).collect::<Vec<_>>(),
+            "s0:c1,c2",
+        )
+    }
+
+    #[test]
+    fn the_specification_gets_the_labels() {
+        for (options, process, mount) in [
+            (
+                &[][..],
+                "system_u:system_r:container_t:s0:c1,c2",
+                "system_u:object_r:container_file_t:s0:c1,c2",
+            ),
+            (
+                &["type:a_t", "level:s0:c5", "user:u", "filetype:f_t"],
+                "u:system_r:a_t:s0:c5",
+                "u:object_r:f_t:s0:c5",
+            ),
+        ] {
+            let mut spec = Spec::default();
+            let labels = labels(options).expect("valid").expect("labels");
+            labels.label_process(&mut spec);
+            labels.label_all_mounts(&mut spec);
+            let spec = serde_json::to_value(spec).expect("JSON");
+            assert_eq!(spec["process"]["selinuxLabel"], process);
+            assert_eq!(spec["linux"]["mountLabel"], mount);
+        }
+    }
+
+    #[test]
+    fn only_new_file_systems_get_the_label_as_an_option() {
+        let mut spec = Spec::default();
+        labels(&[]).expect("valid").expect("labels").label_each_mount(&mut spec);
+        let option = "context=system_u:object_r:container_file_t:s0:c1,c2".to_owned();
+        let mut mounts = spec.mounts().clone().expect("mounts");
+        mounts.retain(|mount| mount.options().as_ref().is_some_and(|all| all.contains(&option)));
+        let places: Vec<_> = mounts.iter().map(|mount| mount.destination().as_path()).collect();
+        assert_eq!(places, ["/dev", "/dev/pts", "/dev/shm"].map(Path::new));
+    }
+
+    #[test]
+    fn refuses_wrong_options() {
+        assert_eq!(labels(&["type:a_t", "disable"]).expect("valid"), None);
+        for wrong in ["nope", "nope:x", "type:", "level:s0\",suid"] {
+            assert!(labels(&[wrong]).is_err(), "{wrong}");
+        }
+    }
+}

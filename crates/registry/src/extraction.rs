@@ -1,0 +1,150 @@
+//! Brings the layers of a pull into the store: downloads and unpacks several at once, and stores them together.
+//!
+//! A layer is unpacked only after its blob has been verified, so a registry that lies can't fill the disk.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use swarm_archive::transfer::{Cancellable, blocking};
+use swarm_archive::{GZIP, decompress};
+use swarm_base::error::{Result, io};
+use swarm_files::durable::ScratchFolder;
+use swarm_image::{
+    Bar, Digest, ImageStore, Lease, Progress, Reference, StagedLayer, chain_ids, stagings_at_once,
+};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::download::Download;
+use super::known::KnownBlob;
+use super::manifest::Descriptor;
+use super::session::Session;
+
+/// A layer to unpack.
+struct Extraction {
+    images: ImageStore,
+    repository: Reference,
+    parent: Option<Digest>,
+    diff_id: Digest,
+    blob: Digest,
+    progress: Progress,
+    /// Another layer has failed, or the pull was cancelled.
+    stop: CancellationToken,
+}
+
+/// Adds the layers that the store lacks. Returns the lease of all layers.
+pub(super) async fn install_layers(
+    images: &ImageStore,
+    session: &Session,
+    layers: &[Descriptor],
+    diff_ids: &[Digest],
+    transfers: super::Transfers,
+    progress: &Progress,
+) -> Result<Lease> {
+    let mut lease = Lease::new(images);
+    let scratch = ScratchFolder::new(&images.scratch()).map_err(io("create download folder"))?;
+    let (downloads, threads) =
+        (Arc::new(Semaphore::new(transfers.downloads_max)), Semaphore::new(stagings_at_once()));
+    let stop = CancellationToken::new();
+    let _stop_on_drop = stop.clone().drop_guard();
+    let (chain, mut extractions) = (chain_ids(diff_ids), FuturesOrdered::new());
+    for (number, layer) in layers.iter().enumerate() {
+        if images.hold_layer(&chain[number], &mut lease) {
+            note_repository(images, &chain[number], session.reference(), &layer.digest);
+            progress.step(layer.digest.short(), "Already exists").await;
+            continue;
+        }
+        progress.step(layer.digest.short(), "Pulling fs layer").await;
+        let target = scratch.path().join(number.to_string());
+        let download = Download::start(
+            session.clone(),
+            layer.clone(),
+            target,
+            downloads.clone(),
+            transfers.download_attempts_max,
+            progress.clone(),
+        );
+        let extraction = Extraction {
+            images: images.clone(),
+            repository: session.reference().clone(),
+            parent: chain[..number].last().cloned(),
+            diff_id: diff_ids[number].clone(),
+            blob: layer.digest.clone(),
+            progress: progress.clone(),
+            stop: stop.clone(),
+        };
+        extractions.push_back(extraction.run(download, &threads));
+    }
+    // All threads end before a failure is reported, so that they leave nothing behind.
+    let (mut staged, mut failure) = (Vec::new(), None);
+    while let Some(outcome) = extractions.next().await {
+        match outcome {
+            Some(Ok((blob, layer))) => {
+                progress.step(blob.short(), "Pull complete").await;
+                staged.push(layer);
+            }
+            Some(Err(error)) => failure = failure.or(Some(error)),
+            None => {}
+        }
+    }
+    let images = images.clone();
+    blocking(move || match failure {
+        Some(error) => Err(error),
+        None => images.store_layers(staged, &mut lease).map(|()| lease),
+    })
+    .await
+}
+
+impl Extraction {
+    /// Returns the layer with the digest of its blob; nothing if it was stopped.
+    async fn run(
+        self,
+        download: Download,
+        threads: &Semaphore,
+    ) -> Option<Result<(Digest, StagedLayer)>> {
+        let (stop, blob) = (self.stop.clone(), self.blob.clone());
+        let downloaded: Result<PathBuf> = stop.run_until_cancelled(download.finish()).await?;
+        let outcome = match downloaded {
+            Ok(file) => {
+                let _permit = threads.acquire().await;
+                blocking(move || self.unpack(&file)).await
+            }
+            Err(error) => Err(error),
+        };
+        if stop.is_cancelled() {
+            return None;
+        }
+        Some(outcome.map(|layer| (blob, layer)).inspect_err(|_| stop.cancel()))
+    }
+
+    fn unpack(self, path: &Path) -> Result<StagedLayer> {
+        let file = File::open(path).map_err(io("open layer"))?;
+        // What is removed early seldom reaches the disk.
+        fs::remove_file(path).map_err(io("remove layer archive"))?;
+        let size = file.metadata().map_err(io("open layer"))?.len();
+        let mut magic = [0; 2];
+        let is_gzip = file.read_exact_at(&mut magic, 0).is_ok() && magic == GZIP;
+        let bar = Bar::new(self.blob.short(), "Extracting", size, &self.progress);
+        let tar = decompress(bar.watch(file)).map_err(io("read layer"))?;
+        let tar = Cancellable(self.stop, tar);
+        let layer = self.images.stage_layer(self.parent.as_ref(), Some(&self.diff_id), tar)?;
+        if is_gzip {
+            let blob = KnownBlob::new(&self.repository, (self.blob, size), &self.diff_id);
+            blob.note(layer.folder(), &self.images.scratch());
+        }
+        Ok(layer)
+    }
+}
+
+/// Notes that another repository has a known blob of a layer. A manifest alone does not make a blob known.
+fn note_repository(images: &ImageStore, chain: &Digest, repository: &Reference, digest: &Digest) {
+    let folder = images.layer_folder(chain);
+    if let Some(known) = KnownBlob::all(&folder).into_iter().find(|blob| blob.digest == *digest) {
+        let blob = KnownBlob::new(repository, (known.digest, known.size), &known.diff_id);
+        blob.note(&folder, &images.scratch());
+    }
+}

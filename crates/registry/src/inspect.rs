@@ -1,0 +1,60 @@
+//! `/distribution/…/json`: describes an image in its registry without pulling it. Services use it to pin their images.
+
+use bollard_stubs::models::{DistributionInspect, OciDescriptor, OciPlatform};
+use swarm_base::error::Result;
+use swarm_image::{Image, Reference};
+
+use super::failure::Failure;
+use super::manifest::{Manifest, PlatformEntry};
+use super::session::{Session, with_session};
+use super::{RegistryAuth, RegistryClient};
+
+impl RegistryClient {
+    /// Returns the digest, size and platforms of an image in its registry.
+    pub async fn distribution_inspect(
+        &self,
+        reference: &Reference,
+        auth: &RegistryAuth,
+    ) -> Result<DistributionInspect> {
+        let reference = reference.clone().or_latest();
+        with_session(&self.config(), &reference, auth, describe).await
+    }
+}
+
+async fn describe(session: Session) -> std::result::Result<DistributionInspect, Failure> {
+    let fetched = session.manifest(None).await?;
+    let platforms = match &fetched.manifest {
+        Manifest::Index(entries) => {
+            // An empty platform means any: the service's tasks may run on every node.
+            entries.iter().map(|e| e.platform.as_ref().map(platform).unwrap_or_default()).collect()
+        }
+        Manifest::Image(manifest) => {
+            let config = session.config(&manifest.config).await.map_err(Failure::answer)?;
+            let image = Image::parse(&config).map_err(Failure::answer)?;
+            let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+            vec![OciPlatform {
+                architecture: text(&image.file.architecture),
+                os: text(&image.file.os),
+                variant: text(&image.file.variant),
+                ..OciPlatform::default()
+            }]
+        }
+    };
+    let descriptor = OciDescriptor {
+        media_type: Some(fetched.media_type),
+        digest: Some(fetched.digest.to_string()),
+        size: Some(i64::try_from(fetched.size).unwrap_or(i64::MAX)),
+        ..OciDescriptor::default()
+    };
+    Ok(DistributionInspect { descriptor, platforms })
+}
+
+fn platform(entry: &PlatformEntry) -> OciPlatform {
+    OciPlatform {
+        architecture: Some(entry.architecture.clone()),
+        os: Some(entry.os.clone()),
+        os_version: entry.os_version.clone(),
+        os_features: entry.os_features.clone(),
+        variant: entry.variant.clone(),
+    }
+}

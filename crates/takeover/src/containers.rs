@@ -1,0 +1,172 @@
+//! Moves containers: their settings, their changed files and their logs. Tasks of a swarm stay.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use swarm_base::error::{Error, Result, io};
+use swarm_engine::ContainerId;
+use swarm_engine::network::is_predefined;
+use swarm_engine::offline::{Record, check_container, log_plugin, namespace_owner};
+use swarm_files::durable;
+use swarm_files::durable::ScratchFolder;
+use swarm_files::overlay::Overlay;
+
+use super::logs::{self, LogFile};
+use super::record::DockerContainer;
+use super::source::{Source, children};
+use super::tree::Tree;
+use super::{Step, Target, Verdict, Work, images, networks, volumes};
+
+const KIND: &str = "container";
+
+/// What the plans of all containers need.
+struct Planner<'a> {
+    source: &'a Source,
+    target: &'a Target,
+    /// The names of our containers.
+    taken: HashSet<String>,
+    /// The networks that move or are here.
+    networks: HashSet<&'a str>,
+}
+
+pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<Step> {
+    let ours = children(&target.config.data_root.join("containers"));
+    let ours = ours.iter().filter_map(|folder| Record::load(&folder.join("config.json")).ok());
+    let items = earlier.iter().map(|step| &step.item);
+    let networks = items
+        .filter(|item| item.kind == networks::KIND && !matches!(item.verdict, Verdict::Stays(_)));
+    let planner = Planner {
+        source,
+        target,
+        taken: ours.map(|record| record.name).collect(),
+        networks: networks.map(|item| item.name.as_str()).collect(),
+    };
+    let steps = source.containers.iter().map(|(id, read)| match read {
+        Err(error) => Step::stays(KIND, id.short(), error),
+        Ok(container) => {
+            let mut needs = Vec::new();
+            let plan = |notes: &mut _| planner.plan(id, container, &mut needs, notes);
+            let step = Step::new(KIND, container.name(), plan);
+            Step { needs, ..step }
+        }
+    });
+    let mut steps: Vec<Step> = steps.collect();
+    // A container whose namespaces others share comes before those.
+    let shares = |step: &Step| step.needs.iter().any(|(kind, _)| *kind == KIND);
+    steps.sort_by(|a, b| (shares(a), &a.item.name).cmp(&(shares(b), &b.item.name)));
+    steps
+}
+
+impl Planner<'_> {
+    fn plan(
+        &self,
+        id: &ContainerId,
+        container: &DockerContainer,
+        needs: &mut Vec<(&'static str, String)>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<(u64, Work)>> {
+        let (source, config) = (self.source, &self.target.config);
+        if config.container_dir(id.as_str()).exists() {
+            return Ok(None);
+        }
+        let refusal = match () {
+            () if container.managed => Some("it is a task, which its swarm starts again"),
+            () if container.state.dead => Some("dockerd was removing it"),
+            () if self.taken.contains(container.name()) => {
+                Some("another container has this name here")
+            }
+            () => None,
+        };
+        refusal.map_or(Ok(()), |why| Err(Error::conflict(why)))?;
+        let Some(changes) = source.stores.changes.get(id.as_str()) else {
+            let driver = &container.driver;
+            return Err(Error::invalid(format!("its files were not found in the store {driver}")));
+        };
+        let image =
+            source.stores.images.iter().find(|one| one.docker_id.as_str() == container.image);
+        let image = image.ok_or_else(|| Error::invalid("its image was not found"))?;
+        needs.push((images::KIND, images::shown(image)));
+        let mut record = container.record(id, &config.data_root);
+        record.image_id = image.id.to_string();
+        record.links = self.links(&mut record);
+        let mut checked = record.host.clone();
+        if let Some(runtime) = checked.runtime.take() {
+            notes.push(format!("it needs the runtime {runtime} in the daemon's settings"));
+        }
+        check_container(&record.config, &checked, config)?;
+        needs.extend(record.mounts.iter().filter_map(|m| Some((volumes::KIND, m.name.clone()?))));
+        let modes = [&record.host.network_mode, &record.host.ipc_mode, &record.host.pid_mode];
+        let owners = modes.into_iter().filter_map(namespace_owner).filter_map(|it| self.find(it));
+        needs.extend(
+            owners.filter_map(|(_, read)| Some((KIND, read.as_ref().ok()?.name().to_owned()))),
+        );
+        self.add_notes(&record, notes);
+
+        let tree = Tree { from: changes.folder.clone(), base: changes.base.clone(), links: false };
+        let logs = logs::find(&source.root.join("containers").join(id.as_str()), id);
+        let log_bytes: u64 = logs.iter().map(LogFile::bytes).sum();
+        let bytes = tree.measure()? + log_bytes;
+        Ok(Some((bytes, Box::new(move |target| add(target, &record, &tree, &logs)))))
+    }
+
+    /// One of dockerd's containers, by its name or the beginning of its ID.
+    fn find(&self, name: &str) -> Option<&(ContainerId, Result<DockerContainer>)> {
+        let name = name.trim_start_matches('/');
+        let all = || self.source.containers.iter();
+        let by_name = all().find(|(_, read)| read.as_ref().is_ok_and(|one| one.name() == name));
+        by_name.or_else(|| all().find(|(id, _)| id.as_str().starts_with(name)))
+    }
+
+    /// The links on the default bridge, which our records keep by ID.
+    fn links(&self, record: &mut Record) -> BTreeMap<String, ContainerId> {
+        let is_legacy = is_predefined(record.network_mode());
+        let links = record.host.links.take().filter(|_| is_legacy).unwrap_or_default();
+        let resolved = links.iter().filter_map(|link| {
+            let (name, alias) = link.split_once(':').unwrap_or((link, link));
+            let (id, _) = self.find(name)?;
+            Some((alias.rsplit('/').next()?.to_owned(), id.clone()))
+        });
+        resolved.collect()
+    }
+
+    fn add_notes(&self, record: &Record, notes: &mut Vec<String>) {
+        for name in record.networks.keys() {
+            if !is_predefined(name) && !self.networks.contains(name.as_str()) {
+                notes.push(format!("its network {name} stays; it joins the one of that name here"));
+            }
+        }
+        if let Some(driver) = log_plugin(&record.host) {
+            notes.push(format!("it needs a plugin for the log driver {driver}"));
+        }
+        for mount in record.mounts.iter().filter(|mount| mount.name.is_none()) {
+            let path = mount.source.as_deref().unwrap_or_default();
+            if Path::new(path).starts_with(&self.source.root) {
+                notes.push(format!("it binds {path}, which is among dockerd's data"));
+            }
+        }
+    }
+}
+
+/// The container exists once its folder does, so that comes last.
+fn add(target: &Target, record: &Record, files: &Tree, logs: &[LogFile]) -> Result<()> {
+    let (id, failed) = (record.id.as_str(), || io("store container"));
+    let scratch = target.images.scratch();
+    let overlay = ScratchFolder::new(&scratch).map_err(failed())?;
+    let layout = Overlay::new(overlay.path().to_owned());
+    layout.create()?;
+    files.copy(&layout.upper())?;
+    let folder = ScratchFolder::new(&scratch).map_err(failed())?;
+    logs.iter().try_for_each(|log| log.copy(folder.path()))?;
+    record.save(folder.path(), false)?;
+    let places = [target.config.overlay_dir(id), target.config.container_dir(id)];
+    // An interrupted run may have left the files without a container.
+    durable::remove_folder(&scratch, &places[0]).map_err(failed())?;
+    for (made, place) in [overlay.path(), folder.path()].into_iter().zip(&places) {
+        let parent = place.parent().unwrap_or(place);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed())?;
+        durable::publish_folder(made, place).map_err(failed())?;
+    }
+    Ok(())
+}

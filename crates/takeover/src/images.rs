@@ -1,0 +1,151 @@
+//! Moves images. A layer that several images have, or that we have already, moves at most once.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
+use std::path::Path;
+
+use swarm_archive::decompress;
+use swarm_archive::layer::split;
+use swarm_base::error::{Error, Result, io};
+use swarm_image::{Digest, Image, Lease, Reference};
+
+use super::source::{DockerImage, Layer, Source};
+use super::tree::Tree;
+use super::{Step, Target, Work};
+
+pub(super) const KIND: &str = "image";
+
+/// What the images before this one bring.
+#[derive(Default)]
+struct Planned {
+    layers: HashSet<Digest>,
+    names: HashMap<String, Digest>,
+}
+
+pub(super) fn plan(source: &Source, target: &Target) -> Vec<Step> {
+    let containers = source.containers.iter().filter_map(|(_, read)| read.as_ref().ok());
+    let used: HashSet<&str> = containers.map(|container| container.image.as_str()).collect();
+    let mut planned = Planned::default();
+    planned.layers.extend(target.images.state().layers.keys().cloned());
+    let images = source.stores.images.iter();
+    let wanted = images.filter(|image| !image.is_intermediate || used.contains(image.id.as_str()));
+    let mut steps: Vec<Step> = wanted
+        .map(|image| Step::new(KIND, &shown(image), |notes| planned.add(image, target, notes)))
+        .collect();
+    let failures = source.stores.failures.iter();
+    steps.extend(failures.map(|(kind, name, error)| Step::stays(kind, name, error)));
+    steps
+}
+
+/// The name of an image's item.
+pub(super) fn shown(image: &DockerImage) -> String {
+    image.names.first().map_or_else(|| image.docker_id.short().to_owned(), Reference::familiar)
+}
+
+impl Planned {
+    fn add(
+        &mut self,
+        image: &DockerImage,
+        target: &Target,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<(u64, Work)>> {
+        let mut names = Vec::new();
+        for name in &image.names {
+            let stored = target.images.state().index.get(name).cloned();
+            match stored.or_else(|| self.names.get(&name.key()).cloned()) {
+                None => names.push(name.clone()),
+                Some(owner) if owner == image.id => {}
+                Some(owner) => {
+                    let (name, owner, own) = (name.familiar(), owner.short(), image.id.short());
+                    notes.push(format!("{name} remains the name of {owner}; this image is {own}"));
+                }
+            }
+        }
+        if names.is_empty() && target.images.resolve(image.id.as_str()).is_ok() {
+            return Ok(None);
+        }
+        if image.id != image.docker_id {
+            notes.push(format!("its ID becomes {}, the digest of its config", image.id.short()));
+        }
+        let mut bytes = image.config.len() as u64;
+        for (chain, layer) in
+            Image::parse(&image.config)?.chain_ids().into_iter().zip(&image.layers)
+        {
+            if !self.layers.contains(&chain) {
+                bytes += measure(layer, target)?;
+                self.layers.insert(chain);
+            }
+        }
+        self.names.extend(names.iter().map(|name| (name.key(), image.id.clone())));
+        let (config, layers) = (image.config.clone(), image.layers.clone());
+        Ok(Some((bytes, Box::new(move |target| add_image(target, &config, &layers, &names)))))
+    }
+}
+
+fn measure(layer: &Layer, target: &Target) -> Result<u64> {
+    match layer {
+        Layer::Overlay { folder, split, .. } => {
+            let split = fs::metadata(split).map_err(io(split.display()))?;
+            Ok(tree(folder, target).measure()? + split.len())
+        }
+        Layer::Whole { bytes, .. } | Layer::Archive { bytes, .. } => Ok(*bytes),
+    }
+}
+
+fn tree(folder: &Path, target: &Target) -> Tree {
+    Tree { from: folder.to_owned(), base: None, links: target.links_layers }
+}
+
+fn add_image(target: &Target, config: &[u8], layers: &[Layer], names: &[Reference]) -> Result<()> {
+    let image = Image::parse(config)?;
+    let mut lease = Lease::new(&target.images);
+    let mut parent = None;
+    for (diff_id, layer) in image.file.rootfs.diff_ids.iter().zip(layers) {
+        let chain = Digest::chain(parent.as_ref(), diff_id);
+        if !target.images.hold_layer(&chain, &mut lease) {
+            add_layer(target, parent.as_ref(), diff_id, layer, &mut lease)?;
+        }
+        parent = Some(chain);
+    }
+    target.images.add(config, names, &lease).map(drop)
+}
+
+fn add_layer(
+    target: &Target,
+    parent: Option<&Digest>,
+    diff_id: &Digest,
+    layer: &Layer,
+    lease: &mut Lease,
+) -> Result<()> {
+    let images = &target.images;
+    let open = |path: &Path| File::open(path).map_err(io(path.display()));
+    match layer {
+        Layer::Overlay { folder, split, bytes } => {
+            images.adopt_layer(parent, diff_id, *bytes, |scratch| {
+                tree(folder, target).copy(&scratch.join("diff"))?;
+                fs::copy(split, scratch.join(split::FILE)).map(drop).map_err(io(split.display()))
+            })
+        }
+        Layer::Archive { file, .. } => {
+            let archive = decompress(open(file)?).map_err(io(file.display()))?;
+            images.add_layer(parent, Some(diff_id), archive, lease).map(drop)
+        }
+        // The headers say which of the folder's files belong to this layer.
+        Layer::Whole { folder, split, .. } => std::thread::scope(|scope| {
+            let headers = open(split)?;
+            let (archive, pipe) = std::io::pipe().map_err(io("create pipe"))?;
+            let packer = scope.spawn(move || {
+                let mut pipe = BufWriter::new(pipe);
+                split::join(headers, folder, &mut pipe).and_then(|()| pipe.flush())
+            });
+            let added = images.add_layer(parent, Some(diff_id), archive, lease);
+            match packer.join().map_err(|_| Error::system("reading the layer was interrupted"))? {
+                Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+                    Err(io(folder.display())(error))
+                }
+                _ => added.map(drop),
+            }
+        }),
+    }
+}

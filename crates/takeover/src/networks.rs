@@ -1,0 +1,155 @@
+//! Moves user-defined networks, with the subnets and gateways that they have.
+
+use std::collections::HashMap;
+
+use bollard_stubs::models::{Ipam, IpamConfig, NetworkCreateRequest};
+use serde::Deserialize;
+use swarm_base::error::{Error, Result};
+use swarm_engine::network::is_predefined;
+use swarm_engine::offline::StoredNetworks;
+
+use super::bolt::{Bucket, Database, Entry};
+use super::source::{Source, parse_json};
+use super::{Step, Target, Work};
+
+pub(super) const KIND: &str = "network";
+const DATABASE: &str = "network/files/local-kv.db";
+const KEY_PREFIX: &[u8] = b"docker/network/v1.0/network/";
+/// Each value begins with a counter of its changes.
+const COUNTER_BYTES: usize = 8;
+/// dockerd's bridge for overlay networks. Our daemon has its own.
+const GATEWAY_BRIDGE: &str = "docker_gwbridge";
+
+/// A network as libnetwork stores it. The fields of IPAM hold JSON as text.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct DockerNetwork {
+    id: String,
+    name: String,
+    created: String,
+    network_type: String,
+    scope: String,
+    in_delete: bool,
+    internal: bool,
+    attachable: bool,
+    #[serde(rename = "enableIPv4")]
+    enable_ipv4: Option<bool>,
+    #[serde(rename = "enableIPv6")]
+    enable_ipv6: bool,
+    config_only: bool,
+    config_from: String,
+    labels: HashMap<String, String>,
+    generic: Generic,
+    ipam_type: String,
+    ipam_options: Option<HashMap<String, String>>,
+    ipam_v4_config: String,
+    ipam_v4_info: String,
+    ipam_v6_config: String,
+    ipam_v6_info: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Generic {
+    #[serde(rename = "com.docker.network.generic")]
+    options: HashMap<String, String>,
+}
+
+/// A subnet as it was requested, or as it was allocated.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Pool {
+    preferred_pool: String,
+    sub_pool: String,
+    pool: String,
+    gateway: String,
+    aux_addresses: HashMap<String, String>,
+    #[serde(rename = "IPAMData")]
+    allocated: String,
+}
+
+pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
+    let path = source.root.join(DATABASE);
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let database = Database::read(&path)?;
+    let entries = database.bucket(&["libnetwork"])?.map(Bucket::entries).transpose()?;
+    let mut networks: Vec<DockerNetwork> = Vec::new();
+    for (key, entry) in entries.unwrap_or_default() {
+        if let Entry::Value(value) = entry
+            && key.starts_with(KEY_PREFIX)
+            && let Some(text) = value.get(COUNTER_BYTES..).filter(|text| !text.is_empty())
+        {
+            networks.push(parse_json(text, DATABASE)?);
+        }
+    }
+    networks
+        .retain(|one| !one.in_delete && !is_predefined(&one.name) && one.name != GATEWAY_BRIDGE);
+    // A configuration comes before its users.
+    networks.sort_by_key(|one| (!one.config_only, one.name.clone()));
+    let mut stored = StoredNetworks::read(&target.config.data_root);
+    let steps = networks.into_iter().map(|network| {
+        Step::new(KIND, &network.name.clone(), |_| {
+            let (id, created) = (network.id.clone(), network.created.clone());
+            let config_from = network.config_from.clone();
+            let save = stored.plan(&id, created, network.request()?, &config_from)?;
+            Ok(save.map(|save| (0, Box::new(|_: &Target| save()) as Work)))
+        })
+    });
+    Ok(steps.collect())
+}
+
+impl DockerNetwork {
+    /// The request that creates the same network.
+    fn request(self) -> Result<NetworkCreateRequest> {
+        if !["", "local"].contains(&self.scope.as_str()) {
+            return Err(Error::invalid("it belongs to a cluster, which has to provide it again"));
+        }
+        if self.id.is_empty() || !self.id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(Error::invalid(format!("invalid network ID {:?}", self.id)));
+        }
+        let mut config = subnets(&self.ipam_v4_config, &self.ipam_v4_info)?;
+        config.extend(subnets(&self.ipam_v6_config, &self.ipam_v6_info)?);
+        let ipam =
+            Ipam { driver: Some(self.ipam_type), config: Some(config), options: self.ipam_options };
+        Ok(NetworkCreateRequest {
+            name: self.name,
+            driver: Some(self.network_type).filter(|_| !self.config_only),
+            internal: Some(self.internal),
+            attachable: Some(self.attachable),
+            config_only: Some(self.config_only),
+            enable_ipv4: self.enable_ipv4,
+            enable_ipv6: Some(self.enable_ipv6),
+            ipam: Some(ipam),
+            options: Some(self.generic.options),
+            labels: Some(self.labels),
+            ..NetworkCreateRequest::default()
+        })
+    }
+}
+
+/// The subnets of one address family: what was requested, completed by what was allocated.
+fn subnets(requested: &str, allocated: &str) -> Result<Vec<IpamConfig>> {
+    let parse = |text: &str| match text {
+        "" | "null" => Ok(Vec::new()),
+        text => parse_json::<Vec<Pool>>(text.as_bytes(), DATABASE),
+    };
+    let (requested, allocated) = (parse(requested)?, parse(allocated)?);
+    let mut configs = Vec::new();
+    let none = Pool::default();
+    for index in 0..requested.len().max(allocated.len()) {
+        let wanted = requested.get(index).unwrap_or(&none);
+        let got = allocated.get(index).map(|info| parse_json(info.allocated.as_bytes(), DATABASE));
+        let got: Pool = got.transpose()?.unwrap_or_default();
+        let first = |texts: [&str; 2]| texts.into_iter().find(|t| !t.is_empty()).map(str::to_owned);
+        let gateway = got.gateway.split('/').next().unwrap_or_default();
+        configs.push(IpamConfig {
+            subnet: first([&got.pool, &wanted.preferred_pool]),
+            ip_range: first([&wanted.sub_pool, ""]),
+            gateway: first([gateway, &wanted.gateway]),
+            auxiliary_addresses: Some(wanted.aux_addresses.clone()),
+        });
+    }
+    Ok(configs)
+}

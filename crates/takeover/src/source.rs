@@ -1,0 +1,163 @@
+//! dockerd's data root: makes sure that nothing uses it, and reads what several kinds of items need.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
+use serde::de::DeserializeOwned;
+use swarm_base::error::{Error, Result, io};
+use swarm_engine::ContainerId;
+use swarm_image::{Digest, Reference};
+
+use super::record::DockerContainer;
+use super::{Options, Step, containerd, graph};
+
+/// dockerd holds a lock on this file for as long as it runs.
+pub(super) const VOLUME_DATABASE: &str = "volumes/metadata.db";
+
+/// The data of a stopped dockerd.
+pub(super) struct Source {
+    pub(super) root: PathBuf,
+    pub(super) containers: Vec<(ContainerId, Result<DockerContainer>)>,
+    pub(super) stores: Stores,
+    _lock: Flock<File>,
+}
+
+/// The content of all image stores. dockerd shows only that of its current driver, and keeps the others.
+#[derive(Default)]
+pub(super) struct Stores {
+    pub(super) images: Vec<DockerImage>,
+    /// What each container has changed, by its ID.
+    pub(super) changes: HashMap<String, Changes>,
+    /// Images and stores that can't be read.
+    pub(super) failures: Vec<(&'static str, String, Error)>,
+}
+
+pub(super) struct DockerImage {
+    /// Our ID for it, the digest of its config.
+    pub(super) id: Digest,
+    /// The ID that dockerd shows.
+    pub(super) docker_id: Digest,
+    pub(super) config: Vec<u8>,
+    pub(super) names: Vec<Reference>,
+    /// Bottom first.
+    pub(super) layers: Vec<Layer>,
+    /// Whether it is only a step of a build.
+    pub(super) is_intermediate: bool,
+}
+
+/// Where a layer's files are.
+#[derive(Clone)]
+pub(super) enum Layer {
+    /// In a folder for overlayfs. `split` has the headers of its archive.
+    Overlay { folder: PathBuf, split: PathBuf, bytes: u64 },
+    /// In a folder, together with those of the layers below.
+    Whole { folder: PathBuf, split: PathBuf, bytes: u64 },
+    /// In an archive.
+    Archive { file: PathBuf, bytes: u64 },
+}
+
+/// A container's files.
+#[derive(Clone)]
+pub(super) struct Changes {
+    pub(super) folder: PathBuf,
+    /// What the container began with, if `folder` has the unchanged files too.
+    pub(super) base: Option<PathBuf>,
+}
+
+impl Source {
+    pub(super) fn open(options: &Options) -> Result<Self> {
+        let root = fs::canonicalize(&options.from).map_err(io(options.from.display()))?;
+        let own = fs::canonicalize(&options.data_root).map_err(io(options.data_root.display()))?;
+        if own.starts_with(&root) || root.starts_with(&own) {
+            return Err(Error::invalid("the two data roots must not contain each other"));
+        }
+        let lock = lock(&root)?;
+        let folders = children(&root.join("containers"));
+        let containers: Vec<_> = folders
+            .iter()
+            .filter_map(|folder| {
+                Some((ContainerId::of_folder(folder)?, DockerContainer::read(folder)))
+            })
+            .collect();
+        if let Some((id, _)) =
+            containers.iter().find(|(id, read)| read.as_ref().is_ok_and(|one| one.runs(id)))
+        {
+            return Err(Error::conflict(format!(
+                "dockerd's container {} still runs: start dockerd, stop the container, and stop dockerd",
+                id.short()
+            )));
+        }
+        let mut stores = Stores::default();
+        let containerd = options.containerd_root.clone();
+        let containerd = containerd.unwrap_or_else(|| root.join("containerd/daemon"));
+        if let Err(error) = containerd::read(&containerd, &mut stores) {
+            stores.failures.push(("store", containerd.display().to_string(), error));
+        }
+        graph::read(&root, &mut stores);
+        Ok(Self { root, containers, stores, _lock: lock })
+    }
+
+    /// What else dockerd has, all of which stays.
+    pub(super) fn others(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for folder in children(&self.root.join("plugins")) {
+            if let Ok(stored) = read_json::<serde_json::Value>(&folder.join("config.json")) {
+                let name = stored["plugin"]["Name"].as_str().unwrap_or_default();
+                steps.push(Step::stays("plugin", name, "install it again under this name"));
+            }
+        }
+        if self.root.join("swarm/docker-state.json").exists() {
+            steps.push(Step::stays("swarm", "membership", "let the node join again"));
+        }
+        for folder in children(&self.root) {
+            if folder.join(VOLUME_DATABASE).exists() {
+                let why = "it was made with --userns-remap, and its files belong to remapped users";
+                steps.push(Step::stays("store", &folder.display().to_string(), why));
+            }
+        }
+        steps
+    }
+}
+
+/// Takes dockerd's own lock, shared, so that it neither runs nor starts.
+fn lock(root: &Path) -> Result<Flock<File>> {
+    let (path, shown) = (root.join(VOLUME_DATABASE), root.display());
+    let file = File::open(&path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::NotFound => Error::invalid(format!(
+            "{shown} is not a data root of dockerd: it has no {VOLUME_DATABASE}"
+        )),
+        _ => io(path.display())(error),
+    })?;
+    Flock::lock(file, FlockArg::LockSharedNonblock).map_err(|(_, error)| match error {
+        Errno::EWOULDBLOCK => Error::conflict(format!("dockerd uses {shown}: stop it first")),
+        error => io(path.display())(error.into()),
+    })
+}
+
+/// The entries of a folder, sorted; none if it does not exist.
+pub(super) fn children(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
+
+pub(super) fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    parse_json(&fs::read(path).map_err(io(path.display()))?, path.display())
+}
+
+/// Parses what Go wrote, where `null` stands for an empty list or map.
+pub(super) fn parse_json<T: DeserializeOwned>(
+    bytes: &[u8],
+    what: impl std::fmt::Display,
+) -> Result<T> {
+    let text = String::from_utf8_lossy(bytes);
+    swarm_http::json::from_text(&text).map_err(|error| Error::system(format!("{what}: {error}")))
+}
