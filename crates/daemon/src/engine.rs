@@ -10,7 +10,6 @@ pub(crate) mod plugins;
 mod progress;
 mod transfer;
 
-use std::cell::LazyCell;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -70,13 +69,6 @@ impl EmbeddedEngine {
         self.registry.reload(crate::registry_config(flags));
         *self.reloaded.lock() = describe::Reloaded::of(flags);
     }
-}
-
-/// The users of each volume. They are looked up once for all volumes, and only when first needed.
-fn volume_users(engine: &Engine) -> impl Fn(&str) -> Vec<String> {
-    let engine = engine.clone();
-    let users = LazyCell::new(move || engine.all_volume_users());
-    move |name| users.get(name).cloned().unwrap_or_default()
 }
 
 /// A header that can't be parsed counts as absent, as in moby: anonymous access may be enough.
@@ -443,11 +435,11 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn list_networks(&self) -> EngineResult<Vec<NetworkInspect>> {
-        Ok(self.engine.networks())
+        Ok(self.engine.networks().list())
     }
 
     async fn describe_overlay(&self, network: &mut NetworkInspect, verbose: bool) {
-        self.engine.describe_overlay(network, verbose).await;
+        self.engine.networks().describe_overlay(network, verbose).await;
     }
 
     fn check_network(&self, request: &NetworkCreateRequest) -> EngineResult<()> {
@@ -455,15 +447,15 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn create_network(&self, request: NetworkCreateRequest) -> EngineResult<String> {
-        self.engine.create_network(request).await.map_err(refused)
+        self.engine.networks().create(request).await.map_err(refused)
     }
 
     async fn remove_network(&self, id: &str) -> EngineResult<()> {
-        self.engine.remove_network(id).await.map_err(refused)
+        self.engine.networks().remove(id).await.map_err(refused)
     }
 
     async fn prune_networks(&self, filters: Filters) -> EngineResult<Vec<String>> {
-        self.engine.prune_networks(&filters).await.map_err(refused)
+        self.engine.networks().prune(&filters).await.map_err(refused)
     }
 
     async fn connect_network(
@@ -491,32 +483,29 @@ impl EngineBackend for EmbeddedEngine {
             labels: request.labels.unwrap_or_default(),
             made_for: None,
         };
-        self.engine.create_volume(request).await.map_err(refused)
+        self.engine.volumes().create(request).await.map_err(refused)
     }
 
     async fn inspect_volume(&self, name: &str) -> EngineResult<Volume> {
-        self.engine.inspect_volume(name).await.map(|(volume, _)| volume).map_err(refused)
+        self.engine.volumes().inspect(name).await.map(|(volume, _)| volume).map_err(refused)
     }
 
     async fn list_volumes(&self, filters: Filters) -> EngineResult<Vec<Volume>> {
-        self.engine.list_volumes(&filters).await.map_err(refused)
+        self.engine.volumes().list(&filters).await.map_err(refused)
     }
 
     async fn volume_usage(&self) -> EngineResult<Vec<Volume>> {
         let engine = self.engine.clone();
-        let measure = move || engine.volumes().disk_usage(&volume_users(&engine));
+        let measure = move || engine.volumes().disk_usage();
         let volumes = tokio::task::spawn_blocking(measure).await;
         volumes.map_err(|error| ApiError::system(error.to_string()))
     }
 
     async fn remove_volume(&self, name: &str, force: bool) -> EngineResult<()> {
-        self.engine.remove_volume(name, force).await.map_err(refused)
+        self.engine.volumes().remove(name, force).await.map_err(refused)
     }
 
     async fn prune_volumes(&self, filters: Filters) -> EngineResult<VolumePruneResponse> {
-        self.engine
-            .volumes()
-            .prune(&filters, &volume_users(&self.engine), &|name| self.engine.volume_users(name))
-            .map_err(refused)
+        self.engine.volumes().prune(&filters).map_err(refused)
     }
 }

@@ -153,16 +153,18 @@ async fn serve(
     let csi_plugins = engine::plugins::for_cluster_volumes(engine.clone());
     let volumes = swarm_csi::NodeVolumes::open(&flags.data_root.join("csi"), csi_plugins);
     tasks.spawn(volumes.clone().run());
-    let executor = ContainerExecutor::new(engine.clone(), registries, volumes, executor_config);
+    let overlays = engine.networks().overlays().clone();
+    let executor =
+        ContainerExecutor::new(engine.clone(), overlays, registries, volumes, executor_config);
     let executor = Arc::new(executor);
     let (listener_of_changes, changes) = mpsc::channel(CHANGES_WAITING_MAX);
     tasks.spawn(publish_changes(changes, engine.events().clone()));
-    let networks = engine.clone();
+    let engine_of_node = engine.clone();
     let node = Node::open(NodeConfig {
         folder: flags.data_root.join("swarm"),
         executor: executor.clone(),
         default_advertise: flags.swarm_default_advertise_addr.clone(),
-        managed_subnets: Box::new(move || networks.subnets()),
+        managed_subnets: Box::new(move || engine_of_node.networks().subnets()),
         backups,
         listener_of_changes,
     })

@@ -55,10 +55,10 @@ pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
     let stopping = async {
         node.begin_shutdown().await;
         engine.begin_shutdown();
-        if let Err(error) = engine.overlays().close_ingress().await {
+        if let Err(error) = engine.networks().overlays().close_ingress().await {
             warn!(%error, "closing the ingress ports failed");
         }
-        if !engine.overlays().networks().is_empty() {
+        if !engine.networks().overlays().networks().is_empty() {
             tokio::time::sleep(LAST_REQUESTS).await;
         }
         engine.stop_all(node.announce_end()).await;

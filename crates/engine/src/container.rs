@@ -74,6 +74,7 @@ pub(crate) mod unlisted;
 mod unsupported_limits;
 mod update;
 pub(crate) mod usage;
+mod users;
 pub(crate) mod validate;
 mod volumes_from;
 pub(crate) mod wait;

@@ -1,7 +1,7 @@
 //! The [`Engine`] itself: its state, and what its operations share.
 //!
-//! `open` creates it. The operations on containers are in `container`, one file each. Images, volumes and events have
-//! their own types, which the engine hands out.
+//! `open` creates it. The operations on containers are in `container`, one file each. Images, networks, volumes and
+//! events have their own types, which the engine hands out.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use swarm_base::error::Result;
 use swarm_events::EventBus;
 use swarm_image::{Digest, ImageStore, ImageUser};
-use swarm_network::Bridge;
 use swarm_oci::apparmor;
 use swarm_oci::cgroup::{CgroupLayout, LimitSupport};
 use swarm_shim::ReadOnlyExecutable;
@@ -20,10 +19,9 @@ use swarm_shim::ReadOnlyExecutable;
 use crate::config::EngineConfig;
 use crate::container::exec_instance::Execs;
 use crate::container::{Container, ContainerId, Leases, Registry};
-use crate::network::NetworkStore;
+use crate::network::Networks;
 use crate::plugin::Plugins;
-use crate::volume::VolumeStore;
-use crate::volume::plugin::PluginVolumes;
+use crate::volume::Volumes;
 
 /// The container engine; clones share the same engine.
 #[derive(Clone)]
@@ -37,19 +35,16 @@ pub(crate) struct Inner {
     pub(crate) reloaded: Mutex<Arc<EngineConfig>>,
     pub(crate) executable: ReadOnlyExecutable,
     pub(crate) images: ImageStore,
-    pub(crate) volumes: VolumeStore,
-    pub(crate) plugins: Plugins,
-    pub(crate) plugin_volumes: PluginVolumes,
+    pub(crate) volumes: Volumes,
+    pub(crate) plugins: Arc<Plugins>,
     pub(crate) events: EventBus,
-    pub(crate) networks: NetworkStore,
-    pub(crate) overlays: swarm_overlay::Overlays,
+    pub(crate) networks: Networks,
     pub(crate) leases: Leases,
-    pub(crate) gateway_subnet: tokio::sync::watch::Sender<Option<ipnet::Ipv4Net>>,
     /// Set once the running containers are known.
     pub(crate) dns: OnceLock<swarm_dns::Supervisor>,
     pub(crate) cgroups: CgroupLayout,
     pub(crate) limit_support: LimitSupport,
-    pub(crate) containers: Mutex<Registry>,
+    pub(crate) containers: Arc<Mutex<Registry>>,
     pub(crate) execs: Execs,
     /// Set once the machine shuts down.
     pub(crate) is_shutting_down: AtomicBool,
@@ -90,9 +85,14 @@ impl Engine {
         &self.inner.plugins
     }
 
-    /// The local volumes.
-    pub fn volumes(&self) -> &VolumeStore {
+    /// The volumes.
+    pub fn volumes(&self) -> &Volumes {
         &self.inner.volumes
+    }
+
+    /// The networks.
+    pub fn networks(&self) -> &Networks {
+        &self.inner.networks
     }
 
     /// The full ID of the container that `reference` (ID, unique prefix or name) refers to.
@@ -142,11 +142,6 @@ impl Engine {
     /// The events of containers, images and volumes.
     pub fn events(&self) -> &EventBus {
         &self.inner.events
-    }
-
-    /// The default bridge, if there is one.
-    pub fn bridge(&self) -> Option<Bridge> {
-        self.inner.networks.named(crate::network::BRIDGE).ok()?.bridge.clone()
     }
 
     /// The default confinement of containers, as `docker info` shows it.

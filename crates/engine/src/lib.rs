@@ -22,7 +22,6 @@ pub mod volume;
 
 pub use api_socket::{ApiSocket, KeptSocket};
 pub use config::{EngineConfig, LogDefaults};
-pub use container::ContainerId;
 pub use container::attach::{Attachment, Output};
 pub use container::attacher::AttachOptions;
 pub use container::commit::CommitOptions;
@@ -35,5 +34,6 @@ pub use container::selection::ListOptions;
 pub use container::stop::StopOptions;
 pub use container::usage::Usage;
 pub use container::wait::WaitCondition;
+pub use container::{ContainerId, Lease, LeaseRequest, Lessor};
 pub use defaults::ContainerDefaults;
 pub use engine::Engine;

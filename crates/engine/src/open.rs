@@ -11,16 +11,15 @@ use swarm_network::Bridge;
 use swarm_oci::cgroup::{CgroupLayout, LimitSupport};
 use swarm_oci::seccomp;
 use swarm_oci::spec::capabilities;
-use swarm_overlay::Overlays;
 use swarm_shim::ReadOnlyExecutable;
 
 use crate::base_layer;
 use crate::config::EngineConfig;
+use crate::container::Registry;
 use crate::engine::{Engine, Inner};
-use crate::network::NetworkStore;
+use crate::network::Networks;
 use crate::plugin::Plugins;
-use crate::volume::VolumeStore;
-use crate::volume::plugin::PluginVolumes;
+use crate::volume::Volumes;
 
 impl Engine {
     /// Opens the engine on its data folders, adopts the containers that still run, and starts those whose restart
@@ -47,28 +46,25 @@ impl Engine {
         let events = EventBus::default();
         let images = ImageStore::open(&config.data_root.join("image"))?.with_events(&events);
         let cgroups = CgroupLayout::detect().map_err(io_error("reading cgroup mounts"))?;
-        let (containers, execs) = (Mutex::default(), Mutex::default());
-        let volumes = VolumeStore::open(&config.data_root.join("volumes"))?.with_events(&events);
-        let networks = NetworkStore::open(&config, bridge).await?;
-        let overlays = Overlays::open(config.routers_dir(), config.data_root.join("wireguard.key"));
+        let containers = Arc::new(Mutex::new(Registry::default()));
+        let plugins = Arc::new(Plugins::open(&config)?);
+        let volumes = Volumes::open(&config, &events, plugins.clone(), containers.clone())?;
+        let networks = Networks::open(&config, bridge, events.clone(), containers.clone()).await?;
         let inner = Inner {
             reloaded: Mutex::new(Arc::new(config.clone())),
-            plugins: Plugins::open(&config)?,
-            plugin_volumes: PluginVolumes::open(&config),
+            plugins,
             config,
             executable,
             images,
             volumes,
             events,
             networks,
-            overlays,
             leases: Default::default(),
-            gateway_subnet: Default::default(),
             dns: OnceLock::new(),
             limit_support: LimitSupport::detect(&cgroups),
             cgroups,
             containers,
-            execs,
+            execs: Mutex::default(),
             is_shutting_down: false.into(),
         };
         let engine = Self { inner: Arc::new(inner) };

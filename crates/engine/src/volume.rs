@@ -2,7 +2,7 @@
 //!
 //! On disk, in the store's folder: `<name>/volume.json` and `<name>/_data`. [`store`](mod@store) manages the volumes,
 //! `mount` mounts them for containers, and `copy_up` fills a new one from an image. That is Docker's `local`
-//! driver; `plugin` has the volumes of all others.
+//! driver; `plugin` has the volumes of all others. [`Volumes`] has the operations that cover both.
 
 pub(crate) mod copy_up;
 mod list;
@@ -12,5 +12,8 @@ mod name;
 pub(crate) mod plugin;
 mod prune;
 pub mod store;
+mod volumes;
 
 pub use store::{CreateVolume, VolumeStore, VolumeUsers};
+pub(crate) use volumes::MountedBy;
+pub use volumes::Volumes;

@@ -401,8 +401,8 @@ async fn mounts_binds_volumes_and_tmpfs() {
     let anonymous = mounts.iter().find(|m| m.destination.as_deref() == Some("/anonymous"));
     let anonymous = anonymous.and_then(|m| m.name.clone()).expect("a name");
     fixture.engine.remove("mounts", false, true).await.expect("remove");
-    assert!(fixture.engine.volumes().inspect(&anonymous).is_err());
-    assert!(fixture.engine.volumes().inspect("named").is_ok());
+    assert!(fixture.engine.volumes().local().inspect(&anonymous).is_err());
+    assert!(fixture.engine.volumes().local().inspect("named").is_ok());
 }
 
 /// A small file system with one kind of mount propagation. Dropping it unmounts it and everything on it.
@@ -846,7 +846,7 @@ fn bridge_connects_containers() {
         let ip =
             settings.networks.expect("networks")["bridge"].ip_address.clone().expect("address");
         assert_eq!(ask(&format!("{ip}:80")).await, "server\n");
-        let gateway = fixture.engine.bridge().expect("bridge").gateway();
+        let gateway = fixture.engine.networks().default_bridge().expect("bridge").gateway();
         assert_eq!(ask(&format!("{gateway}:8080")).await, "server\n");
         // The container may answer before its shim has read its output.
         let deadline = Instant::now() + TIMEOUT;
@@ -858,7 +858,9 @@ fn bridge_connects_containers() {
         let listed = fixture.engine.list(&swarm_engine::ListOptions::default()).expect("list");
         assert_eq!(listed[0].ports.as_ref().and_then(|p| p[0].public_port), Some(8080));
         fixture.engine.stop("server", &StopOptions::within(Some(0))).await.expect("stop");
-        assert!(fixture.engine.bridge().expect("bridge").attachments().is_empty());
+        assert!(
+            fixture.engine.networks().default_bridge().expect("bridge").attachments().is_empty()
+        );
     });
 }
 

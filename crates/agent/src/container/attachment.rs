@@ -13,8 +13,7 @@ use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use swarm_base::ErrorClass;
 use swarm_base::error::Error;
-use swarm_engine::Engine;
-use swarm_engine::network::{Lease, LeaseRequest, Lessor};
+use swarm_engine::{Engine, Lease, LeaseRequest, Lessor};
 use swarm_proto::Channel;
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
 use swarm_proto::v1::{

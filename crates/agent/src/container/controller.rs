@@ -16,6 +16,7 @@ use swarm_csi::NodeVolumes;
 use swarm_engine::{
     Engine, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
 };
+use swarm_overlay::Overlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::restart_policy::RestartCondition;
@@ -40,6 +41,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Controls the container of one task.
 pub(crate) struct ContainerController {
     engine: Engine,
+    overlays: Overlays,
     pulls: Pulls,
     task: Arc<Task>,
     name: String,
@@ -61,6 +63,7 @@ pub(crate) struct ContainerController {
 impl ContainerController {
     pub(crate) fn new(
         engine: Engine,
+        overlays: Overlays,
         pulls: Pulls,
         mut task: Task,
         machine: &Machine,
@@ -71,6 +74,7 @@ impl ContainerController {
         let name = container_name(&task);
         Self {
             engine,
+            overlays,
             pulls,
             name,
             machine: machine.clone(),
@@ -131,7 +135,7 @@ async fn start(
 ) -> Result<(), ControllerError> {
     // Not earlier: the engine removes such a network as soon as no container refers to it.
     for (id, request) in networks::required(&task) {
-        engine.ensure_swarm_network(&id, request).await.map_err(|error| fatal(&error))?;
+        engine.networks().ensure_for_swarm(&id, request).await.map_err(|error| fatal(&error))?;
     }
     match engine.start_with(&name, &files).await {
         Ok(()) => Ok(()),
@@ -357,8 +361,7 @@ impl ContainerController {
             if self.state().await.is_some_and(|state| state.running == Some(true)) {
                 break;
             }
-            let confirmed =
-                self.engine.overlays().await_address(&lease.network_id, lease.address).await;
+            let confirmed = self.overlays.await_address(&lease.network_id, lease.address).await;
             confirmed.map_err(|error| ControllerError::Temporary(error.to_string()))?;
         }
         Ok(())
@@ -367,7 +370,7 @@ impl ContainerController {
     /// Lets the node's own services send connections to the task, or stops that, even while no manager can be reached.
     async fn set_ready(&self, is_ready: bool) -> Result<(), ControllerError> {
         let Ok(id) = self.engine.resolve(&self.name) else { return Ok(()) };
-        let changed = self.engine.overlays().set_ready(id.as_str(), is_ready).await;
+        let changed = self.overlays.set_ready(id.as_str(), is_ready).await;
         changed.map_err(|error| ControllerError::Temporary(error.to_string()))
     }
 
@@ -379,7 +382,7 @@ impl ContainerController {
             return Err(ControllerError::StatusChanged);
         }
         self.set_ready(false).await?;
-        self.engine.overlays().await_drain(&lease.network_id, lease.address).await;
+        self.overlays.await_drain(&lease.network_id, lease.address).await;
         Ok(())
     }
 

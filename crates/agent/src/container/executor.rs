@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
+use swarm_overlay::Overlays;
 use swarm_proto::Channel;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
@@ -65,6 +66,7 @@ pub struct ExecutorConfig {
 /// Runs tasks as containers of the embedded engine.
 pub struct ContainerExecutor {
     engine: Engine,
+    overlays: Overlays,
     pulls: Pulls,
     plugins: DescribedPlugins,
     attachments: Arc<Attachments>,
@@ -74,9 +76,10 @@ pub struct ContainerExecutor {
 }
 
 impl ContainerExecutor {
-    /// An executor for an engine. It pulls missing images from registries.
+    /// An executor for an engine and its overlay networks. It pulls missing images from registries.
     pub fn new(
         engine: Engine,
+        overlays: Overlays,
         registries: RegistryConfig,
         volumes: NodeVolumes,
         config: ExecutorConfig,
@@ -85,6 +88,7 @@ impl ContainerExecutor {
         let labels = watch::Sender::new(config.labels.clone());
         Self {
             engine,
+            overlays,
             pulls,
             plugins: DescribedPlugins::default(),
             attachments: Arc::default(),
@@ -152,7 +156,7 @@ impl Executor for ContainerExecutor {
             generic: self.config.generic_resources.clone(),
         };
         let engine = self.engine_description().await;
-        let support = self.engine.overlays().support().await.clone();
+        let support = self.overlays.support().await.clone();
         let data_path = DataPath {
             address: String::new(),
             wireguard_key: support.wireguard_key,
@@ -160,7 +164,7 @@ impl Executor for ContainerExecutor {
             ipv6_error: support.ipv6_error,
             encryption_error: support.encryption_error,
             checks_recipients: true,
-            gateway_subnet: text_of(&self.engine.gateway_subnet().borrow()),
+            gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
         };
         NodeDescription {
             data_path: Some(Box::new(data_path)),
@@ -187,7 +191,12 @@ impl Executor for ContainerExecutor {
 
     async fn gateway_changed(&self, described: &str) {
         // The engine outlives the executor.
-        let _ = self.engine.gateway_subnet().wait_for(|subnet| text_of(subnet) != described).await;
+        let _ = self
+            .engine
+            .networks()
+            .gateway_subnet()
+            .wait_for(|subnet| text_of(subnet) != described)
+            .await;
     }
 
     async fn configure(&self, _node: &Node) {}
@@ -198,7 +207,7 @@ impl Executor for ContainerExecutor {
 
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
         self.attachments.channel.send_replace(Some(channel.clone()));
-        endpoints::follow(self.engine.overlays(), channel, session_id).await
+        endpoints::follow(&self.overlays, channel, session_id).await
     }
 
     async fn accept_tunnels(&self, channel: Channel) -> Result<(), Status> {
@@ -218,7 +227,7 @@ impl Executor for ContainerExecutor {
         self.remove_tasks().await;
         self.volumes.leave().await;
         self.engine.end_leases().await;
-        if let Err(error) = self.engine.overlays().clear().await {
+        if let Err(error) = self.overlays.clear().await {
             warn!(%error, "failed to remove the overlay networks");
         }
     }
@@ -230,10 +239,10 @@ impl Executor for ContainerExecutor {
             let (engine, all) = (self.engine.clone(), self.attachments.clone());
             return Arc::new(AttachmentController::new(engine, all, task, &spec.container_id));
         }
-        let (engine, pulls) = (self.engine.clone(), self.pulls.clone());
         let controller = ContainerController::new(
-            engine,
-            pulls,
+            self.engine.clone(),
+            self.overlays.clone(),
+            self.pulls.clone(),
             task.clone(),
             &self.machine(),
             dependencies,

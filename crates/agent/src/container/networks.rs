@@ -4,7 +4,8 @@ use bollard_stubs::models::{
     ConfigReference, EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest,
     NetworkingConfig,
 };
-use swarm_engine::network::{Lease, is_predefined};
+use swarm_engine::Lease;
+use swarm_engine::network::is_predefined;
 use swarm_proto::v1::{self, Network, NetworkAttachment, Task};
 
 use super::optional::text;

@@ -41,7 +41,7 @@ impl ClusterStore {
         loop {
             let world = worlds.borrow_and_update().clone();
             if let Some(frame) = frames.next(&world, &self.engine_id)
-                && let Err(error) = self.engine.overlays().apply(frame).await
+                && let Err(error) = self.engine.networks().overlays().apply(frame).await
             {
                 tracing::error!(%error, "applying the cluster store's networks failed");
                 frames = Frames::default();

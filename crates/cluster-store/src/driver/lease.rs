@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use swarm_engine::network::{Lease, LeaseRequest, Lessor};
+use swarm_engine::{Lease, LeaseRequest, Lessor};
 use swarm_proto::v1::Network;
 use swarm_store::Object as _;
 use tokio::time::timeout;
@@ -48,7 +48,8 @@ impl ClusterStore {
     /// What the catalog should say of this engine; none without `--cluster-advertise`.
     pub(super) async fn registration(&self) -> Option<Registration> {
         let address = self.config.advertise?.ip();
-        let wireguard_key = hex::encode(&self.engine.overlays().support().await.wireguard_key);
+        let wireguard_key =
+            hex::encode(&self.engine.networks().overlays().support().await.wireguard_key);
         let number = self.number.load(Ordering::Relaxed);
         Some(Registration { number, address, wireguard_key, is_lost: false })
     }
@@ -84,7 +85,7 @@ impl ClusterStore {
     }
 
     async fn check_support(&self, network: &Network) -> Result<()> {
-        let support = self.engine.overlays().support().await;
+        let support = self.engine.networks().overlays().support().await;
         let needs = [
             (true, &support.overlay_error),
             (network.has_ipv6(), &support.ipv6_error),

@@ -74,7 +74,7 @@ impl ClusterStore {
         swarm_engine::network::check_name(requested.name())?;
         let add = |catalog: &mut Catalog| catalog.add_network(&requested);
         let network = persist(|| self.change(CATALOG, add)).await?;
-        self.engine.publish_overlay_event(&network, "create");
+        self.engine.networks().publish_overlay_event(&network, "create");
         Ok(network.id)
     }
 
@@ -86,7 +86,7 @@ impl ClusterStore {
             self.finish_removal(id).await
         };
         persist(remove).await?;
-        self.engine.publish_overlay_event(&network, "destroy");
+        self.engine.networks().publish_overlay_event(&network, "destroy");
         Ok(())
     }
 

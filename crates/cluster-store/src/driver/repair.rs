@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ipnet::Ipv4Net;
-use swarm_engine::network::Lease;
+use swarm_engine::Lease;
 use tokio::time::{sleep, timeout};
 
 use super::{ClusterStore, Failures, RETRY_DELAY};
@@ -110,7 +110,7 @@ impl ClusterStore {
             self.change(id, correct).await?;
         }
         let stored: BTreeSet<&String> = own.iter().map(|(_, it)| &it.container).collect();
-        for (container, attachment) in self.engine.overlays().attachments(id) {
+        for (container, attachment) in self.engine.networks().overlays().attachments(id) {
             if !stored.contains(&container) {
                 let own = Ipv4Net::new(attachment.ipv4, attachment.prefix_len);
                 let own = own.unwrap_or_else(|_| attachment.ipv4.into());
@@ -138,6 +138,7 @@ impl ClusterStore {
                 "{conflict}; cutting it off the network until it restarts"
             );
             self.engine
+                .networks()
                 .overlays()
                 .detach(id, container)
                 .await

@@ -50,7 +50,7 @@ impl ClusterStore {
             self.create_document(CATALOG, &*world.catalog).await?;
         }
         // A daemon that has restarted remembers no catalog, but it knows the networks of its containers.
-        let used = self.engine.overlays().used_networks();
+        let used = self.engine.networks().overlays().used_networks();
         let known = world.lost_networks.iter().chain(used.iter().map(Arc::as_ref));
         let lost: Vec<&Network> =
             known.filter(|network| world.catalog.can_restore(network)).collect();

@@ -71,7 +71,12 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
     warnings.extend(limits.warnings());
     warnings.extend(engine.dead_socket_warning());
     warnings.extend(
-        engine.overlays().known_support().into_iter().flat_map(|support| support.warnings()),
+        engine
+            .networks()
+            .overlays()
+            .known_support()
+            .into_iter()
+            .flat_map(|support| support.warnings()),
     );
     warnings.extend(swarm_network::firewall::forwarding::warnings());
     let proxies = Proxies::current().masked();

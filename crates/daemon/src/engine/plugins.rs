@@ -79,7 +79,7 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn volume_status(&self, volume: &str) -> EngineResult<Map<String, Value>> {
-        self.engine.inspect_volume(volume).await.map(|(_, status)| status).map_err(refused)
+        self.engine.volumes().inspect(volume).await.map(|(_, status)| status).map_err(refused)
     }
 }
 

@@ -44,7 +44,7 @@ impl Engine {
         // Only now, since restoring the networks disconnects all other containers.
         for container in ended {
             // The daemon does not wait for a plugin.
-            if self.inner.plugin_volumes.has_mounts(container.id.as_str())
+            if self.volumes().of_plugins.has_mounts(container.id.as_str())
                 || container.read(|record| crate::plugin::log_plugin(&record.host).is_some())
             {
                 let engine = self.clone();
@@ -155,7 +155,7 @@ impl Engine {
             }
         });
         for name in container.record().mounts.iter().filter_map(|mount| mount.name.as_deref()) {
-            if let Err(error) = self.mount_volume(name, container.id.as_str()) {
+            if let Err(error) = self.volumes().mount(name, container.id.as_str()) {
                 tracing::error!(container.id = %container.id, %error, "adopting a volume failed");
             }
         }

@@ -20,7 +20,7 @@ impl Engine {
         if record.config.network_disabled == Some(true) {
             return;
         }
-        for network in record.networks.keys().filter_map(|name| self.find_network(name).ok()) {
+        for network in record.networks.keys().filter_map(|name| self.networks().find(name).ok()) {
             network.publish(&self.inner.events, action, Some(record.id.as_str()));
         }
     }

@@ -155,7 +155,7 @@ impl Engine {
         let _copy = container.copies.begin();
         let mut layout = self.mount_root(container, &record)?;
         if let Scope::WithMounts = scope {
-            self.mount_plugin_volumes(&record).await?;
+            self.volumes().mount_plugin_volumes(record.id.as_str(), &record.mounts).await?;
             layout.mounts = self.mount_sources(container, &record)?;
         }
         drop(operation);

@@ -58,7 +58,7 @@ impl Engine {
         if config.hostname.as_deref().unwrap_or_default().is_empty() {
             config.hostname = Some(default_hostname(&host, &id)?);
         }
-        let volumes = self.create_plugin_volumes(&id, &config, &host).await;
+        let volumes = self.volumes().create_plugin_volumes(id.as_str(), &config, &host).await;
         let record = Record {
             image: reference,
             image_id: image.id.as_str().to_owned(),
@@ -72,7 +72,7 @@ impl Engine {
             made.inspect_err(|_| self.with_registry(|registry| registry.release_name(&name)))
         });
         if made.is_err() {
-            self.remove_plugin_volumes(&id, &config, &host).await;
+            self.volumes().remove_plugin_volumes(id.as_str(), &config, &host).await;
         }
         let container = made?;
         container.publish(&self.inner.events, "create", &[]);
@@ -136,7 +136,8 @@ impl Engine {
         }
         let mode = host.network_mode.get_or_insert_default();
         if ["", "default", "bridge"].contains(&mode.as_str()) {
-            *mode = if self.bridge().is_some() { "bridge" } else { "none" }.to_owned();
+            *mode = if self.networks().default_bridge().is_some() { "bridge" } else { "none" }
+                .to_owned();
         }
     }
 }

@@ -139,7 +139,7 @@ impl Engine {
         if !container.copies.is_empty() {
             return;
         }
-        self.unmount_plugin_volumes(container.id.as_str()).await;
+        self.volumes().unmount_plugin_volumes(container.id.as_str()).await;
         if let Err(error) = self.unmount_volumes(&container.record()) {
             tracing::warn!(container.id = %container.id, %error, "unmounting volumes failed");
         }

@@ -92,7 +92,7 @@ impl Engine {
     /// What `host-gateway` in `--add-host` stands for, IPv4 first.
     pub fn host_gateways(&self) -> Vec<IpAddr> {
         let mut addresses = self.inner.config.host_gateways.clone();
-        if let Some(bridge) = self.bridge().filter(|_| addresses.is_empty()) {
+        if let Some(bridge) = self.networks().default_bridge().filter(|_| addresses.is_empty()) {
             addresses.push(bridge.gateway().into());
             addresses.extend(bridge.config().ipv6.map(|own| IpAddr::V6(own.addr())));
         }

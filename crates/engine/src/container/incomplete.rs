@@ -13,8 +13,8 @@ impl Engine {
     pub(super) fn remove_incomplete(&self, id: &ContainerId) -> Result<()> {
         let config = &self.inner.config;
         Overlay::new(config.overlay_dir(id.as_str())).remove()?;
-        for volume in self.inner.volumes.made_for(id.as_str()) {
-            self.inner.volumes.remove(&volume, true, &|name| self.volume_users(name))?;
+        for volume in self.volumes().local().made_for(id.as_str()) {
+            self.volumes().local().remove(&volume, true, &|name| self.volumes().users(name))?;
         }
         // Remove the folder last, since it is what the next attempt finds.
         let folder = config.container_dir(id.as_str());

@@ -94,7 +94,7 @@ impl Engine {
     }
 
     fn network_id(&self, name: &str) -> Option<String> {
-        self.inner.networks.named(name).ok().map(|network| network.definition.id.clone())
+        self.networks().local.named(name).ok().map(|network| network.definition.id.clone())
     }
 
     fn image_id(&self, name: &str) -> Option<String> {

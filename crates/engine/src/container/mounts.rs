@@ -3,7 +3,7 @@
 //! They are planned once, at creation, as mount points of the API, and anonymous volumes get their names then. Each
 //! start resolves them to paths. Mirrors moby's `daemon/volumes.go` and the messages of its mount parser.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -200,7 +200,7 @@ impl Engine {
         target: &str,
         writable: bool,
     ) -> Result<MountPoint> {
-        let volume = self.volume_for(request, target)?;
+        let volume = self.volumes().volume_for(request, target)?;
         let mut point = point(VOLUME, &volume.mountpoint, target, writable);
         point.name = Some(volume.name);
         point.driver = Some(volume.driver);
@@ -237,7 +237,7 @@ impl Engine {
                 }
                 Some(VOLUME) => {
                     let name = point.name.as_deref().unwrap_or_default();
-                    let mounted = self.mount_volume(name, record.id.as_str());
+                    let mounted = self.volumes().mount(name, record.id.as_str());
                     let mut folder = mounted.map_err(|error| {
                         let path = point.source.as_deref().unwrap_or_default();
                         let message = format!("error while mounting volume '{path}': {error}");
@@ -248,7 +248,7 @@ impl Engine {
                         folder = self.pin_subpath(&record.id, index, &part)?;
                     }
                     if !skips_copy_up(record, point) {
-                        self.fill_volume(name, &folder, rootfs, &target)?;
+                        self.volumes().fill(name, &folder, rootfs, &target)?;
                     }
                     let attributes = [
                         ("container", record.id.to_string()),
@@ -257,7 +257,7 @@ impl Engine {
                         ("read/write", (point.rw != Some(false)).to_string()),
                         ("propagation", point.propagation.clone().unwrap_or_default()),
                     ];
-                    self.inner.volumes.publish("mount", name, &attributes);
+                    self.volumes().local().publish("mount", name, &attributes);
                     MountSource::Path(folder)
                 }
                 _ => {
@@ -313,7 +313,7 @@ impl Engine {
         self.unpin_subpaths(&record.id);
         let names = record.mounts.iter().filter_map(|point| point.name.as_deref());
         names
-            .map(|name| self.inner.volumes.unmount(name, record.id.as_str()))
+            .map(|name| self.volumes().local().unmount(name, record.id.as_str()))
             .fold(self.unmount_images(record), Result::and)
     }
 
@@ -329,34 +329,14 @@ impl Engine {
                 continue;
             };
             let users = |name: &str| -> Vec<String> {
-                let users = self.volume_users(name);
+                let users = self.volumes().users(name);
                 users.into_iter().filter(|id| id != record.id.as_str()).collect()
             };
             if users(name).is_empty() {
-                result = result.and(self.inner.volumes.remove(name, true, &users));
+                result = result.and(self.volumes().local().remove(name, true, &users));
             }
         }
         result
-    }
-
-    /// The containers that use a volume, which matter when the volume is removed.
-    pub fn volume_users(&self, name: &str) -> Vec<String> {
-        let uses = |record: &Record| record.mounts.iter().any(|m| m.name.as_deref() == Some(name));
-        let containers = self.containers();
-        containers.iter().filter(|c| c.read(uses)).map(|c| c.id.to_string()).collect()
-    }
-
-    /// Like [`volume_users`](Self::volume_users), but for all volumes at once.
-    pub fn all_volume_users(&self) -> HashMap<String, Vec<String>> {
-        let mut users: HashMap<String, Vec<String>> = HashMap::new();
-        for container in self.containers() {
-            let volumes: BTreeSet<String> = container
-                .read(|record| record.mounts.iter().filter_map(|m| m.name.clone()).collect());
-            for volume in volumes {
-                users.entry(volume).or_default().push(container.id.to_string());
-            }
-        }
-        users
     }
 }
 

@@ -39,7 +39,8 @@ impl Engine {
         container: &Container,
         gateway: Option<&str>,
     ) -> Result<()> {
-        let bridge = gateway.and_then(|name| self.inner.networks.named(name).ok()?.bridge.clone());
+        let bridge =
+            gateway.and_then(|name| self.networks().local.named(name).ok()?.bridge.clone());
         let Some(bridge) = bridge else { return Ok(()) };
         if is_running(&container.bundle) {
             return Ok(());

@@ -79,13 +79,15 @@ impl Engine {
         let folder = remove_folder(&container.folder);
         let folder = folder.map_err(io_error(container.folder.display()));
         self.with_registry(|registry| registry.remove(&container.id));
-        self.unmount_plugin_volumes(container.id.as_str()).await;
+        self.volumes().unmount_plugin_volumes(container.id.as_str()).await;
         if volumes {
-            self.remove_plugin_volumes(&record.id, &record.config, &record.host).await;
+            self.volumes()
+                .remove_plugin_volumes(record.id.as_str(), &record.config, &record.host)
+                .await;
         }
         self.forget_execs(&container.id);
         self.drop_removed_images();
-        self.release_swarm_networks(record.networks.keys().cloned().collect()).await;
+        self.networks().release_swarm_networks(record.networks.keys().cloned().collect()).await;
         container.publish(&self.inner.events, "destroy", &[]);
         container.progress.send_modify(|progress| {
             progress.running = false;

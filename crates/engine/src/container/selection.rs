@@ -146,7 +146,7 @@ impl Engine {
 
     /// The given names, and the names of the networks whose IDs begin with one of them.
     fn network_names(&self, wanted: &[String]) -> Vec<String> {
-        let networks = [self.inner.networks.all(), self.overlay_networks()].concat();
+        let networks = [self.networks().local.all(), self.networks().overlay_networks()].concat();
         let found = networks
             .iter()
             .filter(|n| wanted.iter().any(|prefix| n.definition.id.starts_with(prefix)));

@@ -175,7 +175,7 @@ impl Engine {
         let mut layers = self.inner.images.lower_dirs(&record.image_id)?;
         layers.push(self.inner.config.base_layer());
         let rootfs = container.overlay.mount(&layers)?;
-        self.mount_plugin_volumes(&record).await?;
+        self.volumes().mount_plugin_volumes(record.id.as_str(), &record.mounts).await?;
         self.start_logging(&record).await?;
         let network = self.attach_networks(container, &mut record).await?;
         self.write_bundle(container, &record, &rootfs, network, Attachers::Count(attachers))?;

@@ -108,8 +108,8 @@ impl Engine {
         record.name = record.id.short().to_owned();
         self.plan_networks(&mut record)?;
         for name in record.networks.keys() {
-            if self.find_network(name)?.definition.of_swarm
-                || self.inner.networks.named(name).is_err()
+            if self.networks().find(name)?.definition.of_swarm
+                || self.networks().local.named(name).is_err()
             {
                 return Err(Error::invalid(format!(
                     "network {name} spans several nodes: a build can only use a network of this node"

@@ -33,8 +33,9 @@ impl Engine {
     }
 
     fn ingress_connections(&self, id: &str) -> Result<u64> {
-        let is_ingress = |id: &str| self.overlays().network(id).is_some_and(|it| it.is_ingress());
-        let mut endpoints = self.overlays().endpoints(id).into_iter();
+        let is_ingress =
+            |id: &str| self.networks().overlays().network(id).is_some_and(|it| it.is_ingress());
+        let mut endpoints = self.networks().overlays().endpoints(id).into_iter();
         let Some((_, ingress)) = endpoints.find(|(network, _)| is_ingress(network)) else {
             return Ok(0);
         };

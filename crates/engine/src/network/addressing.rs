@@ -117,6 +117,13 @@ pub(crate) fn parse_optional<T: FromStr>(what: &str, text: Option<&str>) -> Resu
     text.filter(|text| !text.is_empty()).map(parse).transpose()
 }
 
+pub(super) fn ipv4(prefix: IpNet) -> Option<ipnet::Ipv4Net> {
+    match prefix {
+        IpNet::V4(prefix) => Some(prefix),
+        IpNet::V6(_) => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

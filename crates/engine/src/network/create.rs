@@ -10,43 +10,39 @@ use swarm_network::netlink::Netlink;
 use swarm_network::{Bridge, BridgeConfig};
 use swarm_syntax::timestamp;
 
-use super::addressing::{self, Subnet};
+use super::addressing::{self, Subnet, ipv4};
 use super::config_only;
 use super::definition::{BRIDGE, Definition, HOST, is_predefined};
 use super::gateway_bridge::GATEWAY_INTERFACE;
 use super::lan_options::{IPVLAN, MACVLAN};
+use super::networks::Networks;
 use super::options::{ENABLE_IPV4, ENABLE_IPV6};
-use crate::engine::Engine;
 
 /// The longest name in DNS, where `CONTAINER.NETWORK` is looked up.
 const NAME_BYTES_MAX: usize = 253;
 
-impl Engine {
+impl Networks {
     /// Creates a network of this node, and returns its ID.
-    pub async fn create_network(&self, request: NetworkCreateRequest) -> Result<String> {
+    pub async fn create(&self, request: NetworkCreateRequest) -> Result<String> {
         let id = hex::encode(rand::random::<[u8; 32]>());
         let definition = define(&id, request)?;
-        let _changes = self.inner.networks.changes.write().await;
-        self.add_network(definition).await.map(|()| id)
+        let _changes = self.local.changes.write().await;
+        self.add(definition).await.map(|()| id)
     }
 
     /// Creates this node's part of a network of the swarm, unless it exists. It is removed with its last container.
-    pub async fn ensure_swarm_network(
-        &self,
-        id: &str,
-        request: NetworkCreateRequest,
-    ) -> Result<()> {
+    pub async fn ensure_for_swarm(&self, id: &str, request: NetworkCreateRequest) -> Result<()> {
         if !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Error::invalid(format!("invalid network ID {id:?}")));
         }
         let definition = Definition { of_swarm: true, ..define(id, request)? };
-        let _changes = self.inner.networks.changes.write().await;
-        match self.inner.networks.named(&definition.name) {
+        let _changes = self.local.changes.write().await;
+        match self.local.named(&definition.name) {
             Ok(present) if present.definition.id == id => return Ok(()),
             Ok(outdated) if outdated.definition.of_swarm => self.remove_unused(&outdated).await?,
             _ => {}
         }
-        self.add_network(definition).await
+        self.add(definition).await
     }
 
     /// The IPv4 subnets of this node's bridges.
@@ -62,14 +58,14 @@ impl Engine {
     }
 
     fn prefixes(&self, is_wanted: impl Fn(&Definition) -> bool) -> Vec<IpNet> {
-        let networks = self.inner.networks.all();
+        let networks = self.local.all();
         let all = networks.iter().map(|network| &network.definition);
         let wanted = all.filter(|network| !network.config_only && is_wanted(network));
         wanted.flat_map(|network| &network.subnets).map(|subnet| subnet.prefix).collect()
     }
 
-    async fn add_network(&self, mut definition: Definition) -> Result<()> {
-        let store = &self.inner.networks;
+    async fn add(&self, mut definition: Definition) -> Result<()> {
+        let store = &self.local;
         if store.named(&definition.name).is_ok() {
             return Err(Error::conflict(format!(
                 "network with name {} already exists",
@@ -77,9 +73,7 @@ impl Engine {
             )));
         }
         config_only::copy(&mut definition, store)?;
-        for (key, value) in
-            self.inner.config.network_options.get(&definition.driver).into_iter().flatten()
-        {
+        for (key, value) in self.default_options.get(&definition.driver).into_iter().flatten() {
             let is_overridden = (key == ENABLE_IPV4 && definition.has_chosen_ipv4)
                 || (key == ENABLE_IPV6 && definition.enable_ipv6);
             if !is_overridden {
@@ -110,12 +104,12 @@ impl Engine {
         }
         let network = store.add(definition).await?;
         self.note_gateway_subnet(&network.definition);
-        network.publish(&self.inner.events, "create", None);
+        network.publish(&self.events, "create", None);
         Ok(())
     }
 
     fn has_interface(&self, name: &str) -> bool {
-        let store = &self.inner.networks;
+        let store = &self.local;
         let networks = store.all();
         let mut configs = networks.iter().map(|own| own.definition.bridge_config(&store.defaults));
         configs.any(|config| config.is_ok_and(|config| config.name == name))
@@ -137,7 +131,7 @@ impl Engine {
             return Err(Error::forbidden("Pool overlaps with other one on this address space"));
         }
         let taken = self.taken_prefixes();
-        let pools = &self.inner.config.address_pools;
+        let pools = &self.address_pools;
         if !definition.disable_ipv4 && definition.subnets.iter().all(Subnet::is_ipv6) {
             let prefix = self.choose_subnet(&definition.name, &taken)?;
             definition.subnets.push(Subnet::new(prefix.into(), &IpamConfig::default())?);
@@ -151,13 +145,6 @@ impl Engine {
         }
         definition.subnets.sort_by_key(Subnet::is_ipv6);
         Ok(())
-    }
-}
-
-pub(super) fn ipv4(prefix: IpNet) -> Option<Ipv4Net> {
-    match prefix {
-        IpNet::V4(prefix) => Some(prefix),
-        IpNet::V6(_) => None,
     }
 }
 

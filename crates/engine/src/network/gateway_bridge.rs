@@ -11,32 +11,32 @@ use swarm_network::free_subnet;
 use tokio::sync::watch;
 
 use super::GATEWAY_BRIDGE;
-use super::create::ipv4;
+use super::addressing::ipv4;
 use super::definition::Definition;
-use crate::engine::Engine;
+use super::networks::Networks;
 
 /// The bridge's interface. It has a name of our own, since a dockerd on the same host may have such a bridge.
 pub(super) const GATEWAY_INTERFACE: &str = "swarm_gwbridge";
 
-impl Engine {
+impl Networks {
     /// The subnet that the bridge has, or else one that is reserved for it from now on. It changes if the bridge gets
     /// another one after all.
     pub fn gateway_subnet(&self) -> watch::Receiver<Option<Ipv4Net>> {
-        match self.inner.networks.named(GATEWAY_BRIDGE) {
+        match self.local.named(GATEWAY_BRIDGE) {
             Ok(bridge) => self.note_gateway_subnet(&bridge.definition),
-            Err(_) if self.inner.gateway_subnet.borrow().is_some() => {}
+            Err(_) if self.gateway_subnet.borrow().is_some() => {}
             Err(_) => {
                 let taken: Vec<_> = self.taken_prefixes().into_iter().filter_map(ipv4).collect();
-                let free = free_subnet(&taken, &self.inner.config.address_pools).ok();
+                let free = free_subnet(&taken, &self.address_pools).ok();
                 self.set_gateway_subnet(free);
             }
         }
-        self.inner.gateway_subnet.subscribe()
+        self.gateway_subnet.subscribe()
     }
 
     /// Creates the bridge unless it exists. Users may create it first, to choose its subnet.
     pub(crate) async fn ensure_gateway_bridge(&self) -> Result<()> {
-        if self.inner.networks.named(GATEWAY_BRIDGE).is_ok() {
+        if self.local.named(GATEWAY_BRIDGE).is_ok() {
             return Ok(());
         }
         let request = NetworkCreateRequest {
@@ -44,7 +44,7 @@ impl Engine {
             options: Some(super::options::of_gateway_bridge(GATEWAY_INTERFACE)),
             ..NetworkCreateRequest::default()
         };
-        match self.create_network(request).await {
+        match self.create(request).await {
             Err(error) if error.class() != ErrorClass::Conflict => Err(error),
             _ => Ok(()),
         }
@@ -52,9 +52,9 @@ impl Engine {
 
     /// A free subnet for a new network. The bridge gets its reserved one if that is still free. Others get it last.
     pub(super) fn choose_subnet(&self, name: &str, taken: &[IpNet]) -> Result<Ipv4Net> {
-        let pools = &self.inner.config.address_pools;
+        let pools = &self.address_pools;
         let taken: Vec<_> = taken.iter().copied().filter_map(ipv4).collect();
-        let reserved = *self.inner.gateway_subnet.borrow();
+        let reserved = *self.gateway_subnet.borrow();
         let preferred = reserved.and_then(|reserved| {
             if name == GATEWAY_BRIDGE {
                 free_subnet(&taken, &[(reserved.into(), reserved.prefix_len())]).ok()
@@ -73,8 +73,6 @@ impl Engine {
     }
 
     fn set_gateway_subnet(&self, subnet: Option<Ipv4Net>) {
-        self.inner
-            .gateway_subnet
-            .send_if_modified(|known| std::mem::replace(known, subnet) != subnet);
+        self.gateway_subnet.send_if_modified(|known| std::mem::replace(known, subnet) != subnet);
     }
 }

@@ -4,20 +4,20 @@ use bollard_stubs::models::{ConfigReference, EndpointResource, Ipam, IpamConfig,
 use swarm_network::{Attachment, Bridge};
 
 use super::addressing::Subnet;
+use super::networks::Networks;
 use super::store::Network;
-use crate::engine::Engine;
 
-impl Engine {
+impl Networks {
     /// All networks of this node, with the containers that run on them.
-    pub fn networks(&self) -> Vec<NetworkInspect> {
-        let all = self.inner.networks.all().into_iter().chain(self.overlay_networks());
-        all.map(|network| self.describe_network(&network)).collect()
+    pub fn list(&self) -> Vec<NetworkInspect> {
+        let all = self.local.all().into_iter().chain(self.overlay_networks());
+        all.map(|network| self.describe(&network)).collect()
     }
 
-    fn describe_network(&self, network: &Network) -> NetworkInspect {
+    fn describe(&self, network: &Network) -> NetworkInspect {
         let definition = network.definition.clone();
         let attachments = network.attachments().into_iter();
-        let attachments = attachments.chain(self.inner.overlays.attachments(&definition.id));
+        let attachments = attachments.chain(self.overlays.attachments(&definition.id));
         let containers =
             attachments.map(|(id, attachment)| (id.clone(), self.describe_member(&id, attachment)));
         let subnets = definition.subnets.iter().map(|subnet| show(network, subnet)).collect();
@@ -49,7 +49,7 @@ impl Engine {
     }
 
     fn describe_member(&self, id: &str, attachment: Attachment) -> EndpointResource {
-        let name = self.container(id).map(|container| container.read(|record| record.name.clone()));
+        let name = self.users.name_of(id);
         let has_ipv4 = attachment.has_ipv4();
         EndpointResource {
             name: Some(name.unwrap_or_default()),

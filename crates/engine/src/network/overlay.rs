@@ -6,30 +6,25 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bollard_stubs::models::{IpamConfig, NetworkInspect, NetworkTaskInfo, PeerInfo, ServiceInfo};
-use swarm_base::error::{Error, Result};
-use swarm_overlay::{Overlays, ServiceSummary, TaskSummary};
+use swarm_base::error::Result;
+use swarm_overlay::{ServiceSummary, TaskSummary};
 use swarm_proto::network::OVERLAY;
 use swarm_proto::v1;
 use swarm_syntax::timestamp;
 
 use super::addressing::Subnet;
 use super::definition::Definition;
+use super::networks::Networks;
 use super::store::Network;
-use crate::engine::Engine;
 
 /// The length of the IDs that `docker network ls` shows.
-const SHORT_ID: usize = 12;
+pub(crate) const SHORT_ID: usize = 12;
 
-impl Engine {
-    /// This node's part of overlay networks.
-    pub fn overlays(&self) -> &Overlays {
-        &self.inner.overlays
-    }
-
+impl Networks {
     /// Adds its nodes to the description of an overlay network, and with `verbose` its services.
     pub async fn describe_overlay(&self, network: &mut NetworkInspect, verbose: bool) {
         let id = network.id.as_deref().unwrap_or_default();
-        let Some(summary) = self.inner.overlays.summary(id).await else { return };
+        let Some(summary) = self.overlays.summary(id).await else { return };
         let peer = |(number, ip)| PeerInfo { name: Some(format!("{number:012x}")), ip: Some(ip) };
         network.peers = Some(summary.peers.into_iter().map(peer).collect());
         if verbose {
@@ -41,48 +36,37 @@ impl Engine {
 
     /// Publishes an event about an overlay network, such as `create`.
     pub fn publish_overlay_event(&self, network: &v1::Network, action: &str) {
-        convert(network).publish(&self.inner.events, action, None);
+        convert(network).publish(&self.events, action, None);
     }
 
     /// The overlay networks that the node follows.
     pub(crate) fn overlay_networks(&self) -> Vec<Arc<Network>> {
-        self.inner.overlays.networks().iter().map(|network| convert(network)).collect()
+        self.overlays.networks().iter().map(|network| convert(network)).collect()
     }
 
     /// An overlay network, even if only containers that are about to stop still use it.
     pub(crate) fn overlay_by_id(&self, id: &str) -> Option<Arc<Network>> {
-        self.inner.overlays.network(id).map(|network| convert(&network))
+        self.overlays.network(id).map(|network| convert(&network))
     }
 
     /// Finds a network of this node, or else an overlay network by its name, its ID or a prefix of that.
-    pub(crate) fn find_network(&self, reference: &str) -> Result<Arc<Network>> {
-        if let Ok(network) = self.inner.networks.named(reference) {
+    pub(crate) fn find(&self, reference: &str) -> Result<Arc<Network>> {
+        if let Ok(network) = self.local.named(reference) {
             return Ok(network);
         }
-        let overlays = self.inner.overlays.networks();
+        let overlays = self.overlays.networks();
         if let Some(network) = overlays.iter().find(|network| name(network) == reference) {
             return Ok(convert(network));
         }
         // The node does not know all of the swarm's networks, so it can't tell whether a short prefix is unique.
         let is_meant = |id: &str| reference.len() >= SHORT_ID && id.starts_with(reference);
-        self.inner.networks.find(reference).or_else(|error| {
+        self.local.find(reference).or_else(|error| {
             overlays
                 .iter()
                 .find(|network| is_meant(&network.id))
                 .map(|own| convert(own))
                 .ok_or(error)
         })
-    }
-
-    /// Finds a network for a container, unless only the cluster can tell which one is meant. A reference such as `db`
-    /// may begin the ID of a bridge, and also be the name of an overlay network that this node does not have yet.
-    pub(crate) fn find_network_to_join(&self, reference: &str) -> Result<Arc<Network>> {
-        let found = self.find_network(reference);
-        let is_named = found.as_ref().is_ok_and(|network| network.definition.name == reference);
-        if self.has_lessor() && reference.len() < SHORT_ID && !is_named {
-            return Err(Error::not_found(format!("network {reference} not found")));
-        }
-        found
     }
 }
 

@@ -118,7 +118,7 @@ impl Engine {
     /// A plugin is in use while it has a volume, or takes the log of a running container.
     fn check_unused(&self, plugin: &Managed) -> Result<()> {
         let logs_there = |record: &crate::container::Record| self.logs_to(record, &plugin.name);
-        if self.inner.plugin_volumes.has_driver(&plugin.name)
+        if self.volumes().of_plugins.has_driver(&plugin.name)
             || self.containers().iter().any(|container| container.read(logs_there))
         {
             return Err(Error::conflict(format!("plugin {} is in use", plugin.name)));

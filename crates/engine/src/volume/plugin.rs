@@ -1,4 +1,4 @@
-//! Volumes of plugins, and the engine's operations that cover them and the local ones.
+//! Volumes of plugins, and the operations that cover them and the local ones.
 //!
 //! The plugin owns such a volume. `records` keeps what the engine adds: its plugin, labels and options, and who has it
 //! mounted. `driver` is the protocol, `verbs` serves `docker volume`, and `containers` provides the volumes for

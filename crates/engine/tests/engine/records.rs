@@ -114,7 +114,7 @@ async fn cleans_up_after_an_interrupted_create_or_start() {
     let idle = BTreeSet::from([idle]);
     assert_eq!(entries(&folder.join("data/containers")), idle);
     assert_eq!(entries(&folder.join("data/overlay")), idle);
-    let volumes = engine.volumes().list(&HashMap::new(), &|_| Vec::new()).expect("list");
+    let volumes = engine.volumes().local().list(&HashMap::new(), &|_| Vec::new()).expect("list");
     assert!(volumes.is_empty(), "{volumes:?}");
     assert_eq!(mounted(folder), BTreeSet::new());
     assert!(!bundle.exists() && !netns.exists());
@@ -144,7 +144,8 @@ async fn a_kill_at_any_moment_leaves_no_orphans() {
         assert_eq!(entries(&folder.join("data/containers")), known, "kill {kill}");
         assert_eq!(entries(&folder.join("data/overlay")), known, "kill {kill}");
         assert_eq!(mounted(folder), running, "kill {kill}");
-        let volumes = engine.volumes().list(&HashMap::new(), &|_| Vec::new()).expect("list");
+        let volumes =
+            engine.volumes().local().list(&HashMap::new(), &|_| Vec::new()).expect("list");
         assert_eq!(volumes.len(), known.len(), "kill {kill}");
         for id in known {
             engine.remove(&id, true, true).await.expect("remove");

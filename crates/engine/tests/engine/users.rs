@@ -18,16 +18,17 @@ async fn users_of_all_objects_match_the_users_of_each() {
     }
     engine
         .volumes()
+        .local()
         .create(swarm_engine::volume::CreateVolume {
             name: "idle".to_owned(),
             ..Default::default()
         })
         .expect("create");
-    let users = engine.all_volume_users();
+    let users = engine.volumes().users_of_each();
     for (volume, count) in [("shared", 2), ("own", 1), ("idle", 0)] {
-        let of_all = users.get(volume).cloned().unwrap_or_default();
+        let of_all = users(volume);
         assert_eq!(of_all.len(), count, "{volume}");
-        assert_eq!(of_all, engine.volume_users(volume), "{volume}");
+        assert_eq!(of_all, engine.volumes().users(volume), "{volume}");
     }
     let image = engine.images().resolve("busybox:test").expect("image").id.clone();
     let users = engine.all_image_users(|_| true);

@@ -44,8 +44,10 @@ async fn controller(folder: &std::path::Path) -> ContainerController {
         architecture: "x86_64".to_owned(),
     };
     let volumes = NodeVolumes::open(&engine.config().data_root.join("csi"), Default::default());
+    let overlays = engine.networks().overlays().clone();
     ContainerController::new(
         engine,
+        overlays,
         Pulls::new(registries),
         task(),
         &machine,

@@ -53,12 +53,12 @@ impl Engine {
                 source = self.mount_image(record, index)?;
             }
             if let Some(name) = &point.name {
-                source = self.mount_volume(name, record.id.as_str())?;
+                source = self.volumes().mount(name, record.id.as_str())?;
                 // The first start would not fill a volume into which something was copied.
                 if record.state.started_at == 0 && !skips_copy_up(record, point) {
                     let part = subpath::open(&source, subpath.unwrap_or(Path::new(".")))?;
                     let (into, root) = (through_proc(&part).join("."), container.overlay.merged());
-                    self.fill_volume(name, &into, &root, &destination)?;
+                    self.volumes().fill(name, &into, &root, &destination)?;
                 }
             }
             let submounts = mount_options::submounts(record, &destination);

@@ -91,9 +91,10 @@ impl Engine {
     pub(super) fn network_of(&self, record: &Record, name: &str) -> Result<Arc<Network>> {
         match record.sandbox.leases.get(name) {
             Some(lease) => self
+                .networks()
                 .overlay_by_id(&lease.network_id)
                 .ok_or_else(|| Error::not_found(format!("network {name} not found"))),
-            None => self.inner.networks.named(name),
+            None => self.networks().local.named(name),
         }
     }
 
@@ -101,11 +102,11 @@ impl Engine {
     pub(super) async fn attach_endpoint(&self, record: &mut Record, name: &str) -> Result<()> {
         match name {
             NONE => return Ok(()),
-            GATEWAY_BRIDGE => self.ensure_gateway_bridge().await?,
+            GATEWAY_BRIDGE => self.networks().ensure_gateway_bridge().await?,
             _ => {}
         }
         let settings = &record.networks.get(name).cloned().unwrap_or_default();
-        let _no_removal = self.inner.networks.changes.read().await;
+        let _no_removal = self.networks().local.changes.read().await;
         let network = self.network_of(record, name)?;
         check_attachable(record, &network)?;
         for other in
@@ -153,7 +154,9 @@ impl Engine {
             ..requested
         };
         let attachment = match record.sandbox.leases.get(name) {
-            Some(own) => self.inner.overlays.attach(&own.network_id, own.address, request).await?,
+            Some(own) => {
+                self.networks().overlays().attach(&own.network_id, own.address, request).await?
+            }
             None => network.attach(request).await?,
         };
         record.sandbox.attachments.insert(name.to_owned(), attachment);
@@ -164,9 +167,9 @@ impl Engine {
     /// Disconnects a container from the overlay networks on which `kept` has no lease.
     pub(super) async fn detach_overlays(&self, id: &str, kept: &Sandbox) -> Result<()> {
         let mut result = Ok(());
-        for (network_id, _) in self.inner.overlays.endpoints(id) {
+        for (network_id, _) in self.networks().overlays().endpoints(id) {
             if kept.leases.values().all(|lease| lease.network_id != network_id) {
-                result = result.and(self.inner.overlays.detach(&network_id, id).await);
+                result = result.and(self.networks().overlays().detach(&network_id, id).await);
                 self.announce_leases();
             }
         }
@@ -176,8 +179,8 @@ impl Engine {
     /// Disconnects a container from a network of this node, if it is connected.
     pub(super) async fn detach_endpoint(&self, id: &str, name: &str) -> Result<()> {
         // Detaching loads the bridge's rules again, which must not follow their removal.
-        let _no_removal = self.inner.networks.changes.read().await;
-        match self.inner.networks.named(name) {
+        let _no_removal = self.networks().local.changes.read().await;
+        match self.networks().local.named(name) {
             Ok(network) => network.detach(id).await,
             Err(_) => Ok(()),
         }

@@ -58,7 +58,7 @@ impl Engine {
             return Err(Error::forbidden(message));
         }
         self.change_networks(&container, record, &name).await?;
-        if let Some(network) = self.find_network(&name).ok().filter(|_| is_running) {
+        if let Some(network) = self.networks().find(&name).ok().filter(|_| is_running) {
             network.publish(&self.inner.events, "connect", Some(container.id.as_str()));
         }
         Ok(())
@@ -71,7 +71,7 @@ impl Engine {
         let mut record = container.record();
         let name = match record.networks.contains_key(network) {
             true => network.to_owned(),
-            false => self.find_network(network)?.definition.name.clone(),
+            false => self.networks().find(network)?.definition.name.clone(),
         };
         // Other nodes would keep sending the service's connections to it.
         if record.networks.get(&name).is_some_and(|settings| settings.network_id.is_some()) {
@@ -87,12 +87,12 @@ impl Engine {
                 record.id
             )));
         }
-        let network = self.find_network(&name);
+        let network = self.networks().find(&name);
         self.change_networks(&container, record, &name).await?;
         if let Ok(network) = network {
             network.publish(&self.inner.events, "disconnect", Some(container.id.as_str()));
         }
-        self.release_swarm_networks(vec![name]).await;
+        self.networks().release_swarm_networks(vec![name]).await;
         Ok(())
     }
 

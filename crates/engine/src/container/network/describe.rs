@@ -40,7 +40,8 @@ impl Engine {
         // A container joins its networks at its first start.
         if record.state.status != Status::Created {
             let leased = record.sandbox.leases.get(name).map(|lease| lease.network_id.clone());
-            let own = || self.inner.networks.named(name).ok().map(|own| own.definition.id.clone());
+            let own =
+                || self.networks().local.named(name).ok().map(|own| own.definition.id.clone());
             endpoint.network_id = leased.or(endpoint.network_id).or_else(own);
             endpoint.dns_names = (!is_predefined(name)).then(|| dns_names(record, requested));
         }

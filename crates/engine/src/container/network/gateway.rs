@@ -57,8 +57,8 @@ impl Engine {
         for (name, attachment) in &mut record.sandbox.attachments {
             if !attachment.published().is_empty() {
                 *attachment = self
-                    .inner
-                    .networks
+                    .networks()
+                    .local
                     .named(name)?
                     .require_bridge()?
                     .publish(id, &record.name, &[])
@@ -69,7 +69,7 @@ impl Engine {
         if !record.sandbox.attachments.contains_key(&name) {
             self.attach_endpoint(record, &name).await?;
         }
-        let network = self.inner.networks.named(&name)?;
+        let network = self.networks().local.named(&name)?;
         if network.lan.is_none() {
             let mut ports = port_requests(record, network.definition.host_binding()?)?;
             container.read(|stored| keep_chosen(&mut ports, stored));

@@ -44,7 +44,7 @@ pub struct LeaseRequest {
 
 /// Gives out addresses on overlay networks.
 pub trait Lessor: Send + Sync {
-    /// Gets an address, and makes the network and the endpoint reach [`Engine::overlays`]. The container is locked
+    /// Gets an address, and makes the network and the endpoint reach [`Overlays`](swarm_overlay::Overlays). The container is locked
     /// meanwhile, so [`Engine::with_lease`] waits for it.
     fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease>>;
 
@@ -119,7 +119,7 @@ impl Engine {
     /// Whether a container's network is none of the node's own.
     pub(super) fn needs_lease(&self, name: &str, settings: &EndpointSettings) -> bool {
         settings.network_id.is_some()
-            || !is_predefined(name) && self.inner.networks.named(name).is_err()
+            || !is_predefined(name) && self.networks().local.named(name).is_err()
     }
 
     /// Gets the leases of a container that starts.
@@ -155,7 +155,7 @@ impl Engine {
                     Ok(lease) => lease,
                     // The cluster has no such network, so the reference may be a short ID of a local one.
                     Err(error) if error.class() == ErrorClass::NotFound => {
-                        let local = self.inner.networks.find(reference).map_err(|_| error)?;
+                        let local = self.networks().local.find(reference).map_err(|_| error)?;
                         rename(record, reference, &local.definition.name);
                         check_combination(record)?;
                         return Ok(local.definition.name.clone());
@@ -164,7 +164,7 @@ impl Engine {
                 };
                 if let Some(request) = lessor.own_network(&lease.network_id) {
                     let name = request.name.clone();
-                    self.ensure_swarm_network(&lease.network_id, request).await?;
+                    self.networks().ensure_for_swarm(&lease.network_id, request).await?;
                     rename(record, reference, &name);
                     return Ok(name);
                 }
@@ -174,8 +174,13 @@ impl Engine {
         let name = match record.sandbox.leases.iter().find(|(_, own)| **own == lease) {
             Some((name, _)) => name.clone(),
             None => {
-                self.inner.overlays.await_address(&lease.network_id, lease.address).await?;
-                self.overlay_by_id(&lease.network_id).ok_or_else(not_found)?.definition.name.clone()
+                self.networks().overlays().await_address(&lease.network_id, lease.address).await?;
+                self.networks()
+                    .overlay_by_id(&lease.network_id)
+                    .ok_or_else(not_found)?
+                    .definition
+                    .name
+                    .clone()
             }
         };
         rename(record, reference, &name);

@@ -49,7 +49,7 @@ impl Engine {
             {
                 return Err(Error::invalid(format!("bad format for links: {link:?}")));
             }
-            if self.bridge().is_some_and(|bridge| !bridge.config().icc) {
+            if self.networks().default_bridge().is_some_and(|bridge| !bridge.config().icc) {
                 return Err(Error::unsupported("a link on the default bridge with --icc=false"));
             }
             let missing =

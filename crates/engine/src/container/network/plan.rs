@@ -1,6 +1,7 @@
 //! The networks of a new container: checks the request, and replaces IDs of networks with their names.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use bollard_stubs::models::EndpointSettings;
 use swarm_base::error::{Error, Result};
@@ -8,9 +9,20 @@ use swarm_base::error::{Error, Result};
 use super::settings;
 use crate::container::Record;
 use crate::engine::Engine;
-use crate::network::{HOST, NONE, Network, is_predefined};
+use crate::network::{HOST, NONE, Network, SHORT_ID, is_predefined};
 
 impl Engine {
+    /// Finds a network for a container, unless only the cluster can tell which one is meant. A reference such as `db`
+    /// may begin the ID of a bridge, and also be the name of an overlay network that this node does not have yet.
+    pub(super) fn find_network_to_join(&self, reference: &str) -> Result<Arc<Network>> {
+        let found = self.networks().find(reference);
+        let is_named = found.as_ref().is_ok_and(|network| network.definition.name == reference);
+        if self.has_lessor() && reference.len() < SHORT_ID && !is_named {
+            return Err(Error::not_found(format!("network {reference} not found")));
+        }
+        found
+    }
+
     /// Completes `networks` and `links` of a new record. As in Docker, a network has to exist only at the start.
     pub(crate) fn plan_networks(&self, record: &mut Record) -> Result<()> {
         let requested = std::mem::take(&mut record.networks);
@@ -52,7 +64,8 @@ impl Engine {
         check_combination(record)?;
         for (name, settings) in &record.networks {
             let network = self
-                .find_network(name)
+                .networks()
+                .find(name)
                 .ok()
                 .filter(|own| own.definition.name == *name && settings.network_id.is_none());
             network.as_ref().map(|network| check_attachable(record, network)).transpose()?;
@@ -63,7 +76,7 @@ impl Engine {
 
     /// Clients that copy a task's container also send the IDs of its bridges.
     fn is_overlay_id(&self, id: &str) -> bool {
-        !id.is_empty() && self.inner.networks.find(id).is_err()
+        !id.is_empty() && self.networks().local.find(id).is_err()
     }
 
     /// Tasks always give names. Their networks may not exist yet, and a name such as `db` may begin another one's ID.

@@ -23,7 +23,7 @@ impl Engine {
         let mut records: Vec<Record> = running.iter().map(|container| container.record()).collect();
         let mut kept = BTreeSet::new();
         for id in unreadable {
-            let endpoints = self.inner.overlays.endpoints(id.as_str()).into_iter();
+            let endpoints = self.networks().overlays().endpoints(id.as_str()).into_iter();
             kept.extend(endpoints.map(|(network_id, _)| (network_id, id.to_string())));
         }
         for record in &mut records {
@@ -53,17 +53,17 @@ impl Engine {
         let dns = self.start_resolver(&records).clone();
         let launch =
             self.launcher("wireguard", self.inner.config.routers_dir().join("wireguard.log"));
-        if let Err(error) = self.inner.overlays.restore(kept, dns, launch).await {
+        if let Err(error) = self.networks().overlays().restore(kept, dns, launch).await {
             tracing::error!(%error, "restoring overlay networks failed");
         }
-        let names = self.inner.networks.all().iter().map(|n| n.definition.name.clone()).collect();
-        self.release_swarm_networks(names).await;
+        let names = self.networks().local.all().iter().map(|n| n.definition.name.clone()).collect();
+        self.networks().release_swarm_networks(names).await;
     }
 
     /// A daemon that was killed during a start has not saved the leases in the record.
     fn restore_leases(&self, record: &mut Record) {
-        for (network_id, attachment) in self.inner.overlays.endpoints(record.id.as_str()) {
-            let Some(network) = self.overlay_by_id(&network_id) else { continue };
+        for (network_id, attachment) in self.networks().overlays().endpoints(record.id.as_str()) {
+            let Some(network) = self.networks().overlay_by_id(&network_id) else { continue };
             let (name, sandbox) = (&network.definition.name, &mut record.sandbox);
             if record.networks.contains_key(name) && !sandbox.leases.contains_key(name) {
                 sandbox.leases.insert(name.clone(), Lease { network_id, address: attachment.ipv4 });
@@ -76,7 +76,7 @@ impl Engine {
     }
 
     async fn restore_endpoints(&self, records: &mut [Record], unreadable: &[ContainerId]) {
-        for network in self.inner.networks.all() {
+        for network in self.networks().local.all() {
             if !network.is_usable() {
                 continue;
             }

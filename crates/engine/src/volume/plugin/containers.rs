@@ -13,23 +13,22 @@ use swarm_image::Digest;
 use super::driver::{Driver, Reported};
 use super::records::Mounted;
 use super::verbs::{describe, is_plugin, lookup_failed};
-use crate::container::{ContainerId, Record};
-use crate::engine::Engine;
 use crate::plugin::{Failure, Kind};
+use crate::volume::Volumes;
 use crate::volume::store::ANONYMOUS_LABEL;
 use crate::volume::{CreateVolume, copy_up, mount};
 
-impl Engine {
+impl Volumes {
     /// Creates the volumes of a new container that belong to plugins.
     pub(crate) async fn create_plugin_volumes(
         &self,
-        id: &ContainerId,
+        id: &str,
         config: &ContainerConfig,
         host: &HostConfig,
     ) -> Result<()> {
         for (target, mut request) in requests(config, host) {
             if request.name.is_empty() && is_plugin(&request.driver) {
-                request.name = anonymous_name(id.as_str(), &target);
+                request.name = anonymous_name(id, &target);
                 request.labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
             }
             self.create_in_plugin(&request).await?;
@@ -40,36 +39,40 @@ impl Engine {
     /// Removes the anonymous volumes of plugins that were made for a container, which is gone or was never complete.
     pub(crate) async fn remove_plugin_volumes(
         &self,
-        id: &ContainerId,
+        id: &str,
         config: &ContainerConfig,
         host: &HostConfig,
     ) {
         for (target, _) in requests(config, host) {
-            let name = anonymous_name(id.as_str(), &target);
-            if self.inner.plugin_volumes.get(&name).is_some()
-                && let Err(error) = self.remove_volume(&name, false).await
+            let name = anonymous_name(id, &target);
+            if self.of_plugins.get(&name).is_some()
+                && let Err(error) = self.remove(&name, false).await
             {
                 tracing::warn!(container.id = %id, %error, "an anonymous volume stays");
             }
         }
     }
 
-    /// The volume that [`Engine::create_plugin_volumes`] provided for this request, or else a local one.
+    /// The volume that [`Volumes::create_plugin_volumes`] provided for this request, or else a local one.
     pub(crate) fn volume_for(&self, request: CreateVolume, target: &str) -> Result<Volume> {
         let name = match &request.made_for {
             Some(id) if request.name.is_empty() => anonymous_name(id, target),
             _ => request.name.clone(),
         };
-        match self.inner.plugin_volumes.get(&name) {
+        match self.of_plugins.get(&name) {
             Some(record) => Ok(describe(record, Reported::default())),
-            None => self.inner.volumes.create(request),
+            None => self.local.create(request),
         }
     }
 
     /// Asks the plugins to mount the container's volumes. After an error, some may be mounted.
-    pub(crate) async fn mount_plugin_volumes(&self, record: &Record) -> Result<()> {
-        for (name, driver) in record.mounts.iter().filter_map(of_plugin) {
-            let mounted = self.mount_plugin_volume(name, driver, record.id.as_str()).await;
+    pub(crate) async fn mount_plugin_volumes(
+        &self,
+        container: &str,
+        mounts: &[MountPoint],
+    ) -> Result<()> {
+        for (name, driver) in mounts.iter().filter_map(of_plugin) {
+            let mounted = self.mount_plugin_volume(name, driver, container).await;
             mounted.map_err(|error| {
                 Error::new(error.class(), format!("error while mounting volume '{name}': {error}"))
             })?;
@@ -79,50 +82,44 @@ impl Engine {
 
     /// Tells the plugins that the container no longer needs their volumes.
     pub(crate) async fn unmount_plugin_volumes(&self, container: &str) {
-        let store = &self.inner.plugin_volumes;
+        let store = &self.of_plugins;
         for (name, Mounted { driver, .. }) in store.mounts(container) {
             let _turn = store.turn(&name).await;
             let unmounted = async {
-                let plugin = self.plugins().find(&driver, Kind::Volume).await?;
+                let plugin = self.plugins.find(&driver, Kind::Volume).await?;
                 Result::Ok(Driver(plugin).unmount(&name, container).await?)
             };
             if let Err(error) = unmounted.await.and(store.note(container, &name, None)) {
                 tracing::warn!(container.id = container, volume = name, %error, "unmounting failed");
             }
             let attributes = [("container", container.to_owned()), ("driver", driver)];
-            self.inner.volumes.publish("unmount", &name, &attributes);
+            self.local.publish("unmount", &name, &attributes);
         }
     }
 
     /// Prepares a volume of any driver for a container; returns the folder to bind.
-    pub(crate) fn mount_volume(&self, name: &str, container: &str) -> Result<PathBuf> {
-        match self.inner.plugin_volumes.folder(name, container) {
+    pub(crate) fn mount(&self, name: &str, container: &str) -> Result<PathBuf> {
+        match self.of_plugins.folder(name, container) {
             Some(folder) => Ok(folder),
-            None => self.inner.volumes.mount(name, container),
+            None => self.local.mount(name, container),
         }
     }
 
     /// Fills the empty folder `into` of a volume of any driver with what the container's root has at `inside`.
-    pub(crate) fn fill_volume(
-        &self,
-        name: &str,
-        into: &Path,
-        rootfs: &Path,
-        inside: &Path,
-    ) -> Result<()> {
-        if self.inner.plugin_volumes.get(name).is_none() {
-            return self.inner.volumes.copy_up_into(name, into, rootfs, inside);
+    pub(crate) fn fill(&self, name: &str, into: &Path, rootfs: &Path, inside: &Path) -> Result<()> {
+        if self.of_plugins.get(name).is_none() {
+            return self.local.copy_up_into(name, into, rootfs, inside);
         }
         let filled = mount::aside(|| copy_up::copy_into_empty(rootfs, inside, into));
         filled.map_err(swarm_base::error::io(format!("fill volume {name}")))
     }
 
     async fn mount_plugin_volume(&self, name: &str, driver: &str, container: &str) -> Result<()> {
-        let store = &self.inner.plugin_volumes;
+        let store = &self.of_plugins;
         if store.folder(name, container).is_some() {
             return Ok(());
         }
-        let plugin = self.plugins().expect(driver, Kind::Volume).await;
+        let plugin = self.plugins.expect(driver, Kind::Volume).await;
         let plugin = Driver(plugin.map_err(lookup_failed(driver))?);
         let _turn = store.turn(name).await;
         let mounted = |folder| Some(Mounted { driver: driver.to_owned(), folder });

@@ -14,33 +14,33 @@ use swarm_syntax::filter::Filters;
 
 use super::driver::{Driver, Reported};
 use super::records::Record;
-use crate::engine::Engine;
 use crate::plugin::{Failure, Kind};
+use crate::volume::Volumes;
 use crate::volume::store::{ANONYMOUS_LABEL, DRIVER, no_such_volume};
 use crate::volume::{CreateVolume, list};
 
 /// How long a question to all plugins waits for one of them. Who asks may not need that plugin at all.
 const SURVEY_MAX: Duration = Duration::from_secs(5);
 
-impl Engine {
+impl Volumes {
     /// Creates a volume. If it exists already, returns it unchanged.
-    pub async fn create_volume(&self, mut request: CreateVolume) -> Result<Volume> {
+    pub async fn create(&self, mut request: CreateVolume) -> Result<Volume> {
         if request.name.is_empty() && is_plugin(&request.driver) {
             request.name = hex::encode(rand::random::<[u8; 32]>());
             request.labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
         }
         match self.create_in_plugin(&request).await? {
             Some(volume) => Ok(volume),
-            None => self.inner.volumes.create(request),
+            None => self.local.create(request),
         }
     }
 
     /// Describes a volume; the second value is the status that its plugin reports.
-    pub async fn inspect_volume(&self, name: &str) -> Result<(Volume, Map<String, Value>)> {
-        if let Ok(volume) = self.inner.volumes.inspect(name) {
+    pub async fn inspect(&self, name: &str) -> Result<(Volume, Map<String, Value>)> {
+        if let Ok(volume) = self.local.inspect(name) {
             return Ok((volume, Map::new()));
         }
-        let (record, mut reported) = match self.inner.plugin_volumes.get(name) {
+        let (record, mut reported) = match self.of_plugins.get(name) {
             None => self.search_plugins(name).await.ok_or_else(|| no_such_volume(name))?,
             Some(record) => {
                 let driver = self.driver(&record.driver).await.map_err(failed("get", name))?;
@@ -52,7 +52,7 @@ impl Engine {
     }
 
     /// Lists volumes by name. For a plugin that does not answer, it lists those that the engine knows.
-    pub async fn list_volumes(&self, filters: &Filters) -> Result<Vec<Volume>> {
+    pub async fn list(&self, filters: &Filters) -> Result<Vec<Volume>> {
         let lists = self.survey(|driver| async move {
             let (list, is_global) = tokio::join!(driver.list(), driver.is_global());
             let plugin = driver.0.name();
@@ -62,7 +62,7 @@ impl Engine {
         });
         let lists: BTreeMap<String, (Vec<Reported>, bool)> = lists.await.into_iter().collect();
         let mut volumes = BTreeMap::new();
-        for record in self.inner.plugin_volumes.all() {
+        for record in self.of_plugins.all() {
             if !lists.contains_key(&record.driver) {
                 volumes.insert(record.name.clone(), describe(record, Reported::default()));
             }
@@ -70,7 +70,7 @@ impl Engine {
         for (driver, (list, is_global)) in lists {
             for reported in list {
                 let (name, driver) = (reported.name.clone(), driver.clone());
-                let record = match self.inner.plugin_volumes.get(&name) {
+                let record = match self.of_plugins.get(&name) {
                     Some(record) if record.driver != driver => continue,
                     Some(record) => record,
                     None => Record { name: name.clone(), driver, is_global, ..Record::default() },
@@ -78,27 +78,25 @@ impl Engine {
                 volumes.entry(name).or_insert_with(|| describe(record, reported));
             }
         }
-        volumes.extend(self.inner.volumes.all().into_iter().map(|v| (v.name.clone(), v)));
-        let users = std::cell::LazyCell::new(|| self.all_volume_users());
-        let users = |name: &str| users.get(name).cloned().unwrap_or_default();
-        list::select(volumes.into_values().collect(), filters, &users)
+        volumes.extend(self.local.all().into_iter().map(|v| (v.name.clone(), v)));
+        list::select(volumes.into_values().collect(), filters, &self.users_of_each())
     }
 
     /// Removes a volume that no container refers to. With `force`, a missing volume is not an error, and the engine
     /// forgets a volume that its plugin can't remove.
-    pub async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
-        let store = &self.inner.plugin_volumes;
+    pub async fn remove(&self, name: &str, force: bool) -> Result<()> {
+        let store = &self.of_plugins;
         let record = match store.get(name) {
-            None if self.inner.volumes.inspect(name).is_err() => {
+            None if self.local.inspect(name).is_err() => {
                 self.search_plugins(name).await.map(|(record, _)| record)
             }
             record => record,
         };
         let Some(Record { driver, .. }) = record else {
-            return self.inner.volumes.remove(name, force, &|name| self.volume_users(name));
+            return self.local.remove(name, force, &|name| self.users.of(name));
         };
         let _turn = store.turn(name).await;
-        let users = self.volume_users(name);
+        let users = self.users.of(name);
         if !users.is_empty() {
             let users = users.join(", ");
             return Err(Error::conflict(format!("remove {name}: volume is in use - [{users}]")));
@@ -110,15 +108,15 @@ impl Engine {
             Err(error) => return Err(failed("remove", name)(error)),
         }
         store.remove(name)?;
-        self.inner.volumes.publish("destroy", name, &[("driver", driver)]);
+        self.local.publish("destroy", name, &[("driver", driver)]);
         Ok(())
     }
 
     /// Makes sure that a plugin has the volume, if it is a plugin's. Returns `None` for a local volume.
     pub(super) async fn create_in_plugin(&self, request: &CreateVolume) -> Result<Option<Volume>> {
         let CreateVolume { name, driver: wanted, .. } = request;
-        let store = &self.inner.plugin_volumes;
-        let is_local = || self.inner.volumes.inspect(name).is_ok();
+        let store = &self.of_plugins;
+        let is_local = || self.local.inspect(name).is_ok();
         if name.is_empty() || !is_plugin(wanted) && is_local() {
             return Ok(None);
         }
@@ -128,7 +126,7 @@ impl Engine {
         let owner = owner.or_else(|| is_local().then_some(DRIVER));
         if let Some(owner) = owner
             && !wanted.is_empty()
-            && self.plugins().full_name(wanted) != owner
+            && self.plugins.full_name(wanted) != owner
         {
             return Err(Error::conflict(format!(
                 "create {name}: driver '{owner}' already has volume '{name}': volume name must be unique"
@@ -157,12 +155,12 @@ impl Engine {
             labels: request.labels.clone(),
         };
         store.insert(record.clone())?;
-        self.inner.volumes.publish("create", name, &[("driver", record.driver.clone())]);
+        self.local.publish("create", name, &[("driver", record.driver.clone())]);
         Ok(Some(describe(record, reported)))
     }
 
     async fn driver(&self, name: &str) -> Result<Driver> {
-        self.plugins().find(name, Kind::Volume).await.map(Driver).map_err(lookup_failed(name))
+        self.plugins.find(name, Kind::Volume).await.map(Driver).map_err(lookup_failed(name))
     }
 
     /// The first plugin that has a volume of this name.
@@ -178,7 +176,7 @@ impl Engine {
 
     /// Asks all volume plugins at once; returns the answers that come in time.
     async fn survey<T, F: Future<Output = Option<T>>>(&self, ask: impl Fn(Driver) -> F) -> Vec<T> {
-        let (plugins, _) = self.plugins().drivers().await;
+        let (plugins, _) = self.plugins.drivers().await;
         let ask = &ask;
         let questions = plugins.into_iter().map(|plugin| async move {
             let answer = async { ask(self.driver(&plugin).await.ok()?).await };

@@ -1,0 +1,58 @@
+//! Tells networks and volumes which containers use them.
+
+use std::collections::{BTreeSet, HashMap};
+
+use parking_lot::Mutex;
+
+use super::record::Record;
+use super::registry::Registry;
+use crate::network::NetworkUsers;
+use crate::volume::MountedBy;
+
+impl NetworkUsers for Mutex<Registry> {
+    fn name_of(&self, container_id: &str) -> Option<String> {
+        let container = self.lock().resolve(container_id).ok()?;
+        Some(container.read(|record| record.name.clone()))
+    }
+
+    fn refer_to(&self, network_name: &str) -> bool {
+        any_record(self, |record| record.networks.contains_key(network_name))
+    }
+
+    fn are_attached_to(&self, network_name: &str) -> bool {
+        any_record(self, |record| record.sandbox.attachments.contains_key(network_name))
+    }
+}
+
+impl MountedBy for Mutex<Registry> {
+    fn of(&self, volume: &str) -> Vec<String> {
+        let containers = self.lock().all();
+        let mounts_it = |record: &Record| volume_names(record).any(|name| name == volume);
+        let users = containers.iter().filter(|container| container.read(mounts_it));
+        users.map(|container| container.id.to_string()).collect()
+    }
+
+    fn of_all(&self) -> HashMap<String, Vec<String>> {
+        let containers = self.lock().all();
+        let mut users: HashMap<String, Vec<String>> = HashMap::new();
+        for container in containers {
+            // A container may mount a volume twice, and is still one user.
+            let volumes: BTreeSet<String> =
+                container.read(|record| volume_names(record).map(str::to_owned).collect());
+            for volume in volumes {
+                users.entry(volume).or_default().push(container.id.to_string());
+            }
+        }
+        users
+    }
+}
+
+fn any_record(registry: &Mutex<Registry>, is_wanted: impl Fn(&Record) -> bool) -> bool {
+    // The registry is unlocked again before any record is locked.
+    let containers = registry.lock().all();
+    containers.iter().any(|container| container.read(&is_wanted))
+}
+
+fn volume_names(record: &Record) -> impl Iterator<Item = &str> {
+    record.mounts.iter().filter_map(|mount| mount.name.as_deref())
+}
