@@ -30,7 +30,7 @@ use super::exec_instance::{Exec, State};
 use super::id::ContainerId;
 use super::record::{Record, Status};
 use super::shim_client::{ShimClient, ShimEnd, launch};
-use super::{Container, exec_request, start};
+use super::{Container, bundle, exec_request};
 use crate::engine::Engine;
 
 /// The file in an exec's folder that holds its [`ExecConfig`], for the next daemon.
@@ -398,9 +398,9 @@ fn write_folder(
         ..shim
     };
     fs::create_dir_all(folder).map_err(io_error(folder.display()))?;
-    start::write_json(&folder.join(REQUEST_FILE), request)?;
-    start::write_json(&folder.join(CONFIG_FILE), &shim)?;
-    start::write_json(&folder.join(EXEC_FILE), &command)
+    bundle::write_json(&folder.join(REQUEST_FILE), request)?;
+    bundle::write_json(&folder.join(CONFIG_FILE), &shim)?;
+    bundle::write_json(&folder.join(EXEC_FILE), &command)
 }
 
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {

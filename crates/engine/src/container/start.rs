@@ -3,42 +3,20 @@
 //!
 //! If a step fails, the earlier steps are undone, and the reason stays in the container's state.
 
-use std::fs;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bollard_stubs::models::HostConfig;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_files::record_file;
-use swarm_files::root::Root;
-use swarm_oci::spec::mounts::ResolvedMount;
-use swarm_oci::spec::{NetworkNamespace, SpecInput, capabilities, devices, user};
-use swarm_oci::{apparmor, cdi, seccomp, spec};
-use swarm_shim::{CONFIG_FILE, LaunchReply, SECCOMP_FILE, ShimConfig, home};
+use swarm_shim::LaunchReply;
 use swarm_syntax::timestamp;
 
+use super::bundle::Attachers;
 use super::health::{Health, HealthCheck};
 use super::memory_files::MemoryFile;
 use super::sandbox::Sandbox;
-use super::security::Security;
 use super::shim_client::{ShimClient, launch};
-use super::{Container, Record, Status, log_attributes, log_config, unsupported_limits};
-use crate::base_layer;
+use super::{Container, Record, Status};
 use crate::engine::Engine;
-
-/// An exit record is smaller than this.
-const EXIT_RECORD_BYTES: usize = 256;
-
-/// The clients for which a container's output waits.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attachers {
-    /// This many, which may leave at any time.
-    Count(usize),
-    /// One, without which the container is killed.
-    Owner,
-}
 
 impl Engine {
     /// Starts a container. Returns [`ErrorClass::NotModified`] if it runs already.
@@ -181,197 +159,6 @@ impl Engine {
         self.write_bundle(container, &record, &rootfs, network, Attachers::Count(attachers))?;
         Ok(record.sandbox)
     }
-
-    pub(super) fn write_bundle(
-        &self,
-        container: &Container,
-        record: &Record,
-        rootfs: &Path,
-        network: NetworkNamespace,
-        attachers: Attachers,
-    ) -> Result<()> {
-        let in_root = |e| io_error("reading the container's root")(e);
-        let root = Root::open(rootfs).map_err(in_root)?;
-        base_layer::clear_mount_points(rootfs).map_err(in_root)?;
-        self.check_memory_files(record, &root)?;
-        // The container may have been created during a boot with more controllers.
-        let mut host = record.host.clone();
-        unsupported_limits::discard(&mut host, &self.limit_support())?;
-        let host = &host;
-        let shared = self.share_namespaces(record)?;
-        let requests = host.device_requests.as_deref().unwrap_or_default();
-        let edits = cdi::resolve(&self.inner.config.cdi_spec_dirs, requests)?;
-        let mut config = record.config.clone();
-        config.env.get_or_insert_default().extend_from_slice(&edits.env);
-        let mut identity = user::resolve(
-            record.config.user.as_deref().unwrap_or_default(),
-            host.group_add.as_deref().unwrap_or_default(),
-            &root.read_text(Path::new("/etc/passwd")).map_err(in_root)?,
-            &root.read_text(Path::new("/etc/group")).map_err(in_root)?,
-        )?;
-        for group in &edits.groups {
-            if !identity.additional_gids.contains(group) {
-                identity.additional_gids.push(*group);
-            }
-        }
-        let security = Security::of(host)?;
-        let kept = capabilities::effective(
-            spec::is_privileged(host),
-            host.cap_add.as_deref().unwrap_or_default(),
-            host.cap_drop.as_deref().unwrap_or_default(),
-        )?;
-        let apparmor = super::security::apparmor_profile(host);
-        apparmor.as_deref().map(apparmor::ensure_loaded).transpose()?;
-        let runtime = self.runtime(host)?;
-        let profile = security.profile(spec::is_privileged(host), kept)?;
-        let cgroup = container.cgroup.clone();
-        let implied = shared.mount().into_iter().chain(edits.mounts()).collect();
-        let (mounts, working_dir) =
-            self.resolve_mounts(container, record, rootfs, &root, implied)?;
-        // Created here, since the container may not be able to write to its root.
-        root.create_dir_all(&working_dir).map_err(io_error(working_dir.display()))?;
-        let is_covered = mounts.iter().any(|mount| working_dir.starts_with(&mount.destination));
-        if !is_covered && root.is_file(&working_dir) {
-            let message = format!("Cannot mkdir: {} is not a directory", working_dir.display());
-            return Err(Error::invalid(message));
-        }
-        let (own_dev, mounts) = match &runtime {
-            None => spec::mounts::split_own_dev(mounts),
-            Some(_) => (Vec::new(), mounts),
-        };
-        let mut devices = devices::resolve(host)?;
-        devices
-            .retain(|own| edits.devices.iter().all(|other| other.destination != own.destination));
-        devices.extend_from_slice(&edits.devices);
-        // Other runtimes mount cgroups themselves.
-        let cgroup_views = match &runtime {
-            None => self.inner.cgroups.views(&cgroup),
-            Some(_) => Vec::new(),
-        };
-        let loopback = runtime.is_none() && network == NetworkNamespace::Fresh;
-        let mut specification = spec::build(&SpecInput {
-            config: &config,
-            host,
-            args: record.args(),
-            rootfs,
-            cgroup: cgroup.clone(),
-            cgroup_views: &cgroup_views,
-            limit_support: self.limit_support(),
-            network,
-            maps_all_groups: spec::sysctls::maps_all_groups(),
-            mounts: &mounts,
-            shared_root: runtime.is_some() && mounts.iter().any(ResolvedMount::is_shared),
-            devices: &devices,
-            user: identity,
-            capabilities: runtime.is_some().then_some(kept),
-            seccomp: profile.clone().filter(|_| runtime.is_some()),
-            no_new_privileges: security.no_new_privileges,
-            writable_cgroups: security.writable_cgroups,
-            apparmor,
-        })?;
-        shared.apply(&mut specification);
-        edits.apply(&mut specification);
-        let mut late_mounts = spec::mounts::user_mounts(&own_dev)?;
-        let mut start_hooks = None;
-        let mut block_io = None;
-        if runtime.is_none() {
-            let linux = specification.linux_mut().as_mut();
-            if let Some(resources) = linux.and_then(|linux| linux.resources_mut().as_mut()) {
-                block_io = self.inner.cgroups.take_block_io(&cgroup, resources);
-            }
-            let hooks = specification.hooks_mut().as_mut();
-            start_hooks = hooks.and_then(|hooks| hooks.start_container_mut().take());
-            home::add_stand_in(&mut specification);
-            late_mounts.extend(spec::mounts::take_nested(&mut specification));
-            super::root_devices::create(&mut specification, &root)?;
-        }
-        self.inner.cgroups.grant_realtime(&cgroup, host, self.inner.config.realtime)?;
-        if let Some(labels) = &record.selinux {
-            self.relabel_mounts(container, record, labels)?;
-            labels.label_process(&mut specification);
-            if runtime.is_none() {
-                labels.label_each_mount(&mut specification);
-            } else {
-                labels.label_all_mounts(&mut specification);
-            }
-        }
-        let rotation = log_config::rotation(host.log_config.as_ref())?;
-        let (json_log, rotation) = (rotation.is_some(), rotation.unwrap_or_default());
-        if json_log {
-            // Clients may ask for the log before the shim has opened it. If this fails, the shim tries again.
-            let _ = fs::File::options()
-                .append(true)
-                .create(true)
-                .mode(0o640)
-                .open(container.log_path());
-        }
-        let _ = fs::remove_dir_all(&container.bundle);
-        let _ = fs::remove_file(container.exit_path());
-        // With reserved space, the shim can record the container's exit even on a full disk.
-        record_file::reserve(&container.exit_path(), EXIT_RECORD_BYTES)
-            .map_err(io_error(container.exit_path().display()))?;
-        fs::create_dir_all(&container.bundle).map_err(io_error(container.bundle.display()))?;
-        let shim = ShimConfig {
-            version: 1,
-            id: container.id.to_string(),
-            runtime: runtime.clone(),
-            log_path: json_log.then(|| container.log_path()),
-            log_size_bytes_max: rotation.size_bytes_max,
-            log_files_max: rotation.files_max,
-            log_compress: rotation.compress,
-            log_attributes: log_attributes::written(record),
-            log_forwarding: log_config::forwarding(record, self.plugins())?,
-            exit_path: container.exit_path(),
-            oom_path: self.inner.cgroups.oom_counter(&cgroup),
-            container_cgroups: self.inner.cgroups.unmanaged(&cgroup),
-            shim_cgroups: self.inner.cgroups.tracking(&self.inner.config.cgroup("shims")),
-            device_cgroup: self.inner.cgroups.device_program_target(&cgroup),
-            block_io: block_io.map(Box::new),
-            capabilities: kept.0,
-            init: host.init.unwrap_or(false),
-            tty: record.config.tty.unwrap_or(false),
-            open_stdin: record.config.open_stdin.unwrap_or(false),
-            stdin_once: record.config.stdin_once.unwrap_or(false),
-            attachers: match attachers {
-                Attachers::Count(count) => u32::try_from(count).unwrap_or(u32::MAX),
-                Attachers::Owner => 1,
-            },
-            ends_with_attachers: attachers == Attachers::Owner,
-            working_dir: Some(working_dir.clone()),
-            late_mounts,
-            mount_label: record.selinux.as_ref().map(|labels| labels.mount.clone()),
-            start_hooks: start_hooks.unwrap_or_default(),
-            stop: Some(self.stop_settings(record)),
-            loopback,
-            host_executable: Some(self.inner.executable.original().clone()),
-        };
-        if let Some(process) = specification.process_mut() {
-            // Our own shim creates and enters the working directory once everything is mounted.
-            process.set_cwd(if runtime.is_none() { PathBuf::from("/") } else { working_dir });
-        }
-        write_json(&container.bundle.join("config.json"), &specification)?;
-        write_json(&container.bundle.join(CONFIG_FILE), &shim)?;
-        if let Some(profile) = profile.filter(|_| runtime.is_none()) {
-            let path = container.bundle.join(SECCOMP_FILE);
-            fs::write(&path, seccomp::compile(&profile)?).map_err(io_error(path.display()))?;
-        }
-        Ok(())
-    }
-
-    /// The external runtime to use, if any.
-    fn runtime(&self, host: &HostConfig) -> Result<Option<PathBuf>> {
-        let config = self.current_config();
-        let wanted = host.runtime.as_deref().filter(|name| !name.is_empty());
-        let Some(name) = wanted.or(config.default_runtime.as_deref()) else { return Ok(None) };
-        if config.is_built_in(name) {
-            return Ok(None);
-        }
-        match config.runtimes.get(name) {
-            Some(path) => Ok(Some(path.clone())),
-            None if name.starts_with('/') => Ok(Some(PathBuf::from(name))),
-            None => Err(Error::invalid(format!("unknown or invalid runtime name: {name}"))),
-        }
-    }
 }
 
 fn check_not_removed(container: &Container) -> Result<()> {
@@ -381,12 +168,6 @@ fn check_not_removed(container: &Container) -> Result<()> {
         return Err(Error::conflict("container is marked for removal and cannot be started"));
     }
     Ok(())
-}
-
-pub(super) fn write_json(path: &Path, value: &impl serde::Serialize) -> Result<()> {
-    let text = serde_json::to_vec(value)
-        .map_err(|e| Error::system(format!("{}: {e}", path.display())).with_source(e))?;
-    fs::write(path, text).map_err(io_error(path.display()))
 }
 
 /// The runtime's error in Docker's words. A command that can't be run is the caller's mistake.

@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
+use super::bundle::Attachers;
 use super::log_entry::LogSource;
 use super::shim_client::{ShimClient, launch};
-use super::start::Attachers;
 use super::{Container, ContainerId, Record, validate};
 use crate::engine::Engine;
 

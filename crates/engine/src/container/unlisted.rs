@@ -11,8 +11,8 @@ use futures::future::{BoxFuture, Shared};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_oci::spec::NetworkNamespace;
 
+use super::bundle::Attachers;
 use super::shim_client::{ShimClient, launch};
-use super::start::Attachers;
 use super::{Container, ContainerId, Record, files};
 use crate::engine::Engine;
 
