@@ -12,7 +12,6 @@ use swarm_files::record_file;
 use swarm_syntax::digest::Digest;
 use swarm_syntax::reference::Reference;
 
-use super::origin::Origin;
 use super::platform::Platform;
 
 const VERSION: u32 = 1;
@@ -44,6 +43,16 @@ pub(crate) struct Record {
     /// Whether it was removed while containers still need its layers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_removed: bool,
+}
+
+/// A manifest that led to an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The digest of that manifest.
+    pub manifest: Digest,
+    /// The platform that was selected, if the manifest is an index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub platform: Option<Platform>,
 }
 
 impl Default for Index {

@@ -2,26 +2,16 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use swarm_syntax::digest::Digest;
 use swarm_syntax::reference::Reference;
 
 use super::config::Image;
 use super::platform::Platform;
 use super::store::ImageStore;
+use crate::index::Origin;
 
 /// An index gets a new digest whenever one of its other platforms is rebuilt. The latest ones are enough.
 const ORIGINS_MAX: usize = 8;
-
-/// A manifest that led to an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// The digest of that manifest.
-    pub manifest: Digest,
-    /// The platform that was selected, if the manifest is an index.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub platform: Option<Platform>,
-}
 
 impl ImageStore {
     /// The image that an earlier pull found in this manifest for this platform.

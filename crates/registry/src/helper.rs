@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
 use super::RegistryAuth;
-use super::login::domain;
+use super::address::domain;
 
 /// Helpers ask a cloud's API, which answers in seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);

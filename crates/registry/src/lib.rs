@@ -6,6 +6,7 @@
 //! does so for a swarm. `upload` writes to a repository, and `push` sends an image. `failure` turns errors into
 //! dockerd's.
 
+mod address;
 mod auth;
 mod authorizations;
 mod build_cache;

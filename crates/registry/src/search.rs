@@ -6,10 +6,10 @@ use swarm_base::error::{Error, Result};
 use swarm_syntax::filter::{Filters, boolean, values};
 use swarm_syntax::reference::DEFAULT_DOMAIN;
 
+use super::address::domain;
 use super::endpoint::Endpoint;
 use super::failure::Failure;
 use super::http::{self, Answer, PATIENCE, Problem};
-use super::login::domain;
 use super::remote::Remote;
 use super::session::{connect, first_working};
 use super::{RegistryAuth, RegistryClient};

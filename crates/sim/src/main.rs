@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use swarm_sim::{Bug, Options, Report, run};
+
+use self::{Bug, Options, Report, run};
 
 const USAGE: &str = "\
 Simulates whole clusters in one thread, each from a seed.

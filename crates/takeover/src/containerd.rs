@@ -13,7 +13,8 @@ use swarm_image::{Digest, Image, Platform, Reference};
 
 use super::bolt::{Bucket, Database, Entry};
 use super::logs::varint;
-use super::source::{Changes, DockerImage, Layer, Stores, read_json};
+use crate::files::read_json;
+use crate::stores::{Changes, DockerImage, Layer, Stores};
 
 const DATABASE: &str = "io.containerd.metadata.v1.bolt/meta.db";
 const BLOBS: &str = "io.containerd.content.v1.content/blobs/sha256";

@@ -15,9 +15,10 @@ use swarm_files::overlay::Overlay;
 
 use super::logs::{self, LogFile};
 use super::record::DockerContainer;
-use super::source::{Source, children};
+use super::source::Source;
 use super::tree::Tree;
 use super::{Step, Target, Verdict, Work, images, networks, volumes};
+use crate::files::children;
 
 const KIND: &str = "container";
 

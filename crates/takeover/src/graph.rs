@@ -10,7 +10,8 @@ use serde::Deserialize;
 use swarm_base::error::{Error, Result, io};
 use swarm_image::{Digest, Image, Reference};
 
-use super::source::{Changes, DockerImage, Layer, Stores, children, file_name, read_json};
+use crate::files::{children, file_name, read_json};
+use crate::stores::{Changes, DockerImage, Layer, Stores};
 
 /// One driver's store.
 struct Graph<'a> {

@@ -10,9 +10,10 @@ use swarm_archive::layer::split;
 use swarm_base::error::{Error, Result, io};
 use swarm_image::{Digest, Image, Lease, Reference};
 
-use super::source::{DockerImage, Layer, Source};
+use super::source::Source;
 use super::tree::Tree;
 use super::{Step, Target, Work};
+use crate::stores::{DockerImage, Layer};
 
 pub(super) const KIND: &str = "image";
 

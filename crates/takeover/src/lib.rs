@@ -11,6 +11,7 @@
 mod bolt;
 mod containerd;
 mod containers;
+mod files;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod graph;
@@ -19,6 +20,7 @@ mod logs;
 mod networks;
 mod record;
 mod source;
+mod stores;
 mod tree;
 mod volumes;
 

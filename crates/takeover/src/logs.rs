@@ -14,8 +14,8 @@ use swarm_base::error::{Result, io as io_error};
 use swarm_engine::ContainerId;
 use swarm_syntax::timestamp;
 
-use super::source::{children, file_name};
 use super::tree::copy_file;
+use crate::files::{children, file_name};
 
 /// Docker's own limit for an entry.
 const ENTRY_BYTES_MAX: usize = 1_000_000;

@@ -9,8 +9,9 @@ use swarm_engine::network::is_predefined;
 use swarm_engine::offline::StoredNetworks;
 
 use super::bolt::{Bucket, Database, Entry};
-use super::source::{Source, parse_json};
+use super::source::Source;
 use super::{Step, Target, Work};
+use crate::files::parse_json;
 
 pub(super) const KIND: &str = "network";
 const DATABASE: &str = "network/files/local-kv.db";

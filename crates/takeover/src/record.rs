@@ -13,7 +13,7 @@ use swarm_engine::ContainerId;
 use swarm_engine::offline::{BRIDGE, Record, State, Status};
 use swarm_syntax::timestamp;
 
-use super::source::read_json;
+use crate::files::read_json;
 
 /// Docker's exit code for a container that ran when its machine went down.
 const LOST_EXIT_CODE: i32 = 255;

@@ -1,18 +1,17 @@
-//! dockerd's data root: makes sure that nothing uses it, and reads what several kinds of items need.
+//! dockerd's data root: makes sure that nothing uses it.
 
-use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use serde::de::DeserializeOwned;
 use swarm_base::error::{Error, Result, io};
 use swarm_engine::ContainerId;
-use swarm_image::{Digest, Reference};
 
 use super::record::DockerContainer;
 use super::{Options, Step, containerd, graph};
+use crate::files::{children, read_json};
+use crate::stores::Stores;
 
 /// dockerd holds a lock on this file for as long as it runs.
 pub(super) const VOLUME_DATABASE: &str = "volumes/metadata.db";
@@ -23,48 +22,6 @@ pub(super) struct Source {
     pub(super) containers: Vec<(ContainerId, Result<DockerContainer>)>,
     pub(super) stores: Stores,
     _lock: Flock<File>,
-}
-
-/// The content of all image stores. dockerd shows only that of its current driver, and keeps the others.
-#[derive(Default)]
-pub(super) struct Stores {
-    pub(super) images: Vec<DockerImage>,
-    /// What each container has changed, by its ID.
-    pub(super) changes: HashMap<String, Changes>,
-    /// Images and stores that can't be read.
-    pub(super) failures: Vec<(&'static str, String, Error)>,
-}
-
-pub(super) struct DockerImage {
-    /// Our ID for it, the digest of its config.
-    pub(super) id: Digest,
-    /// The ID that dockerd shows.
-    pub(super) docker_id: Digest,
-    pub(super) config: Vec<u8>,
-    pub(super) names: Vec<Reference>,
-    /// Bottom first.
-    pub(super) layers: Vec<Layer>,
-    /// Whether it is only a step of a build.
-    pub(super) is_intermediate: bool,
-}
-
-/// Where a layer's files are.
-#[derive(Clone)]
-pub(super) enum Layer {
-    /// In a folder for overlayfs. `split` has the headers of its archive.
-    Overlay { folder: PathBuf, split: PathBuf, bytes: u64 },
-    /// In a folder, together with those of the layers below.
-    Whole { folder: PathBuf, split: PathBuf, bytes: u64 },
-    /// In an archive.
-    Archive { file: PathBuf, bytes: u64 },
-}
-
-/// A container's files.
-#[derive(Clone)]
-pub(super) struct Changes {
-    pub(super) folder: PathBuf,
-    /// What the container began with, if `folder` has the unchanged files too.
-    pub(super) base: Option<PathBuf>,
 }
 
 impl Source {
@@ -135,29 +92,4 @@ fn lock(root: &Path) -> Result<Flock<File>> {
         Errno::EWOULDBLOCK => Error::conflict(format!("dockerd uses {shown}: stop it first")),
         error => io(path.display())(error.into()),
     })
-}
-
-/// The entries of a folder, sorted; none if it does not exist.
-pub(super) fn children(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    paths.sort();
-    paths
-}
-
-pub(super) fn file_name(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {
-    parse_json(&fs::read(path).map_err(io(path.display()))?, path.display())
-}
-
-/// Parses what Go wrote, where `null` stands for an empty list or map.
-pub(super) fn parse_json<T: DeserializeOwned>(
-    bytes: &[u8],
-    what: impl std::fmt::Display,
-) -> Result<T> {
-    let text = String::from_utf8_lossy(bytes);
-    swarm_http::json::from_text(&text).map_err(|error| Error::system(format!("{what}: {error}")))
 }

@@ -12,9 +12,10 @@ use swarm_engine::volume::CreateVolume;
 use swarm_syntax::timestamp;
 
 use super::bolt::{Bucket, Database, Entry};
-use super::source::{Source, VOLUME_DATABASE, children, file_name, parse_json, read_json};
+use super::source::{Source, VOLUME_DATABASE};
 use super::tree::Tree;
 use super::{Step, Target, Work};
+use crate::files::{children, file_name, parse_json, read_json};
 
 pub(super) const KIND: &str = "volume";
 /// A file beside a moved volume's data that names its origin. It tells a repeated run that the volume is not another

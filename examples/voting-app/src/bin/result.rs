@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use swarm_voting_app::{results, settings};
+
+use crate::{results, settings};
 
 #[tokio::main]
 async fn main() -> Result<()> {

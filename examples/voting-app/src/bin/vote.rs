@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Parser;
-use swarm_voting_app::{front_end, settings};
+
+use crate::{front_end, settings};
 
 #[tokio::main]
 async fn main() -> Result<()> {

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use clap::Parser;
-use swarm_voting_app::{server, settings, worker};
+
+use crate::{server, settings, worker};
 
 #[tokio::main]
 async fn main() -> Result<()> {
