@@ -85,5 +85,5 @@ pub use id::ContainerId;
 pub(crate) use instance::Container;
 pub(crate) use network::lease::Leases;
 pub use network::lease::{Lease, LeaseRequest, Lessor};
-pub use record::{Record, State, Status};
+pub use record::{ContainerState, Record, Status};
 pub(crate) use registry::Registry;

@@ -4,7 +4,7 @@
 
 pub use crate::container::namespaces::owner as namespace_owner;
 pub use crate::container::validate::check as check_container;
-pub use crate::container::{Record, State, Status};
+pub use crate::container::{ContainerState, Record, Status};
 pub use crate::network::{BRIDGE, StoredNetworks};
 pub use crate::plugin::log_plugin;
 pub use crate::volume::copy_up::{copy_attributes, copy_content};

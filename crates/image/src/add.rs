@@ -10,7 +10,7 @@ use swarm_syntax::timestamp;
 
 use super::config::Image;
 use super::lease::Lease;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// An image's config and its names.
 type NewImage<'a> = (&'a [u8], &'a [Reference]);
@@ -42,7 +42,7 @@ impl ImageStore {
 
     fn write_images(
         &self,
-        state: &mut State,
+        state: &mut StoreState,
         images: &[Arc<Image>],
         new: &[NewImage<'_>],
     ) -> Result<()> {
@@ -66,7 +66,7 @@ impl ImageStore {
     }
 }
 
-fn check_layers(image: &Image, state: &State) -> Result<()> {
+fn check_layers(image: &Image, state: &StoreState) -> Result<()> {
     for (layer, diff_id) in image.chain_ids().iter().zip(&image.file.rootfs.diff_ids) {
         let id = &image.id;
         let missing = || Error::system(format!("layer {layer} of image {id} is not in the store"));

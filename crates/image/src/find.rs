@@ -7,7 +7,7 @@ use swarm_syntax::reference::Reference;
 
 use super::config::Image;
 use super::platform::Platform;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 impl ImageStore {
     /// Like [`resolve`](Self::resolve), but for callers that want the image for a platform. An image for another
@@ -32,7 +32,7 @@ impl ImageStore {
     }
 }
 
-impl State {
+impl StoreState {
     /// See [`ImageStore::find`].
     pub(crate) fn find(&self, name: &str, platform: Option<&Platform>) -> Result<Arc<Image>> {
         let image = self.resolve(name)?;

@@ -10,7 +10,7 @@ use swarm_syntax::timestamp;
 
 use super::config::Image;
 use super::platform::Platform;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 impl ImageStore {
     /// Returns an image's details. If `platform` is given, the image must be for it.
@@ -99,7 +99,7 @@ impl ImageStore {
     }
 }
 
-fn layer_sizes(image: &Image, state: &State) -> Vec<u64> {
+fn layer_sizes(image: &Image, state: &StoreState) -> Vec<u64> {
     let chain = image.chain_ids();
     chain.iter().map(|layer| state.layers.get(layer).map_or(0, |layer| layer.size_bytes)).collect()
 }

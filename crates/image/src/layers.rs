@@ -20,7 +20,7 @@ use swarm_syntax::digest::{Digest, HashingReader};
 
 use super::layer_record::{LAYER_VERSION, LayerRecord};
 use super::lease::Lease;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// More layers at once would not make a disk faster, and each may need the memory of a decompressor.
 const STAGINGS_MAX: usize = 8;
@@ -158,7 +158,7 @@ impl ImageStore {
     }
 
     /// Removes layers that no image or lease needs; returns them with their sizes, topmost first.
-    pub(crate) fn collect(&self, state: &mut State) -> Vec<(Digest, u64)> {
+    pub(crate) fn collect(&self, state: &mut StoreState) -> Vec<(Digest, u64)> {
         let removed = state.take_unused_layers();
         for (layer, _) in &removed {
             if let Err(error) = durable::remove_folder(&self.scratch(), &self.layer_folder(layer)) {
@@ -169,7 +169,7 @@ impl ImageStore {
     }
 }
 
-impl State {
+impl StoreState {
     /// Drops the layers that no image, lease or pin needs from the state; returns them with their sizes, topmost first.
     pub(super) fn take_unused_layers(&mut self) -> Vec<(Digest, u64)> {
         let mut unused = self.layers.clone();

@@ -8,7 +8,7 @@ use swarm_syntax::reference::Reference;
 use swarm_syntax::{filter_keys as filters, timestamp};
 
 use super::config::Image;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// Options of a listing.
 #[derive(Debug, Clone, Default)]
@@ -42,7 +42,7 @@ pub(super) struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    fn new(filters: &'a Filters, state: &State) -> Result<Self> {
+    fn new(filters: &'a Filters, state: &StoreState) -> Result<Self> {
         check_keys(filters, &filters::IMAGES)?;
         let mut selection = Self::of(filters)?;
         for name in values(filters, "before") {
@@ -90,7 +90,7 @@ impl<'a> Selection<'a> {
             && !self.labels_not.iter().any(|label| has_label(&labels, label))
     }
 
-    fn summary(&self, image: &Image, state: &State) -> Option<ImageSummary> {
+    fn summary(&self, image: &Image, state: &StoreState) -> Option<ImageSummary> {
         if !self.admits(image) {
             return None;
         }
@@ -118,7 +118,7 @@ impl<'a> Selection<'a> {
     }
 }
 
-fn summary(image: &Image, names: &[&Reference], state: &State) -> ImageSummary {
+fn summary(image: &Image, names: &[&Reference], state: &StoreState) -> ImageSummary {
     ImageSummary {
         id: image.id.to_string(),
         parent_id: state.lineage(&image.id).nth(1).map(ToString::to_string).unwrap_or_default(),

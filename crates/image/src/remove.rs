@@ -14,7 +14,7 @@ use swarm_syntax::reference::Reference;
 
 use super::config::Image;
 use super::list::Selection;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// A container that was created from an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl ImageStore {
         let mut records = Records::new();
         let mut reclaimed = 0;
         for image in images.into_iter().filter(|image| selection.admits(image)) {
-            let is_dangling = |state: &State| {
+            let is_dangling = |state: &StoreState| {
                 state.index.names(&image.id).iter().all(|name| name.tag().is_none())
             };
             if (only_dangling && !is_dangling(&self.state())) || !users(&image.id).is_empty() {
@@ -141,7 +141,7 @@ impl ImageStore {
         image: &Image,
         names: &[Reference],
         users: &[ImageUser],
-        state: &mut State,
+        state: &mut StoreState,
         records: &mut Records,
     ) -> Result<u64> {
         if !users.is_empty() {
@@ -177,7 +177,7 @@ fn names_to_remove(
     image: &Image,
     options: RemoveOptions,
     users: &[ImageUser],
-    state: &State,
+    state: &StoreState,
 ) -> Result<Vec<Reference>> {
     let names = state.index.names(&image.id);
     if !options.force

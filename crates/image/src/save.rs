@@ -14,7 +14,7 @@ use swarm_syntax::reference::{AnyReference, Reference};
 use self::layout::Layout;
 use super::outgoing::HeldImage;
 use super::platform::Platform;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// An image to save, with the tags that it gets in the archive.
 type Selected = (HeldImage, Vec<Reference>);
@@ -77,7 +77,7 @@ impl ImageStore {
     }
 }
 
-impl State {
+impl StoreState {
     /// The images that a name means, each with its tag if the name gives it one.
     fn meant_by(&self, name: &str) -> Result<Vec<(Digest, Option<Reference>)>> {
         if let AnyReference::Named(named) = AnyReference::parse(name)?

@@ -14,7 +14,7 @@ use swarm_syntax::digest::Digest;
 
 use super::index::Index;
 use super::layer_record::read_layer;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 impl ImageStore {
     /// Fills the state from what is on disk.
@@ -46,7 +46,7 @@ impl ImageStore {
 
     /// Reads the index, or its previous version if it is damaged; returns whether it was intact. An index of a newer
     /// version is an error, since this version would drop what it can't read.
-    fn read_index(&self, state: &mut State) -> Result<bool> {
+    fn read_index(&self, state: &mut StoreState) -> Result<bool> {
         let path = self.index_path();
         let before = Index::read(&record_file::spare(&path)).ok().flatten();
         match Index::read(&path) {
@@ -73,7 +73,7 @@ impl ImageStore {
     }
 
     /// Reads the images of the index; returns the incomplete ones.
-    fn read_images(&self, state: &mut State) -> Vec<Digest> {
+    fn read_images(&self, state: &mut StoreState) -> Vec<Digest> {
         let mut lost = Vec::new();
         for (id, record) in state.index.images.clone() {
             match self.read_image(&id, state) {
@@ -89,7 +89,7 @@ impl ImageStore {
     }
 
     /// Adds images that the index does not list, which happens if it is an older version.
-    fn find_images(&self, state: &mut State) -> Result<()> {
+    fn find_images(&self, state: &mut StoreState) -> Result<()> {
         for id in self.stored("blobs/sha256")? {
             if !state.images.contains_key(&id)
                 && !state.removed.contains_key(&id)
@@ -103,7 +103,7 @@ impl ImageStore {
     }
 
     /// Removes layers and configs that no image uses. If an image was lost, sets them aside instead.
-    fn clean(&self, state: &mut State, damaged: Vec<Digest>, is_lost: bool) -> Result<()> {
+    fn clean(&self, state: &mut StoreState, damaged: Vec<Digest>, is_lost: bool) -> Result<()> {
         let unused = state.take_unused_layers().into_iter().map(|(id, _)| id);
         let layers = damaged.into_iter().chain(unused).map(|id| self.layer_folder(&id));
         let blobs = self.stored("blobs/sha256")?.into_iter();

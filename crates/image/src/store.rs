@@ -31,12 +31,12 @@ pub struct ImageStore {
 
 struct Inner {
     root: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<StoreState>,
     events: Listener,
 }
 
 /// The store's state in memory, which matches its files.
-pub struct State {
+pub(crate) struct StoreState {
     pub index: Index,
     pub images: BTreeMap<Digest, Arc<Image>>,
     /// Removed by force while stopped containers used them: lookups don't find them, but their layers stay.
@@ -60,7 +60,7 @@ impl ImageStore {
             .map_err(io(format!("protect {}", root.display())))?;
         durable::fresh_scratch(&root.join("tmp"))
             .map_err(io(format!("create {}", root.display())))?;
-        let state = State {
+        let state = StoreState {
             index: Index::default(),
             images: BTreeMap::new(),
             removed: BTreeMap::new(),
@@ -177,12 +177,16 @@ impl ImageStore {
     }
 
     /// Locks the state. A panic can't leave a change half-done, since the index is replaced as a whole.
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, StoreState> {
         self.inner.state.lock()
     }
 
     /// Changes the index, on disk first, then in memory. A failed write changes nothing.
-    pub(crate) fn update(&self, state: &mut State, change: impl FnOnce(&mut Index)) -> Result<()> {
+    pub(crate) fn update(
+        &self,
+        state: &mut StoreState,
+        change: impl FnOnce(&mut Index),
+    ) -> Result<()> {
         let mut index = state.index.clone();
         change(&mut index);
         index.write(&self.index_path())?;
@@ -192,7 +196,7 @@ impl ImageStore {
 
     /// Removes images whose configs are gone from the index. Every start forgets them anyway, so the file may be
     /// updated later.
-    pub(crate) fn forget(&self, state: &mut State, images: &[Digest]) {
+    pub(crate) fn forget(&self, state: &mut StoreState, images: &[Digest]) {
         images.iter().for_each(|image| state.index.forget(image));
         if let Err(error) = self.update(state, |_| {}) {
             tracing::warn!(%error, "the image index on disk is outdated until the next change");
@@ -207,7 +211,7 @@ impl ImageStore {
         &self.inner.root
     }
 
-    pub(super) fn read_image(&self, id: &Digest, state: &State) -> Result<Image> {
+    pub(super) fn read_image(&self, id: &Digest, state: &StoreState) -> Result<Image> {
         let bytes = fs::read(self.blob(id)).map_err(io("read image config"))?;
         let image = Image::parse(&bytes)?;
         if image.id != *id {
@@ -227,7 +231,7 @@ impl ImageStore {
     }
 }
 
-impl State {
+impl StoreState {
     /// See [`ImageStore::resolve`].
     pub fn resolve(&self, name: &str) -> Result<Arc<Image>> {
         let reference = AnyReference::parse(name)?;

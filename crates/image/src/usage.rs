@@ -8,7 +8,7 @@ use swarm_syntax::digest::Digest;
 
 use super::list::ListOptions;
 use super::remove::ImageUsers;
-use super::store::{ImageStore, State};
+use super::store::{ImageStore, StoreState};
 
 /// The disk usage of all images.
 #[derive(Debug, Clone, Default)]
@@ -59,7 +59,7 @@ impl ImageStore {
 }
 
 /// The number of images that have each layer.
-fn sharers(state: &State) -> HashMap<Digest, u32> {
+fn sharers(state: &StoreState) -> HashMap<Digest, u32> {
     let mut sharers = HashMap::new();
     for layer in state.images.values().flat_map(|image| image.chain_ids()) {
         *sharers.entry(layer).or_default() += 1;

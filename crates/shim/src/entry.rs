@@ -32,13 +32,13 @@ const NAMESPACES: [(&str, CloneFlags); 6] = [
 ];
 
 /// A program to execute by this process or a child, in a container whose namespaces this process has joined.
-pub(super) struct Entry {
+pub(super) struct ContainerEntry {
     spec: Box<Spec>,
     executor: ContainerExecutor,
     cgroups: Vec<Entrance>,
 }
 
-impl Entry {
+impl ContainerEntry {
     /// Joins the container with this PID. Its bundle must be the current directory. Only children of this process are in
     /// all of the container's namespaces.
     pub(super) fn join(spec: Spec, config: &ShimConfig, pid: i32) -> Result<Self, Failure> {

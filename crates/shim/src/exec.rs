@@ -18,7 +18,7 @@ use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 
 use super::bundle::{CONFIG_FILE, EXEC_FILE, ExecCommand, SOCKET_FILE, ShimConfig};
-use super::entry::Entry;
+use super::entry::ContainerEntry;
 use super::failure::{Failure, internal, read_failure};
 use super::launch::supervise;
 use super::streams::{Launched, Pipes, pipe};
@@ -93,7 +93,7 @@ fn start_sibling(
     pid_write: OwnedFd,
     failure_pipe: RawFd,
 ) -> Failure {
-    let entry = match Entry::join(spec, config, container) {
+    let entry = match ContainerEntry::join(spec, config, container) {
         Ok(entry) => entry,
         Err(failure) => return failure,
     };

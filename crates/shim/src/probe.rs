@@ -18,7 +18,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use super::bundle::{CONFIG_FILE, ShimConfig};
-use super::entry::Entry;
+use super::entry::ContainerEntry;
 use super::failure::{Failure, internal, read_failure};
 use super::streams::pipe;
 use super::{runtime, sys};
@@ -65,7 +65,7 @@ fn pid_file() -> String {
 /// What to execute, and how.
 enum Probe {
     /// By this process, inside the namespaces that it has joined.
-    Own(Box<Entry>),
+    Own(Box<ContainerEntry>),
     /// By the container's runtime, from the current directory.
     Foreign(Vec<String>),
 }
@@ -84,7 +84,7 @@ fn prepare(bundle: &Path, pid: i32, command: Vec<String>) -> Result<Probe, Failu
     if let Some(process) = spec.process_mut() {
         process.set_args(Some(command));
     }
-    Entry::join(spec, &config, pid).map(|entry| Probe::Own(Box::new(entry)))
+    ContainerEntry::join(spec, &config, pid).map(|entry| Probe::Own(Box::new(entry)))
 }
 
 /// Forks the command's process and waits until its program runs or has failed to start.

@@ -36,7 +36,7 @@ pub(crate) struct Bucket<'a> {
 
 /// What a key leads to.
 #[derive(Clone, Copy)]
-pub(crate) enum Entry<'a> {
+pub(crate) enum BucketEntry<'a> {
     Value(&'a [u8]),
     Bucket(Bucket<'a>),
 }
@@ -66,7 +66,7 @@ impl Database {
 
 impl<'a> Bucket<'a> {
     /// All entries, ordered by key.
-    pub(crate) fn entries(self) -> Result<Vec<(&'a [u8], Entry<'a>)>> {
+    pub(crate) fn entries(self) -> Result<Vec<(&'a [u8], BucketEntry<'a>)>> {
         // No tree has more elements than fit in the file, so more of them mean a cycle.
         let budget = Cell::new(self.database.bytes.len() / HEADER);
         let (mut entries, mut pages) = (Vec::new(), vec![self.page]);
@@ -79,7 +79,7 @@ impl<'a> Bucket<'a> {
     pub(super) fn bucket(mut self, path: &[&str]) -> Result<Option<Self>> {
         for key in path {
             match self.get(key)? {
-                Some(Entry::Bucket(inner)) => self = inner,
+                Some(BucketEntry::Bucket(inner)) => self = inner,
                 _ => return Ok(None),
             }
         }
@@ -88,12 +88,12 @@ impl<'a> Bucket<'a> {
 
     pub(super) fn value(self, key: &str) -> Result<Option<&'a [u8]>> {
         Ok(match self.get(key)? {
-            Some(Entry::Value(value)) => Some(value),
+            Some(BucketEntry::Value(value)) => Some(value),
             _ => None,
         })
     }
 
-    fn get(self, key: &str) -> Result<Option<Entry<'a>>> {
+    fn get(self, key: &str) -> Result<Option<BucketEntry<'a>>> {
         let found = self.entries()?.into_iter().find(|(own, _)| *own == key.as_bytes());
         Ok(found.map(|(_, entry)| entry))
     }
@@ -102,7 +102,7 @@ impl<'a> Bucket<'a> {
         self,
         page: &'a [u8],
         budget: &Cell<usize>,
-        entries: &mut Vec<(&'a [u8], Entry<'a>)>,
+        entries: &mut Vec<(&'a [u8], BucketEntry<'a>)>,
         pages: &mut Vec<&'a [u8]>,
     ) -> Option<()> {
         let (kind, count) = (number(page, 8, 2)?, size(page, 10, 2)?);
@@ -124,18 +124,18 @@ impl<'a> Bucket<'a> {
         Some(())
     }
 
-    fn leaf(self, element: &'a [u8]) -> Option<(&'a [u8], Entry<'a>)> {
+    fn leaf(self, element: &'a [u8]) -> Option<(&'a [u8], BucketEntry<'a>)> {
         let content = element.get(size(element, 4, 4)?..)?;
         let (key, rest) = content.split_at_checked(size(element, 8, 4)?)?;
         let value = rest.get(..size(element, 12, 4)?)?;
         if number(element, 0, 4)? & BUCKET_ELEMENT == 0 {
-            return Some((key, Entry::Value(value)));
+            return Some((key, BucketEntry::Value(value)));
         }
         let page = match number(value, 0, 8)? {
             0 => value.get(HEADER..)?,
             root => self.database.page(root)?,
         };
-        Some((key, Entry::Bucket(Self { page, ..self })))
+        Some((key, BucketEntry::Bucket(Self { page, ..self })))
     }
 }
 

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use swarm_base::error::{Error, Result, io};
 use swarm_image::{Digest, Image, Platform, Reference};
 
-use super::bolt::{Bucket, Database, Entry};
+use super::bolt::{Bucket, BucketEntry, Database};
 use super::logs::varint;
 use crate::files::read_json;
 use crate::stores::{Changes, DockerImage, Layer, Stores};
@@ -156,8 +156,8 @@ fn snapshots(root: &Path, database: &Database) -> Result<HashMap<String, Snapsho
 fn buckets(outer: Option<Bucket<'_>>) -> Result<Vec<(String, Bucket<'_>)>> {
     let entries = outer.map(Bucket::entries).transpose()?.unwrap_or_default();
     let inner = entries.into_iter().filter_map(|(key, entry)| match entry {
-        Entry::Bucket(bucket) => Some((String::from_utf8_lossy(key).into_owned(), bucket)),
-        Entry::Value(_) => None,
+        BucketEntry::Bucket(bucket) => Some((String::from_utf8_lossy(key).into_owned(), bucket)),
+        BucketEntry::Value(_) => None,
     });
     Ok(inner.collect())
 }

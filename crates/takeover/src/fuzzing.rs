@@ -8,14 +8,14 @@ pub const TARGETS: &[(&str, Target)] = &[("bolt", bolt), ("docker_log", docker_l
 
 /// Reading a database of dockerd ends, whatever its pages point to.
 fn bolt(data: &[u8]) {
-    use crate::bolt::{Database, Entry};
+    use crate::bolt::{BucketEntry, Database};
     let Some(database) = Database::parse(data.to_vec()) else { return };
     let mut buckets = Vec::from_iter(database.bucket(&[]).ok().flatten());
     // A bucket may contain itself; callers follow only fixed paths.
     for _ in 0..100 {
         let Some(bucket) = buckets.pop() else { break };
         for (_, entry) in bucket.entries().unwrap_or_default() {
-            if let Entry::Bucket(inner) = entry {
+            if let BucketEntry::Bucket(inner) = entry {
                 buckets.push(inner);
             }
         }

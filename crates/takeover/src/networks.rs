@@ -8,7 +8,7 @@ use swarm_base::error::{Error, Result};
 use swarm_engine::network::is_predefined;
 use swarm_engine::offline::StoredNetworks;
 
-use super::bolt::{Bucket, Database, Entry};
+use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::Source;
 use super::{Step, Target, Work};
 use crate::files::parse_json;
@@ -78,7 +78,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     let entries = database.bucket(&["libnetwork"])?.map(Bucket::entries).transpose()?;
     let mut networks: Vec<DockerNetwork> = Vec::new();
     for (key, entry) in entries.unwrap_or_default() {
-        if let Entry::Value(value) = entry
+        if let BucketEntry::Value(value) = entry
             && key.starts_with(KEY_PREFIX)
             && let Some(text) = value.get(COUNTER_BYTES..).filter(|text| !text.is_empty())
         {

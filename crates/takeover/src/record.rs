@@ -10,7 +10,7 @@ use bollard_stubs::models::{
 use serde::Deserialize;
 use swarm_base::error::Result;
 use swarm_engine::ContainerId;
-use swarm_engine::offline::{BRIDGE, Record, State, Status};
+use swarm_engine::offline::{BRIDGE, ContainerState, Record, Status};
 use swarm_syntax::timestamp;
 
 use crate::files::read_json;
@@ -184,9 +184,9 @@ impl DockerContainer {
 }
 
 impl DockerState {
-    fn converted(&self) -> State {
+    fn converted(&self) -> ContainerState {
         let started_at = timestamp::parse(&self.started_at).unwrap_or(0);
-        let mut state = State::created();
+        let mut state = ContainerState::created();
         state.status = if started_at == 0 { Status::Created } else { Status::Exited };
         state.exit_code = if self.running { LOST_EXIT_CODE } else { self.exit_code };
         state.error = self.error.clone();

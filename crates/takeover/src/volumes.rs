@@ -11,7 +11,7 @@ use swarm_engine::offline::{PluginVolumeRecord, PluginVolumes};
 use swarm_engine::volume::CreateVolume;
 use swarm_syntax::timestamp;
 
-use super::bolt::{Bucket, Database, Entry};
+use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::{Source, VOLUME_DATABASE};
 use super::tree::Tree;
 use super::{Step, Target, Work};
@@ -45,7 +45,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     let entries = database.bucket(&["volumes"])?.map(Bucket::entries).transpose()?;
     let mut volumes = BTreeMap::new();
     for (_, entry) in entries.unwrap_or_default() {
-        if let Entry::Value(text) = entry {
+        if let BucketEntry::Value(text) = entry {
             let volume: DockerVolume = parse_json(text, VOLUME_DATABASE)?;
             volumes.insert(volume.name.clone(), volume);
         }

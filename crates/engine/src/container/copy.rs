@@ -1,6 +1,6 @@
 //! `docker cp` and `docker export`: a container's files as tar archives, whether or not it runs.
 //!
-//! Each copy has a thread with a [`View`] of the container's root and mounts. Unlike in moby's `daemon/archive.go`, a
+//! Each copy has a thread with a [`MountView`] of the container's root and mounts. Unlike in moby's `daemon/archive.go`, a
 //! copy holds no lock while it waits for its client.
 
 pub(crate) mod extract;
@@ -21,7 +21,7 @@ use swarm_syntax::copy::{ExtractOptions, PathStat};
 use tokio::io::AsyncRead;
 use tokio::sync::oneshot;
 
-use self::view::View;
+use self::view::MountView;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
 
@@ -37,7 +37,7 @@ impl Engine {
     pub async fn stat_path(&self, reference: &str, path: &str) -> Result<PathStat> {
         let container = self.container(reference)?;
         let (failed, path) = (lookup_error(reference, path), path.to_owned());
-        let work = move |view: &View| Ok(stat::find(view.root(), &path).map_err(failed)?.1);
+        let work = move |view: &MountView| Ok(stat::find(view.root(), &path).map_err(failed)?.1);
         self.in_view(&container, Scope::WithMounts, work).await
     }
 
@@ -45,7 +45,7 @@ impl Engine {
     pub async fn archive_path(&self, reference: &str, path: &str) -> Result<(PathStat, Archive)> {
         let container = self.container(reference)?;
         let (failed, path) = (lookup_error(reference, path), path.to_owned());
-        let find = move |view: &View| stat::find(view.root(), &path).map_err(failed);
+        let find = move |view: &MountView| stat::find(view.root(), &path).map_err(failed);
         let found = self.pack(&container, Scope::WithMounts, find).await?;
         container.publish(&self.inner.events, "archive-path", &[]);
         Ok(found)
@@ -54,7 +54,7 @@ impl Engine {
     /// Packs a container's root, without its mounts.
     pub async fn export(&self, reference: &str) -> Result<Archive> {
         let container = self.container(reference)?;
-        let find = |view: &View| stat::find(view.root(), "/").map_err(io_error("lstat /"));
+        let find = |view: &MountView| stat::find(view.root(), "/").map_err(io_error("lstat /"));
         let (_, archive) = self.pack(&container, Scope::RootOnly, find).await?;
         container.publish(&self.inner.events, "export", &[]);
         Ok(archive)
@@ -72,7 +72,7 @@ impl Engine {
         let (failed, path) = (lookup_error(reference, path), path.to_owned());
         let user = container.read(|record| record.config.user.clone().unwrap_or_default());
         let transfer = Transfer::new(container.copies.removal.clone());
-        let work = move |view: &View| {
+        let work = move |view: &MountView| {
             let folder = stat::resolve(view.root(), Path::new(&path)).map_err(failed)?;
             view.check_writable(&folder)?;
             let archive = transfer.upload(archive).map_err(io_error("reading the archive"))?;
@@ -97,7 +97,7 @@ impl Engine {
         &self,
         container: &Arc<Container>,
         scope: Scope,
-        find: impl FnOnce(&View) -> Result<(std::fs::File, PathStat)> + Send + 'static,
+        find: impl FnOnce(&MountView) -> Result<(std::fs::File, PathStat)> + Send + 'static,
     ) -> Result<(PathStat, Archive)> {
         let (mut output, pieces) = Transfer::new(container.copies.removal.clone()).download();
         let (report, found) = oneshot::channel();
@@ -127,7 +127,7 @@ impl Engine {
     ) -> impl Future<Output = Result<T>> + use<T, W>
     where
         T: Send + 'static,
-        W: FnOnce(&View) -> Result<T> + Send + 'static,
+        W: FnOnce(&MountView) -> Result<T> + Send + 'static,
     {
         let (engine, container) = (self.clone(), container.clone());
         let task = tokio::spawn(async move {
@@ -145,7 +145,7 @@ impl Engine {
         &self,
         container: &Container,
         scope: Scope,
-        work: impl FnOnce(&View) -> Result<T> + Send + 'static,
+        work: impl FnOnce(&MountView) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let operation = container.operation.lock().await;
         let record = container.record();
@@ -165,7 +165,7 @@ impl Engine {
         let thread = std::thread::Builder::new().name("copy".to_owned());
         let run = move || {
             let _runtime = runtime.enter();
-            let _ = report.send(View::enter(&layout).and_then(|view| work(&view)));
+            let _ = report.send(MountView::enter(&layout).and_then(|view| work(&view)));
         };
         thread.spawn(run).map_err(io_error("starting the copy"))?;
         result.await.map_err(|_| interrupted())?

@@ -26,7 +26,7 @@ use tokio::net::unix::OwnedWriteHalf;
 
 use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
-use super::exec_instance::{Exec, State};
+use super::exec_instance::{Exec, ExecState};
 use super::id::ContainerId;
 use super::record::{Record, Status};
 use super::shim_client::{ShimClient, ShimEnd, launch};
@@ -82,7 +82,7 @@ impl Engine {
         let id = exec.id.clone();
         self.with_execs(|execs| {
             execs.retain(|_, exec| match *exec.state.borrow() {
-                State::Ended { at, .. } => at.elapsed() < ENDED_KEPT,
+                ExecState::Ended { at, .. } => at.elapsed() < ENDED_KEPT,
                 _ => true,
             });
             execs.insert(id.clone(), Arc::new(exec));
@@ -103,12 +103,12 @@ impl Engine {
         let mut refusal = None;
         exec.state.send_if_modified(|state| {
             refusal = match state {
-                State::Created => None,
-                State::Running { .. } => Some("is already running"),
-                State::Ended { .. } => Some("has already run"),
+                ExecState::Created => None,
+                ExecState::Running { .. } => Some("is already running"),
+                ExecState::Ended { .. } => Some("has already run"),
             };
             if refusal.is_none() {
-                *state = State::Running { pid: 0 };
+                *state = ExecState::Running { pid: 0 };
             }
             refusal.is_none()
         });
@@ -149,7 +149,7 @@ impl Engine {
         let (client, end) = ShimClient::connect(folder).await.ok().unzip();
         // There is none if the process has ended already.
         exec.set_shim(client);
-        exec.state.send_replace(State::Running { pid });
+        exec.state.send_replace(ExecState::Running { pid });
         let streams = match detach {
             true => None,
             false => {
@@ -170,7 +170,7 @@ impl Engine {
             let (output, input) = Output::split(connection);
             let end = Box::pin(async move {
                 // The sender lives as long as the exec.
-                let _ = ended.wait_for(|state| matches!(state, State::Ended { .. })).await;
+                let _ = ended.wait_for(|state| matches!(state, ExecState::Ended { .. })).await;
             });
             ExecStreams { output, input, end }
         }))
@@ -203,7 +203,7 @@ impl Engine {
             };
             let (client, end) = ShimClient::connect(&folder).await.ok().unzip();
             let exec = Arc::new(Exec::new(id, container.id.clone(), config));
-            exec.state.send_replace(State::Running { pid: 0 });
+            exec.state.send_replace(ExecState::Running { pid: 0 });
             exec.set_shim(client.clone());
             self.with_execs(|execs| execs.insert(exec.id.clone(), exec.clone()));
             let (engine, container, watched) = (self.clone(), container.clone(), exec.clone());
@@ -212,9 +212,9 @@ impl Engine {
                 && let Ok(pid) = client.status().await
             {
                 exec.state.send_if_modified(|state| {
-                    let is_running = matches!(state, State::Running { .. });
+                    let is_running = matches!(state, ExecState::Running { .. });
                     if is_running {
-                        *state = State::Running { pid };
+                        *state = ExecState::Running { pid };
                     }
                     is_running
                 });
@@ -227,8 +227,8 @@ impl Engine {
         let exec = self.exec(id)?;
         require_running(&*self.container(exec.container.as_str())?)?;
         let mut state = exec.state.subscribe();
-        let started =
-            state.wait_for(|state| !matches!(state, State::Created | State::Running { pid: 0 }));
+        let started = state
+            .wait_for(|state| !matches!(state, ExecState::Created | ExecState::Running { pid: 0 }));
         let _ = tokio::time::timeout(START_WAIT, started).await;
         let running = || Error::conflict(format!("exec {id} is not running"));
         let resized = exec.shim().ok_or_else(running)?.resize(rows, columns).await;
@@ -240,9 +240,9 @@ impl Engine {
         let exec = self.exec(id)?;
         let config = &exec.config;
         let (running, exit_code, pid) = match *exec.state.borrow() {
-            State::Created => (false, None, 0),
-            State::Running { pid } => (true, None, pid),
-            State::Ended { exit_code, .. } => (false, Some(exit_code), 0),
+            ExecState::Created => (false, None, 0),
+            ExecState::Running { pid } => (true, None, pid),
+            ExecState::Ended { exit_code, .. } => (false, Some(exit_code), 0),
         };
         let command = config.cmd.as_deref().unwrap_or_default();
         Ok(ExecInspectResponse {
@@ -269,7 +269,7 @@ impl Engine {
     /// The execs of a container that have not ended; `None` if there are none.
     pub(crate) fn exec_ids(&self, container: &ContainerId) -> Option<Vec<String>> {
         let is_live = |exec: &&Arc<Exec>| {
-            exec.container == *container && !matches!(*exec.state.borrow(), State::Ended { .. })
+            exec.container == *container && !matches!(*exec.state.borrow(), ExecState::Ended { .. })
         };
         let ids: Vec<String> = self.with_execs(|execs| {
             execs.values().filter(is_live).map(|exec| exec.id.clone()).collect()

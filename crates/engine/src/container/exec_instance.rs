@@ -20,13 +20,13 @@ pub(crate) struct Exec {
     pub(super) id: String,
     pub(super) container: ContainerId,
     pub(super) config: ExecConfig,
-    pub(super) state: watch::Sender<State>,
+    pub(super) state: watch::Sender<ExecState>,
     shim: Mutex<Option<ShimClient>>,
 }
 
 /// How far an exec is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ExecState {
     Created,
     Running { pid: i32 },
     Ended { exit_code: i32, at: Instant },
@@ -34,7 +34,7 @@ pub(super) enum State {
 
 impl Exec {
     pub(super) fn new(id: String, container: ContainerId, config: ExecConfig) -> Self {
-        let (state, shim) = (watch::Sender::new(State::Created), Mutex::new(None));
+        let (state, shim) = (watch::Sender::new(ExecState::Created), Mutex::new(None));
         Self { id, container, config, state, shim }
     }
 
@@ -48,6 +48,6 @@ impl Exec {
 
     pub(super) fn end(&self, exit_code: i32) {
         self.set_shim(None);
-        self.state.send_replace(State::Ended { exit_code, at: Instant::now() });
+        self.state.send_replace(ExecState::Ended { exit_code, at: Instant::now() });
     }
 }

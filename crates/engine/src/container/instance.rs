@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::attacher::Attacher;
 use super::copies::Copies;
 use super::id::ContainerId;
-use super::list_json::Entry;
+use super::list_json::ListedJson;
 use super::progress::Progress;
 use super::record::{Record, Status};
 use super::selection::created;
@@ -42,7 +42,7 @@ pub(crate) struct Container {
     pub(super) created: u64,
     record: Mutex<Record>,
     /// Its entry in recent lists. Set and cleared only while the record is locked.
-    list_entry: Mutex<Weak<Entry>>,
+    list_entry: Mutex<Weak<ListedJson>>,
     /// Held by everything that changes the container's lifecycle.
     pub(crate) operation: tokio::sync::Mutex<()>,
     /// Held while the container is frozen or thawed.
@@ -168,12 +168,12 @@ impl Container {
     }
 
     /// The entry that was made from the present record, if it still exists. Call this within [`Container::read`].
-    pub(super) fn list_entry(&self) -> Option<Arc<Entry>> {
+    pub(super) fn list_entry(&self) -> Option<Arc<ListedJson>> {
         self.lock_list_entry().upgrade()
     }
 
     /// Call this within the [`Container::read`] that made the entry.
-    pub(super) fn set_list_entry(&self, entry: &Arc<Entry>) {
+    pub(super) fn set_list_entry(&self, entry: &Arc<ListedJson>) {
         *self.lock_list_entry() = Arc::downgrade(entry);
     }
 
@@ -222,7 +222,7 @@ impl Container {
         record
     }
 
-    fn lock_list_entry(&self) -> MutexGuard<'_, Weak<Entry>> {
+    fn lock_list_entry(&self) -> MutexGuard<'_, Weak<ListedJson>> {
         self.list_entry.lock()
     }
 

@@ -19,7 +19,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 
 /// A container's summary as JSON.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct ListedJson {
     surroundings: Surroundings,
     /// The text before and after the characters of the status.
     before: Box<str>,
@@ -38,7 +38,7 @@ impl Engine {
                 Some(entry) if entry.surroundings == surroundings => entry,
                 _ => {
                     let summary = self.summary(record, &surroundings);
-                    let entry = Arc::new(Entry::new(summary, surroundings)?);
+                    let entry = Arc::new(ListedJson::new(summary, surroundings)?);
                     container.set_list_entry(&entry);
                     fresh.push(entry.clone());
                     entry
@@ -57,7 +57,7 @@ impl Engine {
     }
 }
 
-impl Entry {
+impl ListedJson {
     fn new(mut summary: ContainerSummary, surroundings: Surroundings) -> Result<Self> {
         // The ID marks the place. Only a label could have the same key before it, and labels are older than the ID.
         summary.status.clone_from(&summary.id);
@@ -74,8 +74,8 @@ impl Entry {
 }
 
 /// A status has no characters that JSON escapes.
-fn join(entries: &[(Arc<Entry>, String)]) -> Vec<u8> {
-    let bytes = |(entry, status): &(Arc<Entry>, String)| {
+fn join(entries: &[(Arc<ListedJson>, String)]) -> Vec<u8> {
+    let bytes = |(entry, status): &(Arc<ListedJson>, String)| {
         entry.before.len() + status.len() + entry.after.len() + ",".len()
     };
     // The API adds the newline.
@@ -111,7 +111,7 @@ mod tests {
             mounts: Some(Vec::new()),
             ..ContainerSummary::default()
         };
-        let entry = Entry::new(summary.clone(), Surroundings::default()).expect("an entry");
+        let entry = ListedJson::new(summary.clone(), Surroundings::default()).expect("an entry");
         let entry = (Arc::new(entry), "Up 2 seconds".to_owned());
         for count in 0..3 {
             let expect = serde_json::to_vec(&vec![summary.clone(); count]).expect("JSON");

@@ -23,14 +23,14 @@ const CHAIN_MAX: usize = 16;
 
 /// What one run of a container shares with others.
 #[derive(Debug, Default)]
-pub(super) struct Shared {
+pub(super) struct SharedNamespaces {
     ipc: Option<PathBuf>,
     pid: Option<PathBuf>,
     /// The folder for `/dev/shm`.
     shm: Option<PathBuf>,
 }
 
-impl Shared {
+impl SharedNamespaces {
     pub(super) fn mount(&self) -> Option<ResolvedMount> {
         self.shm.clone().map(|folder| ResolvedMount {
             destination: "/dev/shm".into(),
@@ -76,8 +76,8 @@ impl Engine {
     }
 
     /// Finds or creates what a starting container shares. [`Engine::remove_shm`] undoes it.
-    pub(super) fn share_namespaces(&self, record: &Record) -> Result<Shared> {
-        let mut shared = Shared::default();
+    pub(super) fn share_namespaces(&self, record: &Record) -> Result<SharedNamespaces> {
+        let mut shared = SharedNamespaces::default();
         let path =
             |other: &Record, kind| PathBuf::from(format!("/proc/{}/ns/{kind}", other.state.pid));
         if let Some(reference) = owner(&record.host.pid_mode) {

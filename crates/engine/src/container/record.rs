@@ -58,7 +58,7 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) memory_files: Vec<PathBuf>,
     /// Whether it runs, and how its last run ended.
-    pub state: State,
+    pub state: ContainerState,
     /// How often its restart policy has started it again.
     pub restart_count: i64,
     /// The user stopped the container, so `unless-stopped` does not start it.
@@ -104,7 +104,7 @@ impl Status {
 
 /// A container's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
+pub struct ContainerState {
     /// The stage of its lifecycle.
     pub status: Status,
     /// Whether the processes of a running container are frozen.
@@ -132,7 +132,7 @@ pub struct State {
     pub(crate) has_dead_socket: bool,
 }
 
-impl State {
+impl ContainerState {
     /// The state of a container that never ran.
     pub fn created() -> Self {
         Self {
@@ -168,7 +168,7 @@ impl Record {
             inherited_mounts: Vec::new(),
             selinux: None,
             memory_files: Vec::new(),
-            state: State::created(),
+            state: ContainerState::created(),
             restart_count: 0,
             manually_stopped: false,
             lists_networks: true,

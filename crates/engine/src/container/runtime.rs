@@ -16,7 +16,7 @@ use swarm_oci::spec::mounts::ResolvedMount;
 use swarm_oci::spec::{self, NetworkNamespace, SpecInput};
 use swarm_shim::home;
 
-use super::namespaces::Shared;
+use super::namespaces::SharedNamespaces;
 use super::root_devices;
 use crate::config::EngineConfig;
 
@@ -33,7 +33,7 @@ pub(super) enum Runtime {
 pub(super) struct Blueprint<'a> {
     /// The input for a complete specification.
     pub(super) input: SpecInput<'a>,
-    pub(super) namespaces: &'a Shared,
+    pub(super) namespaces: &'a SharedNamespaces,
     pub(super) edits: &'a Edits,
     pub(super) labels: Option<&'a Labels>,
     pub(super) working_dir: &'a Path,

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_base::file::{self, Durability};
 use swarm_events::EventBus;
@@ -149,16 +149,16 @@ impl NetworkStore {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Network>> {
-        self.lock().values().cloned().collect()
+        self.by_name.lock().values().cloned().collect()
     }
 
     pub(crate) fn named(&self, name: &str) -> Result<Arc<Network>> {
-        self.lock().get(name).cloned().ok_or_else(|| not_found(name))
+        self.by_name.lock().get(name).cloned().ok_or_else(|| not_found(name))
     }
 
     /// Finds a network by its ID, then by name, then by a unique prefix of the ID.
     pub(crate) fn find(&self, wanted: &str) -> Result<Arc<Network>> {
-        let all = self.lock();
+        let all = self.by_name.lock();
         let has_prefix = |network: &&Arc<Network>| {
             !wanted.is_empty() && network.definition.id.starts_with(wanted)
         };
@@ -220,7 +220,7 @@ impl NetworkStore {
         file::remove(&path)
             .and_then(|()| file::sync_parent(&path))
             .map_err(io_error(path.display()))?;
-        self.lock().remove(&definition.name);
+        self.by_name.lock().remove(&definition.name);
         Ok(())
     }
 
@@ -252,16 +252,12 @@ impl NetworkStore {
 
     fn insert_network(&self, network: Network) -> Arc<Network> {
         let network = Arc::new(network);
-        self.lock().insert(network.definition.name.clone(), network.clone());
+        self.by_name.lock().insert(network.definition.name.clone(), network.clone());
         network
     }
 
     fn path(&self, definition: &Definition) -> PathBuf {
         self.folder.join(format!("{}.json", definition.id))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Network>>> {
-        self.by_name.lock()
     }
 }
 

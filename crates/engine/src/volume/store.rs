@@ -64,19 +64,19 @@ pub struct VolumeStore {
 
 struct Inner {
     root: PathBuf,
-    volumes: Mutex<BTreeMap<String, Entry>>,
+    volumes: Mutex<BTreeMap<String, StoredVolume>>,
     events: Listener,
 }
 
 /// A volume, and the containers that have it mounted.
-pub(super) struct Entry {
+pub(super) struct StoredVolume {
     pub(super) record: Record,
     pub(super) mounted_by: BTreeSet<String>,
     /// Held while the volume is mounted or filled, which may take minutes if its server is away.
     pub(super) preparing: Arc<Mutex<()>>,
 }
 
-impl Entry {
+impl StoredVolume {
     fn new(record: Record) -> Self {
         Self { record, mounted_by: BTreeSet::new(), preparing: Arc::default() }
     }
@@ -108,7 +108,7 @@ impl VolumeStore {
                 continue;
             }
             match read_record(&entry.path()) {
-                Ok(record) => drop(volumes.insert(name, Entry::new(record))),
+                Ok(record) => drop(volumes.insert(name, StoredVolume::new(record))),
                 Err(error) => {
                     tracing::warn!(volume = name, %error, "ignoring a damaged volume")
                 }
@@ -165,7 +165,7 @@ impl VolumeStore {
             let created_at = timestamp::now();
             let record = Record { version: VERSION, created_at, options, labels, made_for };
             self.store(&name, &record, |_| Ok(()))?;
-            volumes.insert(name.clone(), Entry::new(record));
+            volumes.insert(name.clone(), StoredVolume::new(record));
             self.publish("create", &name, &[]);
         }
         volumes
@@ -227,11 +227,11 @@ impl VolumeStore {
         self.folder(name).join("_data")
     }
 
-    pub(super) fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+    pub(super) fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, StoredVolume>> {
         self.inner.volumes.lock()
     }
 
-    pub(super) fn describe(&self, name: &str, entry: &Entry) -> Volume {
+    pub(super) fn describe(&self, name: &str, entry: &StoredVolume) -> Volume {
         Volume {
             name: name.to_owned(),
             driver: DRIVER.to_owned(),

@@ -19,11 +19,11 @@ use swarm_oci::spec::user;
 use swarm_syntax::copy::ExtractOptions;
 use tar::EntryType;
 
-use super::view::{ROOT, View};
+use super::view::{MountView, ROOT};
 
 /// Unpacks `archive` into `folder`. `user` is the container's `user[:group]`.
 pub(super) fn extract(
-    view: &View,
+    view: &MountView,
     folder: &Path,
     archive: impl Read,
     options: ExtractOptions,
@@ -124,7 +124,7 @@ impl<R: Read> Extractor<'_, R> {
     }
 }
 
-fn ids(view: &View, user: &str) -> Result<(u32, u32)> {
+fn ids(view: &MountView, user: &str) -> Result<(u32, u32)> {
     let text = |path| view.root().read_text(Path::new(path)).map_err(io_error(path));
     let user = user::resolve(user, &[], &text("/etc/passwd")?, &text("/etc/group")?)?;
     Ok((user.uid, user.gid))

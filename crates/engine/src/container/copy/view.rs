@@ -49,7 +49,7 @@ pub(super) struct Mount {
 }
 
 /// The container's files, as the current thread sees them.
-pub(super) struct View {
+pub(super) struct MountView {
     root: Root,
     /// The mount points, without links.
     destinations: Vec<PathBuf>,
@@ -79,7 +79,7 @@ impl Layout {
     }
 }
 
-impl View {
+impl MountView {
     /// Moves the current thread into a new view, for the rest of its life.
     pub(super) fn enter(layout: &Layout) -> Result<Self> {
         let failed = || io_error("opening the container's file system");
@@ -147,7 +147,7 @@ impl View {
     }
 }
 
-impl Drop for View {
+impl Drop for MountView {
     fn drop(&mut self) {
         // The thread ends a moment after it has reported its result, when the overlay may be mounted again already.
         let _ = umount2(ROOT, MntFlags::MNT_DETACH);
