@@ -27,7 +27,7 @@ pub const SECCOMP_FILE: &str = "seccomp.bpf";
 pub const LOGGER_FAILURE_FILE: &str = "logger.log";
 
 /// What the shim needs to know beyond the OCI bundle.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ShimConfig {
     /// Format version; 1 today.
     pub version: u32,
