@@ -4,10 +4,10 @@
 
 use std::io;
 
+use jiff::tz::{Offset, TimeZone};
+use jiff::{Timestamp, Zoned};
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io as io_error};
-use time::macros::format_description;
-use time::{OffsetDateTime, UtcOffset};
 
 use super::address::{Address, HostPort, split_scheme};
 use super::link::Link;
@@ -101,21 +101,13 @@ impl Settings {
         Ok(Syslog { settings: self.clone(), origin: origin.clone(), link })
     }
 
-    fn encode(
-        &self,
-        origin: &Origin,
-        message: &Message,
-        time: OffsetDateTime,
-        pid: u32,
-    ) -> Vec<u8> {
+    fn encode(&self, origin: &Origin, message: &Message, time: &Zoned, pid: u32) -> Vec<u8> {
         let priority = self.facility * 8 + message.severity();
         let Origin { hostname, tag, .. } = origin;
-        let stamp = |format| time.format(format).unwrap_or_default();
+        let stamp = |format: &str| time.strftime(format).to_string();
         let head = match self.format {
             Format::Unix | Format::Rfc3164 => {
-                let time = stamp(format_description!(
-                    "[month repr:short] [day padding:space] [hour]:[minute]:[second]"
-                ));
+                let time = stamp("%b %e %H:%M:%S");
                 let host = if self.format == Format::Unix {
                     String::new()
                 } else {
@@ -124,17 +116,11 @@ impl Settings {
                 format!("<{priority}>{time} {host}{tag}[{pid}]: ")
             }
             Format::Rfc5424 | Format::Rfc5424Micro => {
-                let mut text =
-                    stamp(format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]"));
+                let mut text = stamp("%Y-%m-%dT%H:%M:%S");
                 if self.format == Format::Rfc5424Micro {
-                    text += &format!(".{:06}", time.microsecond());
+                    text += &format!(".{:06}", time.subsec_nanosecond() / 1000);
                 }
-                text += &match time.offset().is_utc() {
-                    true => "Z".to_owned(),
-                    false => {
-                        stamp(format_description!("[offset_hour sign:mandatory]:[offset_minute]"))
-                    }
-                };
+                text += &if time.offset() == Offset::UTC { "Z".to_owned() } else { stamp("%:z") };
                 format!("<{priority}>1 {text} {hostname} {tag} {pid} {tag} - ")
             }
         };
@@ -154,16 +140,14 @@ impl Sink for Syslog {
         if message.line.is_empty() {
             return Ok(());
         }
-        let time = OffsetDateTime::from_unix_timestamp_nanos(message.nanos.into())
-            .map_err(io::Error::other)?;
+        let time = Timestamp::from_nanosecond(message.nanos.into()).map_err(io::Error::other)?;
         // RFC 3164 has no time zone, so receivers expect the local time.
-        let offset =
-            UtcOffset::from_whole_seconds(super::local_time::utc_offset(time.unix_timestamp()));
-        let time = time.to_offset(offset.unwrap_or(UtcOffset::UTC));
+        let offset = Offset::from_seconds(super::local_time::utc_offset(time.as_second()));
+        let time = time.to_zoned(TimeZone::fixed(offset.unwrap_or(Offset::UTC)));
         self.link.send_or_reconnect(&self.settings.encode(
             &self.origin,
             message,
-            time,
+            &time,
             std::process::id(),
         ))
     }
@@ -188,13 +172,12 @@ fn address(url: &str) -> Result<Address> {
 
 #[cfg(test)]
 mod tests {
-    use time::macros::datetime;
-
     use super::*;
 
     #[test]
     fn formats_are_dockers() {
         let origin = Origin { hostname: "h".into(), tag: "t".into(), ..Origin::default() };
+        let time: Zoned = "2020-01-02T03:04:05.25+01:00[+01:00]".parse().expect("a time");
         let message = Message { line: b"x".into(), ..Message::default() };
         for (address, format, expect) in [
             ("udp://a", "", "<134>Jan  2 03:04:05 t[7]: x\n"),
@@ -209,7 +192,7 @@ mod tests {
             ];
             let options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
             let settings = Settings::parse(&Options(Some(&options))).expect("options");
-            let found = settings.encode(&origin, &message, datetime!(2020-01-02 03:04:05.25 +1), 7);
+            let found = settings.encode(&origin, &message, &time, 7);
             assert_eq!(String::from_utf8_lossy(&found), expect);
         }
     }

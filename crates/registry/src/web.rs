@@ -7,18 +7,20 @@ use std::path::Path;
 use std::pin::Pin;
 use std::time::SystemTime;
 
+use jiff::fmt::rfc2822::DateTimeParser;
 use reqwest::Url;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, LAST_MODIFIED};
 use swarm_base::error::{Error, Result};
 use swarm_http::url::masked;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
 use super::endpoint::Endpoint;
 use super::failure::broken;
 use super::http::{self, PATIENCE};
+
+/// Parses `Last-Modified`. A wrong day of the week does not make the date useless.
+static DATES: DateTimeParser = DateTimeParser::new().relaxed_weekday(true);
 
 /// A file that a server is sending.
 pub struct Download {
@@ -60,7 +62,7 @@ pub async fn get(url: &str) -> Result<Download> {
         return Err(Error::invalid(format!("Get \"{shown}\": invalid response status {status}")));
     }
     let modified = response.headers().get(LAST_MODIFIED).and_then(|date| date.to_str().ok());
-    let modified = modified.and_then(|date| OffsetDateTime::parse(date, &Rfc2822).ok());
+    let modified = modified.and_then(|date| DATES.parse_timestamp(date).ok());
     // Docker decodes gzip and stores any other encoding as it comes. The checksums in Dockerfiles depend on that.
     let encoding = response.headers().get(CONTENT_ENCODING);
     let is_gzip = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
 use swarm_archive::tarball::inside;
+use swarm_base::calendar;
 use swarm_files::root::Root;
 use swarm_syntax::copy::PathStat;
 use swarm_syntax::timestamp;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::container::destination::Destinations;
 
@@ -31,9 +30,8 @@ pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {
         None => "/".into(),
     };
     let target = status.is_symlink().then(|| Destinations::new(root).resolve(&clean));
-    let nanos = i128::from(status.mtime()) * 1_000_000_000 + i128::from(status.mtime_nsec());
-    let mtime = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok();
-    let mtime = mtime.and_then(|time| time.format(&Rfc3339).ok());
+    let mtime = calendar::from_unix(status.mtime(), status.mtime_nsec());
+    let mtime = mtime.and_then(calendar::format_rfc3339);
     let stat = PathStat {
         name: name.into_owned(),
         size: status.len(),
