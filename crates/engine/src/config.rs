@@ -7,7 +7,7 @@ use std::path::{Component, PathBuf};
 use bollard_stubs::models::HostConfigLogConfig;
 use swarm_base::error::{Error, Result};
 
-use crate::container::log_config;
+use crate::container::logs::log_config;
 use crate::defaults::ContainerDefaults;
 
 /// Name of the built-in runtime.
@@ -125,7 +125,7 @@ impl EngineConfig {
     /// Rejects settings with which no container could start.
     pub fn check(&self) -> Result<()> {
         self.defaults.check()?;
-        crate::container::dns_settings::check(&bollard_stubs::models::HostConfig {
+        crate::container::settings::dns_settings::check(&bollard_stubs::models::HostConfig {
             dns_search: Some(self.dns_search.clone()),
             dns_options: Some(self.dns_options.clone()),
             ..Default::default()

@@ -1,85 +1,37 @@
-//! Containers: one file per operation on a [`Container`].
+//! Containers: the operations on a [`Container`], in groups.
+//!
+//! `lifecycle` changes its state, and `status` reads it. `settings` checks a new one. For each start, `mounts` and
+//! `network` prepare the host, and `bundle` describes the result to the shim. `logs`, `attach`, `exec`, `copy` and `health`
+//! serve it while it exists.
 //!
 //! A container has one `operation` lock, held by everything that changes its lifecycle (start, exit, remove, rename).
 //! Stopping and killing only send signals and wait, so they work while others wait for the lock. Reading takes a copy
 //! of the record.
 
-mod adopt;
-mod announce;
 pub(crate) mod attach;
 pub(crate) mod attacher;
-mod bind_mode;
 mod bundle;
 mod changes;
 pub(crate) mod commit;
-mod copies;
 pub(crate) mod copy;
-mod cpuset;
-mod create;
-mod destination;
-pub(crate) mod dns_settings;
-mod effective;
 pub(crate) mod exec;
-pub(crate) mod exec_instance;
-mod exec_request;
-mod exit;
-mod files;
 pub(crate) mod health;
 mod id;
-mod image_mounts;
-mod incomplete;
-pub(crate) mod inspect;
 mod instance;
-mod kill;
-mod labelling;
-pub(crate) mod list;
-mod list_json;
-mod load;
-mod log_archives;
-mod log_attributes;
-pub(crate) mod log_config;
-pub(crate) mod log_entry;
-mod log_files;
+pub(crate) mod status;
+pub(crate) mod settings;
+pub(crate) mod lifecycle;
 pub(crate) mod logs;
-pub(crate) mod memory_files;
-mod mount_options;
-mod mounts;
-mod names;
+pub(crate) mod mounts;
 pub(crate) mod namespaces;
 mod network;
-mod pause;
-pub(crate) mod ports;
 mod progress;
-pub(crate) mod propagation;
-mod proxy;
-pub(crate) mod prune;
 mod record;
 mod registry;
-mod remove;
-mod rename;
-mod restart_policy;
-mod root_devices;
-mod runtime;
-mod sandbox;
-pub(crate) mod security;
-pub(crate) mod selection;
 pub(crate) mod shim_client;
-mod shutdown;
-mod signal;
-mod start;
-mod stats;
 pub(crate) mod step;
-pub(crate) mod stop;
-mod subpath;
-mod top;
 pub(crate) mod unlisted;
-mod unsupported_limits;
-mod update;
-pub(crate) mod usage;
 mod users;
-pub(crate) mod validate;
-mod volumes_from;
-pub(crate) mod wait;
 
 pub use id::ContainerId;
 pub(crate) use instance::Container;

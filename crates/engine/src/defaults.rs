@@ -4,7 +4,7 @@ use bollard_stubs::models::{HostConfig, HostConfigCgroupnsModeEnum, ResourcesUli
 use swarm_base::error::Result;
 use swarm_oci::spec::ulimits;
 
-use crate::container::security::Security;
+use crate::container::settings::security::Security;
 
 /// Defaults of options of `docker run`.
 #[derive(Debug, Clone, Default)]

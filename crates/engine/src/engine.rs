@@ -17,7 +17,7 @@ use swarm_oci::cgroup::{CgroupLayout, LimitSupport};
 use swarm_shim::ReadOnlyExecutable;
 
 use crate::config::EngineConfig;
-use crate::container::exec_instance::Execs;
+use crate::container::exec::exec_instance::Execs;
 use crate::container::{Container, ContainerId, Leases, Registry};
 use crate::network::Networks;
 use crate::plugin::Plugins;

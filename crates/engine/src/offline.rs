@@ -3,7 +3,7 @@
 //! The next daemon finds them as it finds those of its predecessor. Everything here blocks.
 
 pub use crate::container::namespaces::owner as namespace_owner;
-pub use crate::container::validate::check as check_container;
+pub use crate::container::settings::validate::check as check_container;
 pub use crate::container::{ContainerState, Record, Status};
 pub use crate::network::{BRIDGE, StoredNetworks};
 pub use crate::plugin::log_plugin;

@@ -18,7 +18,7 @@ const VERSION: u32 = 1;
 
 /// The file's content.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Index {
+pub(crate) struct Index {
     version: u32,
     pub(crate) images: BTreeMap<Digest, Record>,
     /// Canonical names with a tag or a digest.
@@ -77,7 +77,7 @@ impl Index {
         record_file::replace(path, &bytes, true).map_err(io_error("write image index"))
     }
 
-    pub fn get(&self, reference: &Reference) -> Option<&Digest> {
+    pub(crate) fn get(&self, reference: &Reference) -> Option<&Digest> {
         self.references.get(&reference.key())
     }
 

@@ -12,7 +12,7 @@ pub(super) const LAYER_VERSION: u32 = 1;
 
 /// The record of a layer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct LayerRecord {
+pub(crate) struct LayerRecord {
     pub(super) version: u32,
     pub(crate) diff_id: Digest,
     pub(crate) parent: Option<Digest>,

@@ -37,11 +37,11 @@ struct Inner {
 
 /// The store's state in memory, which matches its files.
 pub(crate) struct StoreState {
-    pub index: Index,
-    pub images: BTreeMap<Digest, Arc<Image>>,
+    pub(crate) index: Index,
+    pub(crate) images: BTreeMap<Digest, Arc<Image>>,
     /// Removed by force while stopped containers used them: lookups don't find them, but their layers stay.
     pub(crate) removed: BTreeMap<Digest, Arc<Image>>,
-    pub layers: BTreeMap<Digest, LayerRecord>,
+    pub(crate) layers: BTreeMap<Digest, LayerRecord>,
     pub(crate) leases: HashMap<Digest, usize>,
     pub(crate) pinned: BTreeSet<Digest>,
 }
@@ -127,6 +127,24 @@ impl ImageStore {
         self.state().index.names(image)
     }
 
+    /// The ID of the image that has exactly this name.
+    pub fn owner_of(&self, name: &Reference) -> Option<Digest> {
+        self.state().index.get(name).cloned()
+    }
+
+    /// The IDs of the images that these names refer to, and of their descendants. Unknown names match nothing.
+    pub fn with_descendants(&self, names: &[String]) -> Vec<Digest> {
+        let state = self.state();
+        let named: Vec<_> = names.iter().filter_map(|name| state.resolve(name).ok()).collect();
+        let descends = |image| state.lineage(image).any(|id| named.iter().any(|it| it.id == *id));
+        state.images.keys().filter(|image| descends(*image)).cloned().collect()
+    }
+
+    /// The chain IDs of all layers.
+    pub fn stored_layers(&self) -> Vec<Digest> {
+        self.state().layers.keys().cloned().collect()
+    }
+
     /// Gives an image another name. If another image has the name, it moves.
     pub fn tag(&self, name: &str, target: &Reference) -> Result<Arc<Image>> {
         let mut state = self.state();
@@ -177,7 +195,7 @@ impl ImageStore {
     }
 
     /// Locks the state. A panic can't leave a change half-done, since the index is replaced as a whole.
-    pub fn state(&self) -> MutexGuard<'_, StoreState> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, StoreState> {
         self.inner.state.lock()
     }
 
@@ -233,7 +251,7 @@ impl ImageStore {
 
 impl StoreState {
     /// See [`ImageStore::resolve`].
-    pub fn resolve(&self, name: &str) -> Result<Arc<Image>> {
+    pub(crate) fn resolve(&self, name: &str) -> Result<Arc<Image>> {
         let reference = AnyReference::parse(name)?;
         let found = match &reference {
             AnyReference::Id(id) => self.images.get(id),
@@ -261,7 +279,7 @@ impl StoreState {
     }
 
     /// The image, its parent, and so on, as far as they are here.
-    pub fn lineage<'a>(&'a self, image: &'a Digest) -> impl Iterator<Item = &'a Digest> {
+    pub(crate) fn lineage<'a>(&'a self, image: &'a Digest) -> impl Iterator<Item = &'a Digest> {
         let parent = |image: &&Digest| {
             let parent = self.index.images.get(*image)?.parent.as_ref();
             parent.filter(|parent| self.images.contains_key(*parent))

@@ -28,7 +28,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Vec<Step> {
     let containers = source.containers.iter().filter_map(|(_, read)| read.as_ref().ok());
     let used: HashSet<&str> = containers.map(|container| container.image.as_str()).collect();
     let mut planned = Planned::default();
-    planned.layers.extend(target.images.state().layers.keys().cloned());
+    planned.layers.extend(target.images.stored_layers());
     let images = source.stores.images.iter();
     let wanted = images.filter(|image| !image.is_intermediate || used.contains(image.id.as_str()));
     let mut steps: Vec<Step> = wanted
@@ -53,7 +53,7 @@ impl Planned {
     ) -> Result<Option<(u64, Work)>> {
         let mut names = Vec::new();
         for name in &image.names {
-            let stored = target.images.state().index.get(name).cloned();
+            let stored = target.images.owner_of(name);
             match stored.or_else(|| self.names.get(&name.key()).cloned()) {
                 None => names.push(name.clone()),
                 Some(owner) if owner == image.id => {}

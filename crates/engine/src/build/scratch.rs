@@ -10,7 +10,7 @@ use swarm_base::error::{Result, io as io_error};
 use swarm_files::durable::scratch_path;
 use swarm_files::tree_removal::remove_tree;
 
-use crate::container::propagation::mounts_below;
+use crate::container::mounts::propagation::mounts_below;
 use crate::engine::Engine;
 
 /// A folder that only root can enter. Dropping it removes it in the background.

@@ -17,7 +17,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{oneshot, watch};
 
 use super::attacher::{AttachOptions, Attacher};
-use super::log_entry::LogSource;
+use super::logs::log_entry::LogSource;
 use super::progress::Progress;
 use super::{Container, Record, shim_client};
 use crate::engine::Engine;

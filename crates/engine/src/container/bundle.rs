@@ -1,5 +1,9 @@
 //! Writes the bundle of a container that starts: the OCI specification, and the shim's configuration.
 
+mod labelling;
+mod root_devices;
+mod runtime;
+
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -16,9 +20,11 @@ use swarm_oci::spec::{NetworkNamespace, SpecInput, capabilities, devices, user};
 use swarm_oci::{apparmor, cdi, seccomp, spec};
 use swarm_shim::{CONFIG_FILE, SECCOMP_FILE, ShimConfig};
 
-use super::runtime::{Blueprint, Runtime};
-use super::security::{self, Security};
-use super::{Container, Record, log_attributes, log_config, unsupported_limits};
+use self::runtime::{Blueprint, Runtime};
+use super::logs::{log_attributes, log_config};
+use super::settings::security::Security;
+use super::settings::{security, unsupported_limits};
+use super::{Container, Record};
 use crate::base_layer;
 use crate::engine::Engine;
 

@@ -16,7 +16,7 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
 use swarm_image::{Child, Digest, Image, Reference, StagedLayer, changes};
 
-use super::create::merge;
+use super::lifecycle::create::merge;
 use super::{Container, Record, Status};
 use crate::engine::Engine;
 

@@ -3,6 +3,7 @@
 //! Each copy has a thread with a [`MountView`] of the container's root and mounts. Unlike in moby's `daemon/archive.go`, a
 //! copy holds no lock while it waits for its client.
 
+pub(crate) mod copies;
 pub(crate) mod extract;
 mod mounts;
 mod stat;

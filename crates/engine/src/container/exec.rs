@@ -3,6 +3,9 @@
 //! An exec is created first, and started once. Its process has a shim of its own (`shim::exec`), so that it continues while
 //! the daemon restarts; the next daemon finds it by its folder in the container's bundle.
 
+pub(crate) mod exec_instance;
+mod exec_request;
+
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,13 +27,13 @@ use swarm_shim::{
 };
 use tokio::net::unix::OwnedWriteHalf;
 
+use self::exec_instance::{Exec, ExecState};
 use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
-use super::exec_instance::{Exec, ExecState};
 use super::id::ContainerId;
 use super::record::{Record, Status};
 use super::shim_client::{ShimClient, ShimEnd, launch};
-use super::{Container, bundle, exec_request};
+use super::{Container, bundle};
 use crate::engine::Engine;
 
 /// The file in an exec's folder that holds its [`ExecConfig`], for the next daemon.

@@ -16,13 +16,13 @@ use swarm_files::overlay::Overlay;
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
-use super::copies::Copies;
+use super::copy::copies::Copies;
 use super::id::ContainerId;
-use super::list_json::ListedJson;
 use super::progress::Progress;
 use super::record::{Record, Status};
-use super::selection::created;
 use super::shim_client::ShimClient;
+use super::status::list_json::ListedJson;
+use super::status::selection::created;
 use crate::config::EngineConfig;
 
 /// How long to wait before retrying to save a record that could not be written.
@@ -195,7 +195,7 @@ impl Container {
 
     /// The log file.
     pub(crate) fn log_path(&self) -> PathBuf {
-        self.folder.join(self.read(super::log_config::file_name))
+        self.folder.join(self.read(super::logs::log_config::file_name))
     }
 
     /// Where the shim leaves the exit record.

@@ -3,6 +3,12 @@
 //! The shim writes the log; this module only reads it. Following polls the file, since the writer is another process,
 //! and ends with the container.
 
+mod log_archives;
+pub(crate) mod log_attributes;
+pub(crate) mod log_config;
+pub(crate) mod log_entry;
+mod log_files;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +18,9 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_syntax::timestamp;
 use tokio::sync::mpsc;
 
-use super::log_entry::{LogEntry, LogOptions};
-use super::log_files::{LogFiles, SET_BACK_NANOS_MAX};
-use super::{Container, log_attributes, log_config};
+use self::log_entry::{LogEntry, LogOptions};
+use self::log_files::{LogFiles, SET_BACK_NANOS_MAX};
+use super::Container;
 use crate::engine::Engine;
 
 /// How often a followed log is polled.

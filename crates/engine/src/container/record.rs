@@ -14,8 +14,8 @@ use swarm_network::Attachment;
 
 use super::health::{Health, HealthStatus};
 use super::id::ContainerId;
+use super::network::sandbox::Sandbox;
 use super::network::settings::requested;
-use super::sandbox::Sandbox;
 use crate::network::BRIDGE;
 
 /// Version of the file's format.

@@ -23,9 +23,10 @@ use tokio_util::sync::CancellationToken;
 use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
 use super::bundle::Attachers;
-use super::log_entry::LogSource;
+use super::logs::log_entry::LogSource;
+use super::settings::validate;
 use super::shim_client::{ShimClient, launch};
-use super::{Container, ContainerId, Record, validate};
+use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
 
 /// The file in a step's folder that names its cgroup.

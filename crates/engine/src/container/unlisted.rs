@@ -12,8 +12,9 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_oci::spec::NetworkNamespace;
 
 use super::bundle::Attachers;
+use super::network::files;
 use super::shim_client::{ShimClient, launch};
-use super::{Container, ContainerId, Record, files};
+use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
 
 /// The exit code of a run whose shim was lost.

@@ -14,7 +14,8 @@ use swarm_base::error::{Error, Result, io};
 
 use super::config::Mount;
 use super::store::{Managed, Record};
-use crate::container::propagation::{self, mounts_below};
+use crate::container::mounts::propagation;
+use crate::container::mounts::propagation::mounts_below;
 
 /// Where a plugin creates its socket.
 const SOCKETS: &str = "/run/docker/plugins";

@@ -10,8 +10,8 @@ use swarm_files::root::through_proc;
 use swarm_oci::spec::mounts::MountSource;
 
 use super::view::{Layout, Mount};
-use crate::container::mounts::{IMAGE, default_files, skips_copy_up};
-use crate::container::{Container, Record, mount_options, subpath};
+use crate::container::mounts::{IMAGE, default_files, mount_options, skips_copy_up, subpath};
+use crate::container::{Container, Record};
 use crate::engine::Engine;
 
 impl Engine {

@@ -12,7 +12,7 @@ use swarm_files::root::Root;
 use swarm_syntax::copy::PathStat;
 use swarm_syntax::timestamp;
 
-use crate::container::destination::Destinations;
+use crate::container::mounts::destination::Destinations;
 
 /// Opens a path with `O_PATH`. A link at its end is followed only if `/` or `/.` comes after it.
 pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {

@@ -21,8 +21,8 @@ use nix::unistd::{chdir, pivot_root};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::{Root, through_proc};
 
-use crate::container::destination::Destinations;
-use crate::container::subpath;
+use crate::container::mounts::destination::Destinations;
+use crate::container::mounts::subpath;
 
 /// Where the container's root is, relative to the thread's working directory, which becomes the namespace's root.
 pub(super) const ROOT: &str = "container";

@@ -9,8 +9,9 @@ use swarm_oci::spec::NetworkNamespace;
 use super::plan::{check_attachable, check_disjoint};
 use super::port_requests::port_requests;
 use super::{ipv6, settings};
-use crate::container::sandbox::Sandbox;
-use crate::container::{Container, Record, proxy};
+use crate::container::network::proxy;
+use crate::container::network::sandbox::Sandbox;
+use crate::container::{Container, Record};
 use crate::engine::Engine;
 use crate::network::{GATEWAY_BRIDGE, HOST, NONE, Network, is_predefined};
 

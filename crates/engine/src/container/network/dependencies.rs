@@ -6,7 +6,8 @@ use std::time::Duration;
 use swarm_base::error::{Error, Result};
 use swarm_oci::spec::NetworkNamespace;
 
-use crate::container::{Container, Record, files};
+use crate::container::network::files;
+use crate::container::{Container, Record};
 use crate::engine::Engine;
 use crate::network::HOST;
 

@@ -7,7 +7,8 @@ use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 
 use super::port_requests::{keep_chosen, port_requests};
-use crate::container::{Container, Record, proxy};
+use crate::container::network::proxy;
+use crate::container::{Container, Record};
 use crate::engine::Engine;
 use crate::network::GATEWAY_BRIDGE;
 

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use bollard_stubs::models::ContainerConfig;
 
-use crate::container::ports::parse_port;
+use crate::container::network::ports::parse_port;
 
 /// `parent` is the name of the container that gets the variables.
 pub(super) fn variables(

@@ -8,7 +8,7 @@ use swarm_base::error::{Error, Result};
 use swarm_network::{Attachment, HostPort, PortRequest};
 
 use crate::container::Record;
-use crate::container::ports::parse_port;
+use crate::container::network::ports::parse_port;
 use crate::network::parse_optional;
 
 /// The ports to publish: those with bindings, and all exposed ones for `-P`.

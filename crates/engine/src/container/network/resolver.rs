@@ -15,7 +15,8 @@ use swarm_dns::{ADDRESS, Endpoint, Sandbox, Supervisor, Upstream};
 use swarm_network::resolv;
 
 use super::settings::split_link;
-use crate::container::{Record, files};
+use crate::container::Record;
+use crate::container::network::files;
 use crate::engine::Engine;
 use crate::network::is_predefined;
 

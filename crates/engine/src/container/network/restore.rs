@@ -3,7 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::container::{Container, ContainerId, Lease, Record, proxy};
+use crate::container::network::proxy;
+use crate::container::{Container, ContainerId, Lease, Record};
 use crate::engine::Engine;
 use crate::network::{GATEWAY_BRIDGE, is_predefined};
 
