@@ -64,7 +64,8 @@ pub(crate) fn read_all(socket: &Path, paths: &[String]) -> Result<Vec<Bytes>> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut requests = JoinSet::new();
         for path in paths {
-            let (mut connection, path) = (Connection::open(socket).await?, path.clone());
+            let mut connection = Connection::open(socket).await?;
+            let path = path.clone();
             requests.spawn(async move { connection.send(Method::GET, &path, Bytes::new()).await });
         }
         requests.join_all().await.into_iter().collect()

@@ -49,7 +49,8 @@ pub(crate) async fn follow(
     let acknowledge = async {
         let mut client = EndpointsClient::new(channel);
         while due.changed().await.is_ok() {
-            let (session_id, sequence) = (session_id.to_owned(), *due.borrow_and_update());
+            let session_id = session_id.to_owned();
+            let sequence = *due.borrow_and_update();
             client.acknowledge(AcknowledgeRequest { session_id, sequence }).await?;
         }
         Ok(())

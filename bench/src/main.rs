@@ -71,7 +71,8 @@ fn main() -> Result<()> {
     if let Some(part) = &arguments.engines {
         let mut words = part.rsplitn(3, ' ');
         let mut number = || -> Result<usize> { Ok(words.next().unwrap_or_default().parse()?) };
-        let (containers, engines) = (number()?, number()?);
+        let containers = number()?;
+        let engines = number()?;
         return simulated::run(words.next().unwrap_or_default(), engines, containers);
     }
     if let Some(folder) = &arguments.overlay_node {

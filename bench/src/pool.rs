@@ -116,7 +116,8 @@ impl Pool {
     /// Measures the idle manager's memory and processor time.
     fn at_rest(&self) -> Result<Vec<Samples>> {
         let process = self.process()?;
-        let (start, before) = (Instant::now(), process.processor_seconds()?);
+        let start = Instant::now();
+        let before = process.processor_seconds()?;
         while start.elapsed() < REST {
             check()?;
             std::thread::sleep(POLL);

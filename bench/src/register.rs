@@ -54,12 +54,14 @@ pub(crate) fn measure() -> Result<Vec<Samples>> {
 fn watch(etcd: &Etcd) -> Result<Vec<Samples>> {
     let pid = etcd.process_ids().first().copied().context("no etcd")?;
     let process = Process(pid.into());
-    let (start, before) = (Instant::now(), Load::of(etcd, process)?);
+    let start = Instant::now();
+    let before = Load::of(etcd, process)?;
     while start.elapsed() < WATCHED {
         check()?;
         std::thread::sleep(POLL);
     }
-    let (seconds, after) = (start.elapsed().as_secs_f64(), Load::of(etcd, process)?);
+    let seconds = start.elapsed().as_secs_f64();
+    let after = Load::of(etcd, process)?;
     let rate = |of: fn(&Load) -> f64| vec![(of(&after) - of(&before)) / seconds];
     Ok(vec![
         Samples::new(

@@ -47,10 +47,12 @@ impl Log for Plain {
     fn read_all(&mut self) -> u64 {
         let mut all = Vec::new();
         self.file.read_to_end(&mut all).expect("read");
-        let (mut at, mut count) = (0, 0);
+        let mut at = 0;
+let mut count = 0;
         while at + 16 <= all.len() {
             let word = |n: usize| u32::from_le_bytes(all[at + n..at + n + 4].try_into().expect("four bytes"));
-            let (length, sum) = (word(0) as usize, word(4));
+            let length = word(0) as usize;
+let sum = word(4);
             assert_eq!(sum, crc32fast::hash(&all[at + 16..at + 16 + length]));
             at += 16 + length;
             count += 1;

@@ -49,7 +49,8 @@ impl Log for TikvEngine {
 
     fn read_all(&mut self) -> u64 {
         let mut entries = Vec::new();
-        let (first, last) = (self.engine.first_index(1).expect("first"), self.engine.last_index(1).expect("last"));
+        let first = self.engine.first_index(1).expect("first");
+let last = self.engine.last_index(1).expect("last");
         self.engine.fetch_entries_to::<Entries>(1, first, last + 1, None, &mut entries).expect("fetch") as u64
     }
 }

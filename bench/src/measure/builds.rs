@@ -21,7 +21,8 @@ const FILE_BYTES: usize = 25_000;
 /// Builds a Dockerfile of small commands without the cache, then repeats one request that the cache has in full.
 pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
     ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
-    let (engine, folder) = (side.engine(0), side.engine(0).host().folder().join("steps"));
+    let engine = side.engine(0);
+    let folder = side.engine(0).host().folder().join("steps");
     let steps: String = (0..STEPS).map(|step| format!("RUN echo {step} > /step{step}\n")).collect();
     fs::create_dir(&folder)?;
     fs::write(folder.join("Dockerfile"), format!("{}{steps}", from(side)))?;
@@ -37,9 +38,11 @@ pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
         engine.host().command("tar").arg("-cf").arg(&archive).arg("-C").arg(&folder).arg("."),
     )
     .ok();
-    let (archive, mut client) = (bytes::Bytes::from(fs::read(archive)?), side.manager()?);
+    let archive = bytes::Bytes::from(fs::read(archive)?);
+    let mut client = side.manager()?;
     let id = || engine.docker(&["inspect", "--format", "{{.RootFS.Layers}}", "built"]).ok();
-    let (before, mut cached) = (id(), Vec::new());
+    let before = id();
+    let mut cached = Vec::new();
     for _ in 0..CACHED_ROUNDS {
         let start = Instant::now();
         let answer = client.upload("/build?version=2&t=built", archive.clone())?;
@@ -57,7 +60,8 @@ pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
 /// Copies a large context into an image: with an empty cache, and after one file has changed.
 pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
     ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
-    let (engine, folder) = (side.engine(0), side.engine(0).host().folder().join("context"));
+    let engine = side.engine(0);
+    let folder = side.engine(0).host().folder().join("context");
     let files = setting("BENCH_CONTEXT_FILES", FILES)?;
     for file in 0..files {
         let path = folder.join(format!("{}/{file}", file / FILES_PER_FOLDER));
@@ -65,7 +69,8 @@ pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
         fs::write(path, format!("{file:9}\n").repeat(FILE_BYTES / 10))?;
     }
     fs::write(folder.join("Dockerfile"), format!("{}COPY . /app\n", from(side)))?;
-    let (mut first, mut changed) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut changed = Vec::new();
     for round in 0..setting("BENCH_IMAGE_ROUNDS", ROUNDS)? {
         first.push(build(engine, &[], &folder)?);
         fs::write(folder.join("0/0"), format!("round {round}\n"))?;

@@ -49,7 +49,9 @@ fn rate(address: Ipv4Addr) -> Result<f64> {
     let header = [0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     let mut query =
         [&header[..], &[u8::try_from(NAME.len())?], NAME.as_bytes(), &[0, 0, 1, 0, 1]].concat();
-    let (mut open, mut id, mut answers) = (HashSet::new(), 0_u16, 0_u32);
+    let mut open = HashSet::new();
+    let mut id = 0_u16;
+    let mut answers = 0_u32;
     let mut buffer = [0; 512];
     let start = Instant::now();
     loop {

@@ -18,7 +18,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let service = Service::create(&mut manager, &spec("failover", &side.image, REPLICAS))?;
     let count = usize::try_from(REPLICAS)?;
     service.running(&mut manager, count, &[], Instant::now())?;
-    let (mut values, mut lost) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut lost = Vec::new();
     for worker in [2, 1] {
         let engine = side.engine(worker);
         let info = crate::api::Client::open(&engine.socket())?.get("/info")?;

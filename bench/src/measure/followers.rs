@@ -46,14 +46,17 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         .collect::<Result<_>>()?;
     wait_for_tasks(&mut manager, |_| true)?;
 
-    let (mut prober, is_over, image) = (side.manager()?, AtomicBool::new(false), &side.image);
+    let mut prober = side.manager()?;
+    let is_over = AtomicBool::new(false);
+    let image = &side.image;
     let (elapsed, probes) = std::thread::scope(|scope| {
         let probes = scope.spawn(|| send_probes(&mut prober, &probe, image, &is_over));
         let elapsed = redeploy(&mut manager, &services, image);
         is_over.store(true, Ordering::Relaxed);
         (elapsed, probes.join().map_err(|_| anyhow!("the probes panicked")))
     });
-    let (elapsed, probes) = (elapsed?, probes??);
+    let elapsed = elapsed?;
+    let probes = probes??;
     std::thread::sleep(LAST_PROBE_MAX);
     let mut peaks = Vec::new();
     for index in 0..side.len() {
@@ -68,7 +71,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     memory.note = Some(format!("the managers: {peaks:.0?} MB"));
     let figure = "redeploy with followers: largest lag of a follower";
     let mut lag = Samples::new(figure, Goal::Seconds(1.0), largest(&lags));
-    let (tasks, probes) = (services.len() * TASKS_PER_SERVICE, probes.len());
+    let tasks = services.len() * TASKS_PER_SERVICE;
+    let probes = probes.len();
     let note = format!("{} followers, {tasks} tasks in {elapsed:.1?}, {probes} probes", lags.len());
     lag.note = Some(note);
     Ok(vec![memory, lag])

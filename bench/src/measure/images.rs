@@ -20,13 +20,17 @@ pub(super) const MEMORY_MEGABYTES_MAX: f64 = 100.0;
 
 /// Each round loads the image, saves it, pushes it to an empty registry, removes it, and pulls it.
 pub(super) fn transfer(side: &mut Side) -> Result<Vec<Samples>> {
-    let (engine, name) = (side.engine(0), format!("127.0.0.1:{PORT}/large:1"));
+    let engine = side.engine(0);
+    let name = format!("127.0.0.1:{PORT}/large:1");
     let megabytes = setting("BENCH_IMAGE_MB", IMAGE_MEGABYTES)?;
     let archive = engine.host().folder().join("large.tar");
     write_large_image(&archive, &name, LAYERS, (megabytes << 20) / LAYERS);
     let content = start_registry(engine.host(), PORT, None);
     let id = || engine.docker(&["image", "inspect", "--format", "{{.Id}}", &name]).ok();
-    let (mut load, mut save, mut push, mut pull) = (vec![], vec![], vec![], vec![]);
+    let mut load = vec![];
+    let mut save = vec![];
+    let mut push = vec![];
+    let mut pull = vec![];
     let mut pushed = String::new();
     for _ in 0..setting("BENCH_IMAGE_ROUNDS", ROUNDS)? {
         load.push(time(engine, &["load", "--input", archive.to_str().context("a plain path")?])?);

@@ -64,7 +64,8 @@ fn rounds(
     take_down: impl Fn(&mut Machine) + Sync,
     figure: impl Fn(&[Attempt], Instant) -> Option<Duration>,
 ) -> Result<Vec<f64>> {
-    let (mut values, mut acknowledged) = (Vec::new(), Acknowledged::default());
+    let mut values = Vec::new();
+    let mut acknowledged = Acknowledged::default();
     for round in 0..count {
         let leader = await_healthy(side)?;
         let (lost, others) = side.split(leader, group_size, round);

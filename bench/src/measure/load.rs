@@ -64,8 +64,10 @@ impl Load {
     pub(super) fn start(side: &Side, managers: &[usize], clients: usize, prefix: &str) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let start = |(client, manager): (usize, &usize)| {
-            let (socket, image) = (side.engine(*manager).socket(), side.image.clone());
-            let (prefix, stop) = (format!("{prefix}-{manager}-{client}"), stop.clone());
+            let socket = side.engine(*manager).socket();
+            let image = side.image.clone();
+            let prefix = format!("{prefix}-{manager}-{client}");
+            let stop = stop.clone();
             std::thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 runtime.block_on(write(socket, image, prefix, &stop))

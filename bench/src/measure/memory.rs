@@ -40,7 +40,8 @@ pub(super) fn shim(side: &mut Side) -> Result<Vec<Samples>> {
     service.running(&mut manager, 9, &[], Instant::now())?;
     std::thread::sleep(REST);
     check()?;
-    let (mut resident, mut private) = (Vec::new(), Vec::new());
+    let mut resident = Vec::new();
+    let mut private = Vec::new();
     let containers = manager.get("/containers/json")?;
     for container in containers.as_array().context("no list of containers")? {
         let id = container["Id"].as_str().context("a container without ID")?;

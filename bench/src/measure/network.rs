@@ -65,7 +65,8 @@ impl<'a> Overlay<'a> {
 
     /// Starts a service on one node, and returns its tasks.
     fn start(&self, name: &str, node: usize, replicas: u64, endpoint: Value) -> Result<Vec<Place>> {
-        let (mut manager, count) = (self.side.manager()?, replicas.try_into()?);
+        let mut manager = self.side.manager()?;
+        let count = replicas.try_into()?;
         let service = Service::create(&mut manager, &self.spec(name, node, replicas, endpoint))?;
         service.running(&mut manager, count, &[], Instant::now())?;
         let containers = self.containers(name, node)?;

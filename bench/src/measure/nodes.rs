@@ -75,7 +75,8 @@ pub(super) fn multitude(side: &mut Side) -> Result<Vec<Samples>> {
         "service ls with 5,000 nodes and 30,000 tasks",
         "node ls with 5,000 nodes and 30,000 tasks",
     )?;
-    let (start, mut ready_min) = (Instant::now(), usize::MAX);
+    let start = Instant::now();
+    let mut ready_min = usize::MAX;
     while start.elapsed() < WATCHED {
         check()?;
         ready_min = ready_min.min(count_ready(&mut manager)?.saturating_sub(side.len()));

@@ -106,8 +106,11 @@ struct Round {
 
 impl Scenario {
     fn measure(&self, side: &mut Side) -> Result<Vec<Samples>> {
-        let (mut first, mut longest, mut refused) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut acknowledged, mut refusals) = (Acknowledged::default(), BTreeMap::new());
+        let mut first = Vec::new();
+        let mut longest = Vec::new();
+        let mut refused = Vec::new();
+        let mut acknowledged = Acknowledged::default();
+        let mut refusals = BTreeMap::new();
         for round in 0..if side.is_stock() { ROUNDS_STOCK } else { ROUNDS } {
             let Round { majority, minority, cut } = self.round(side, round)?;
             let (began, complete) = cut;

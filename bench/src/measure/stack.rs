@@ -22,7 +22,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     std::fs::write(&path, stack_file(&side.image).to_string())?;
     let path = path.display().to_string();
     let mut nodes = (0..side.len()).map(|node| side.client(node)).collect::<Result<Vec<_>>>()?;
-    let (mut deploys, mut removals) = (Vec::new(), Vec::new());
+    let mut deploys = Vec::new();
+    let mut removals = Vec::new();
     for round in 0..ROUNDS {
         // Docker can't deploy a stack while the network of its predecessor is being removed.
         let name = format!("stack{round}");

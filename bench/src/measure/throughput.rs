@@ -57,7 +57,8 @@ fn with_clients(side: &Side, clients: u32, figure: &'static str, goal: Goal) -> 
 /// Creates services one after another until the round ends.
 async fn create(socket: PathBuf, image: String, prefix: String) -> Result<u32> {
     let mut connection = Connection::open(&socket).await?;
-    let (start, mut created) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut created = 0;
     while start.elapsed() < ROUND {
         let body = serde_json::to_vec(&spec(&format!("{prefix}-{created}"), &image, 0))?;
         connection.send(Method::POST, "/services/create", body.into()).await?;

@@ -181,7 +181,8 @@ impl FailureDetector<'_> {
     pub(crate) async fn run(&self) -> Failure {
         let mut queries = FuturesUnordered::new();
         let mut connections: Vec<Connection> = Vec::new();
-        let (mut asked_at, mut confirmed_at) = (None::<Instant>, None);
+        let mut asked_at = None::<Instant>;
+        let mut confirmed_at = None;
         loop {
             let snapshot = self.snapshot(confirmed_at);
             match snapshot.evaluate() {

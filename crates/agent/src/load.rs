@@ -45,7 +45,8 @@ impl Measured {
 
     /// Reports for the length of a session. A failure is no reason to end it: the next report replaces this one.
     pub(crate) async fn report(&self, channel: Channel, session_id: &str) -> Infallible {
-        let (mut client, mut subjects) = (LoadClient::new(channel), self.0.subscribe());
+        let mut client = LoadClient::new(channel);
+        let mut subjects = self.0.subscribe();
         let mut ticks = interval(REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut readings = BTreeMap::new();
@@ -76,7 +77,8 @@ async fn measure(
     subjects: BTreeMap<String, Subject>,
     readings: &mut BTreeMap<String, (Instant, Usage)>,
 ) -> Vec<TaskLoad> {
-    let (before, mut loads) = (std::mem::take(readings), Vec::new());
+    let before = std::mem::take(readings);
+    let mut loads = Vec::new();
     for (id, Subject { controller, counts_connections }) in subjects {
         let Some(usage) = controller.usage(counts_connections).await else { continue };
         let now = Instant::now();

@@ -61,8 +61,9 @@ impl Subscriptions {
         if self.running.contains_key(&message.id) {
             return;
         }
-        let (node_id, worker, broker) =
-            (self.node_id.clone(), self.worker.clone(), self.broker.clone());
+        let node_id = self.node_id.clone();
+        let worker = self.worker.clone();
+        let broker = self.broker.clone();
         let id = message.id.clone();
         let publisher = tokio::spawn(publish(node_id, worker, broker, message));
         self.running.insert(id, publisher);
@@ -134,7 +135,8 @@ async fn read_all(
                 node_id: node_id.clone().into(),
                 task_id: task.id.clone(),
             };
-            let (options, sink) = (options.clone(), sink.clone());
+            let options = options.clone();
+            let sink = sink.clone();
             readers.spawn(async move {
                 let (inner, mut lines) = mpsc::channel::<LogMessage>(LINES_WAITING_MAX);
                 let reading = async {

@@ -143,7 +143,9 @@ mod tests {
 
     #[tokio::test]
     async fn finds_a_manager_that_reaches_the_leader_among_silent_ones() {
-        let (silent, leaderless, led) = (None, Some(Code::Unknown), Some(Code::NotFound));
+        let silent = None;
+        let leaderless = Some(Code::Unknown);
+        let led = Some(Code::NotFound);
         for (answers, expect) in [
             (vec![led, silent], "0"),
             (vec![silent, silent, led], "2"),

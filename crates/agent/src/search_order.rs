@@ -87,7 +87,8 @@ mod tests {
     fn asked(answer_after: &[Option<u64>]) -> Vec<(u64, usize)> {
         let start = Instant::now();
         let mut order = SearchOrder::new(answer_after.len(), start);
-        let (mut asked, mut answers) = (Vec::new(), Vec::<(u64, usize)>::new());
+        let mut asked = Vec::new();
+        let mut answers = Vec::<(u64, usize)>::new();
         for ms in 0..=1000 {
             let now = start + Duration::from_millis(ms);
             for (_, index) in answers.extract_if(.., |(at, _)| *at == ms) {

@@ -165,11 +165,13 @@ impl Driver {
                 self.enter(state, message, String::new()).await;
             }
             Err(ControllerError::StatusChanged) => {
-                let (now, message) = (self.status.state(), self.status.message.clone());
+                let now = self.status.state();
+                let message = self.status.message.clone();
                 self.enter(now, &message, String::new()).await;
             }
             Err(ControllerError::Temporary(error)) => {
-                let (now, message) = (self.status.state(), self.status.message.clone());
+                let now = self.status.state();
+                let message = self.status.message.clone();
                 if self.status.err != error {
                     self.enter(now, &message, error).await;
                 }

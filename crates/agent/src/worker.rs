@@ -157,7 +157,8 @@ impl Worker {
     fn drop_task(self: &Arc<Self>, managers: &mut BTreeMap<String, TaskManager>, id: &str) {
         let Some(manager) = managers.remove(id) else { return };
         self.measured.remove(id);
-        let (worker, id) = (self.clone(), id.to_owned());
+        let worker = self.clone();
+        let id = id.to_owned();
         tokio::spawn(async move {
             manager.remove().await;
             // Restored managers may have assigned the task again meanwhile.

@@ -90,7 +90,8 @@ impl ControlLoop for Allocator {
                 if has_caught_up { usize::MAX } else { self.addresses.available(&network) };
             self.changed.extend(self.waiting.wake(&Cause::Address(network), available));
         }
-        let (mut writes, mut endpoints) = (Vec::new(), BTreeMap::new());
+        let mut writes = Vec::new();
+        let mut endpoints = BTreeMap::new();
         for _ in 0..CHECKS_MAX {
             let Some(next) = self.changed.pop_first() else { break };
             self.waiting.remove(&next);
@@ -250,8 +251,8 @@ impl Allocator {
 
     fn plan_node(&mut self, tables: &Tables, id: &str) -> Option<Write> {
         let node = tables.get::<Node>(id)?;
-        let (number, attachments) =
-            (self.numbers.wanted(node), self.node_attachments(tables, node));
+        let number = self.numbers.wanted(node);
+        let attachments = self.node_attachments(tables, node);
         (number != node.number || attachments != node.attachments)
             .then(|| Write::UpdateNode(Box::new(Node { number, attachments, ..Node::clone(node) })))
     }

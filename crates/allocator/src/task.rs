@@ -69,7 +69,8 @@ impl Allocator {
             return Err(Obstacle::new(Cause::Service(task.service_id.clone()), reason.clone()));
         }
         let spec = endpoint.and_then(|endpoint| endpoint.spec.as_ref());
-        let (ingress, mut obstacle) = (self.ingress.as_deref(), None);
+        let ingress = self.ingress.as_deref();
+        let mut obstacle = None;
         let found =
             attachment::resolve(tables, ingress, spec, configs(tables, task), &mut obstacle);
         obstacle.map_or(Ok(()), Err)?;

@@ -36,7 +36,8 @@ impl World {
 
     /// Creates or replaces an object.
     fn put<T: Stored>(&mut self, mut object: T) {
-        let (meta, now) = (object.meta_mut(), from_system_time(self.now));
+        let meta = object.meta_mut();
+        let now = from_system_time(self.now);
         meta.created_at.get_or_insert(now);
         meta.updated_at = Some(now);
         meta.version = Some(Version { index: self.tables.version() + 1 });
@@ -185,7 +186,8 @@ fn on(networks: &[&str]) -> TaskSpec {
 /// A network from words such as `subnet=10.1.0.0/24 gateway=10.1.0.9 ipv6`.
 fn network(id: &str, flags: &str) -> Network {
     let mut spec = NetworkSpec { annotations: named(id), ..Default::default() };
-    let (mut driver, mut ipam) = (Driver::default(), IpamOptions::default());
+    let mut driver = Driver::default();
+    let mut ipam = IpamOptions::default();
     for flag in flags.split_whitespace() {
         let (key, value) = flag.split_once('=').unwrap_or((flag, ""));
         let value = value.to_owned();

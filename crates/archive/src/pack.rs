@@ -71,7 +71,8 @@ impl<'a, W: Write> Packer<'a, W> {
     /// Begins an archive in `output`.
     pub fn new(output: W, source: Source<'a>) -> Self {
         let buffer = vec![0; COPY_BYTES];
-        let (links, is_layer) = (HashMap::new(), !matches!(source, Source::Files));
+        let links = HashMap::new();
+        let is_layer = !matches!(source, Source::Files);
         Self { output, source, buffer, links, link_bytes: 0, sorted_names: 0, is_layer }
     }
 
@@ -89,7 +90,8 @@ impl<'a, W: Write> Packer<'a, W> {
 
     /// Does not recurse, since a container chooses how deep its folders are.
     fn descend(&mut self, top: Option<Level<'a>>) -> Result<()> {
-        let (source, mut levels) = (self.source, Vec::from_iter(top));
+        let source = self.source;
+        let mut levels = Vec::from_iter(top);
         while let Some(level) = levels.last_mut() {
             let Some(name) = level.next(&mut self.sorted_names)? else {
                 levels.pop();

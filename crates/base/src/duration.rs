@@ -98,7 +98,8 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
     // Ten times the value of the next digit. Dividing it loses nothing that nanoseconds could show.
-    let (mut place, mut below) = (unit, 0);
+    let mut place = unit;
+    let mut below = 0;
     for digit in fraction.chars() {
         below += u64::from(digit.to_digit(10)?) * place / 10;
         place /= 10;
@@ -113,7 +114,8 @@ pub fn shown(length: Duration) -> String {
     if seconds == 0 {
         return format!("{length:?}");
     }
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     let rest = Duration::new(seconds % 60, length.subsec_nanos()).as_secs_f64();
     match (hours, minutes) {
         (0, 0) => format!("{rest}s"),

@@ -133,7 +133,8 @@ impl Builder {
         // In a task of its own, so that a client that goes away can't make two threads load the cache at once.
         let builder = self.clone();
         let loaded = tokio::spawn(async move {
-            let (engine, rules) = (builder.0.engine.clone(), || builder.gc_rules());
+            let engine = builder.0.engine.clone();
+            let rules = || builder.gc_rules();
             let load = || {
                 let rules = rules();
                 blocking(move || Cache::open(engine, rules))

@@ -39,7 +39,8 @@ impl Built {
         reporter.advance(LAYERS, 0, 0);
         let assembly = self.assemble(&self.stack).await?;
         reporter.complete(LAYERS, 0).await;
-        let (config, tags) = (self.config_of(&assembly), tags(names));
+        let config = self.config_of(&assembly);
+        let tags = tags(names);
         let named = tags.clone();
         let image = blocking(move || assembly.add(config, &named)).await?;
         reporter.complete(&format!("writing image {}", image.id), 0).await;
@@ -95,7 +96,8 @@ impl Built {
 
     /// The files.
     pub async fn mount(&self) -> Result<DirectoryView> {
-        let (stack, cache) = (self.stack.clone(), self.cache.clone());
+        let stack = self.stack.clone();
+        let cache = self.cache.clone();
         blocking(move || stack.view(&cache)).await
     }
 
@@ -124,7 +126,8 @@ impl Built {
     async fn assemble(&self, stack: &Stack) -> Result<Assembly> {
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
-        let (stack, cache) = (stack.clone(), self.cache.clone());
+        let stack = stack.clone();
+        let cache = self.cache.clone();
         blocking(move || cache.assemble(&stack, &cancel)).await
     }
 }

@@ -152,7 +152,8 @@ impl Cache {
         entry.record.use_count += 1;
         entry.record.last_used = timestamp::now_nanos();
         entry.is_unsaved = true;
-        let (created, is_empty) = (entry.record.created, entry.record.is_empty);
+        let created = entry.record.created;
+        let is_empty = entry.record.is_empty;
         Some(Held(Arc::new(Holding { cache: self.clone(), id: id.to_owned(), created, is_empty })))
     }
 

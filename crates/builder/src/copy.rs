@@ -32,7 +32,8 @@ pub(crate) fn digest(
     views: &[DirectoryView],
     cancel: &CancellationToken,
 ) -> Result<Digest> {
-    let (exclude, mut hasher) = (excluded(copy)?, TreeHasher::new(cancel));
+    let exclude = excluded(copy)?;
+    let mut hasher = TreeHasher::new(cancel);
     for (source, view) in copy.sources.iter().zip(views) {
         for item in select(view.path(), source, copy.keeps_parents, &exclude)? {
             let failed = |error| io_error(item.name.display())(error);
@@ -70,8 +71,8 @@ pub(crate) fn copy(
     cancel: &CancellationToken,
 ) -> Result<()> {
     let owner = copy.owner.as_deref().map(|owner| owner::look_up(root, owner)).transpose()?;
-    let (exclude, mut writer) =
-        (excluded(copy)?, Writer::new(root, owner, copy.mode.clone(), cancel));
+    let exclude = excluded(copy)?;
+    let mut writer = Writer::new(root, owner, copy.mode.clone(), cancel);
     let at_destination = |error| io_error(format!("copying to {}", copy.destination))(error);
     let mut has_plain_file = false;
     for (source, view) in copy.sources.iter().zip(views) {

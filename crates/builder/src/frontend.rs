@@ -83,7 +83,8 @@ impl Job {
         let text = script.text.clone();
         let dockerfile = blocking(move || Ok(Dockerfile::parse(&text))).await?;
         let dockerfile = dockerfile.map_err(|error| script.refused(error))?;
-        let (mut configs, mut bases) = (BTreeMap::new(), BTreeMap::new());
+        let mut configs = BTreeMap::new();
+        let mut bases = BTreeMap::new();
         let plan = loop {
             let needs = match dockerfile.plan(&options, &configs).map_err(|e| script.refused(e))? {
                 Planning::Done(plan) => break plan,
@@ -106,7 +107,8 @@ impl Job {
     }
 
     fn options(&self) -> Result<Options> {
-        let (request, host) = (&self.request, Platform::host());
+        let request = &self.request;
+        let host = Platform::host();
         let target = request.platform.as_deref().map(Platform::parse).transpose()?;
         Ok(Options {
             target: request.target.clone(),
@@ -162,7 +164,8 @@ impl Job {
     }
 
     pub(crate) async fn view(&self, files: &Files) -> Result<DirectoryView> {
-        let (files, cache) = (files.clone(), self.cache.clone());
+        let files = files.clone();
+        let cache = self.cache.clone();
         blocking(move || files.view(&cache)).await
     }
 }

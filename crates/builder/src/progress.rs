@@ -174,7 +174,8 @@ impl Reporter {
     }
 
     fn transfer(&self, name: &str, bytes: u64, bytes_total: u64, is_done: bool) -> Event {
-        let (task, name) = (self.task.id, name.to_owned());
+        let task = self.task.id;
+        let name = name.to_owned();
         Event::Transfer(Transfer { task, name, bytes, bytes_total, is_done })
     }
 }

@@ -42,7 +42,9 @@ impl Job {
         reporter: &Reporter,
     ) -> Result<(), Failure> {
         let mounts = self.unless_cancelled(Mounts::prepare(self, run, views)).await?;
-        let (job, base, targets) = (self.clone(), base.clone(), mounts.targets());
+        let job = self.clone();
+        let base = base.clone();
+        let targets = mounts.targets();
         let (overlay, stubs) = blocking(move || {
             let overlay = base.mount(&job.cache, Some(&stubs::layer(&job.engine)?))?;
             let stubs = Stubs::find(overlay.root(), &targets);

@@ -171,10 +171,12 @@ impl RuleJson {
             None | Some("" | "0") => Ok(0),
             Some(text) => parse_size(text).ok_or_else(|| invalid("size", text)),
         };
-        let (mut unused_for, mut conditions) = (None, Vec::new());
+        let mut unused_for = None;
+        let mut conditions = Vec::new();
         for text in &self.filter.map(FilterJson::into_list).unwrap_or_default() {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
-            let (name, value) = (name.trim().to_lowercase(), value.trim_start_matches('=').trim());
+            let name = name.trim().to_lowercase();
+            let value = value.trim_start_matches('=').trim();
             match name.as_str() {
                 "until" | "unused-for" => {
                     unused_for = Some(

@@ -116,7 +116,9 @@ pub(crate) async fn take(
     let aliases = alias.into_iter().collect();
     let record = Record { aliases, ..record(key, content, &base, reporter) };
     let draft = job.cache.draft()?;
-    let (own, stack, folder) = (job.clone(), base.clone(), draft.files());
+    let own = job.clone();
+    let stack = base.clone();
+    let folder = draft.files();
     match work {
         Work::Run(run) => job.run_command(&run, &base, views, &folder, reporter).await?,
         Work::Copy(copy) => {
@@ -159,7 +161,8 @@ pub(crate) async fn as_stack(job: &Arc<Job>, files: &Files) -> std::result::Resu
         return Ok(stack.clone());
     }
     let work = Work::Copy(Box::new(everything("/")));
-    let (sources, reporter) = (std::slice::from_ref(files), Reporter::silent());
+    let sources = std::slice::from_ref(files);
+    let reporter = Reporter::silent();
     Ok(take(job, work, Stack::new(None), sources, false, &reporter).await?.0)
 }
 
@@ -185,7 +188,9 @@ pub(crate) async fn read_sources(
     if sources.is_empty() {
         return Ok(Default::default());
     }
-    let (job, work, sources) = (job.clone(), work.clone(), sources.to_vec());
+    let job = job.clone();
+    let work = work.clone();
+    let sources = sources.to_vec();
     let read = move || {
         let mut views: Vec<DirectoryView> = Vec::new();
         for (index, files) in sources.iter().enumerate() {

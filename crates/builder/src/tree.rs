@@ -16,7 +16,9 @@ const LINKS_MAX: usize = 40;
 
 /// The relative path without links that `path` leads to in `root`. Its end need not exist.
 pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
-    let (mut real, mut left, mut links) = (PathBuf::new(), Vec::new(), 0);
+    let mut real = PathBuf::new();
+    let mut left = Vec::new();
+    let mut links = 0;
     push(&mut left, path);
     while let Some(name) = left.pop() {
         if name == ".." {

@@ -186,7 +186,8 @@ async fn push(
     let part = format!("pushing {name}");
     let pushed = async move { shared.registry.push(request, &progress).await };
     let followed = async {
-        let (mut digest, mut layers) = (None, HashMap::new());
+        let mut digest = None;
+        let mut layers = HashMap::new();
         reporter.advance(&part, 0, 0);
         while let Some(message) = messages.recv().await {
             if let Some(aux) = message.aux {

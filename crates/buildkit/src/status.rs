@@ -26,7 +26,8 @@ pub(crate) fn messages(events: mpsc::Receiver<Event>) -> impl Stream<Item = Stat
     let translator =
         Translator { salt: rand::random(), running: BTreeMap::new(), transfers: HashMap::new() };
     stream::unfold((events, translator), |(mut events, mut translator)| async move {
-        let (mut batch, mut message) = (Vec::new(), StatusResponse::default());
+        let mut batch = Vec::new();
+        let mut message = StatusResponse::default();
         if events.recv_many(&mut batch, BATCH_MAX).await == 0 {
             if translator.running.is_empty() {
                 return None;

@@ -108,7 +108,8 @@ impl NodeCertificate {
 /// # Errors
 /// If either cannot be read.
 pub(crate) fn is_pair(chain_pem: &[u8], key_pem: &[u8]) -> Result<bool, CaError> {
-    let (chain, key) = (pem::certificates(chain_pem)?, pem::private_key(key_pem)?);
+    let chain = pem::certificates(chain_pem)?;
+    let key = pem::private_key(key_pem)?;
     Ok(CertifiedKey::from_der(chain, PrivateKeyDer::Pkcs8(key), tls::provider()).is_ok())
 }
 

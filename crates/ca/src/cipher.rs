@@ -141,9 +141,11 @@ mod tests {
     #[test]
     fn decrypts_only_records_of_the_same_key() {
         let key = SecretKey::generate();
-        let (cipher, later) = (Cipher::new(key.clone()), Cipher::new(key.clone()));
+        let cipher = Cipher::new(key.clone());
+        let later = Cipher::new(key.clone());
         let plain = b"an entry of the log".to_vec();
-        let (first, second) = (cipher.seal(&plain), cipher.seal(&plain));
+        let first = cipher.seal(&plain);
+        let second = cipher.seal(&plain);
         assert_ne!(first, second);
         for sealed in [&first, &second, &later.seal(&plain)] {
             assert_eq!(later.open(sealed).as_ref(), Some(&plain));

@@ -95,9 +95,10 @@ impl ExternalCa {
             "extensions": [{ "id": "2.5.29.19", "critical": true, "value": "30030101ff" }],
         });
         let answer = self.ask(&request).await?;
-        let (signed, own) =
-            (pem::certificates(&answer)?, pem::certificates(root.certificates_pem())?);
-        let (signed, own) = (pem::parse(&signed[0])?, pem::parse(&own[0])?);
+        let signed = pem::certificates(&answer)?;
+        let own = pem::certificates(root.certificates_pem())?;
+        let signed = pem::parse(&signed[0])?;
+        let own = pem::parse(&own[0])?;
         let is_same = signed.subject().as_raw() == own.subject().as_raw()
             && signed.public_key().raw == own.public_key().raw
             && signed.is_ca();

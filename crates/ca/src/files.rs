@@ -294,7 +294,9 @@ mod tests {
         };
         let unlock = UnlockKey::generate();
         let lock = |locked: bool, version| Lock { key: locked.then(|| unlock.clone()), version };
-        let (old, new, newest) = (issue(Role::Worker), issue(Role::Manager), issue(Role::Manager));
+        let old = issue(Role::Worker);
+        let new = issue(Role::Manager);
+        let newest = issue(Role::Manager);
         let reopened = |state: &Path| {
             let files = CertificateFiles::in_state(state);
             if let Err(CaError::Locked) = files.load() {
@@ -363,7 +365,8 @@ mod tests {
     }
 
     fn copy_state(from: &Path, to: &Path) {
-        let (from, to) = (from.join("certificates"), to.join("certificates"));
+        let from = from.join("certificates");
+        let to = to.join("certificates");
         fs::create_dir(&to).expect("made");
         for entry in fs::read_dir(from).expect("reads") {
             let entry = entry.expect("reads");
@@ -410,10 +413,8 @@ mod tests {
     #[test]
     fn loads_files_of_a_stock_engine() {
         let root = RootCa::from_pem(include_bytes!("../testdata/stock-root.crt")).expect("trusted");
-        let (chain, key) = (
-            include_bytes!("../testdata/stock-manager.crt"),
-            include_bytes!("../testdata/stock-manager.key"),
-        );
+        let chain = include_bytes!("../testdata/stock-manager.crt");
+        let key = include_bytes!("../testdata/stock-manager.key");
         let node = NodeCertificate::from_pem_even_if_expired(chain, key, &root).expect("loaded");
         assert_eq!(node.identity().role, Role::Manager);
     }

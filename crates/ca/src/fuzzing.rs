@@ -44,7 +44,8 @@ fn certificate_chain(text: &[u8]) {
 /// Whatever a request contains, the issued certificate names the identity that the CA chose.
 fn certificate_request(text: &[u8]) {
     static ROOT: LazyLock<RootCa> = LazyLock::new(|| RootCa::create().expect("a root"));
-    let (node_id, organization) = ("node1".to_owned(), "cluster1".to_owned());
+    let node_id = "node1".to_owned();
+    let organization = "cluster1".to_owned();
     let identity = Identity { node_id, role: Role::Worker, organization };
     if let Ok(chain) = ROOT.sign(text, &identity, GRACE_MAX) {
         let issued = pem::certificates(&chain).expect("a chain");

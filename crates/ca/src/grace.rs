@@ -40,8 +40,8 @@ fn times(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
     let parsed = pem::parse(certificate).ok()?;
     let seconds = |time: i64| u64::try_from(time).unwrap_or_default();
     let validity = parsed.validity();
-    let (from, to) =
-        (seconds(validity.not_before.timestamp()), seconds(validity.not_after.timestamp()));
+    let from = seconds(validity.not_before.timestamp());
+    let to = seconds(validity.not_after.timestamp());
     Some((to, to.saturating_sub(from).min(GRACE_MAX.as_secs())))
 }
 
@@ -149,7 +149,8 @@ mod tests {
         let request = SigningRequest::generate().expect("a request");
         let identity =
             Identity { node_id: "n".into(), role: Role::Worker, organization: "c".into() };
-        let (from, lifetime) = (1_000_000u64, 7200);
+        let from = 1_000_000u64;
+        let lifetime = 7200;
         let moment = |seconds: u64| UNIX_EPOCH + Duration::from_secs(seconds);
         let validity = Validity { not_before: moment(from), not_after: moment(from + lifetime) };
         let chain = root.sign_for(request.csr_pem(), &identity, validity).expect("signed");

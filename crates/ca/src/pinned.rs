@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn a_pinned_ca_certificate_is_valid_for_servers_and_clients() {
-        let (listed, other) = (certificate(|_| {}), certificate(|_| {}));
+        let listed = certificate(|_| {});
+        let other = certificate(|_| {});
         let for_clients = certificate(|params| {
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         });
@@ -270,7 +271,9 @@ mod tests {
         let clients = Pinned::new(list.clone(), clients.build().expect("a verifier"));
         let servers = Pinned::servers(list, RootCertStore::empty(), provider).expect("another");
         // 2026, 2019 and 2031.
-        let (now, before, after) = (1_780_000_000, 1_560_000_000, 1_930_000_000);
+        let now = 1_780_000_000;
+        let before = 1_560_000_000;
+        let after = 1_930_000_000;
         for (certificate, name, time, server, client) in [
             (&listed, "registry.test", now, "", ""),
             (&listed, "else.test", now, "NotValidForName", ""),

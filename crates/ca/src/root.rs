@@ -347,17 +347,20 @@ mod tests {
         let root = RootCa::create().expect("created");
         let (key, chain) = root.issue(&identity(Role::Worker)).expect("issued");
         let node = crate::NodeCertificate::from_pem(&chain, &key, &root).expect("trusted");
-        let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+        let now = SystemTime::now();
+        let hour = Duration::from_secs(3600);
         for time in [now - hour, now, now + hour] {
             node.check_against(&root, time).expect("valid on that node's clock");
         }
-        let (early, late) = (now - hour - hour, now + DEFAULT_NODE_CERTIFICATE_EXPIRY + hour);
+        let early = now - hour - hour;
+        let late = now + DEFAULT_NODE_CERTIFICATE_EXPIRY + hour;
         assert!([early, late].iter().all(|time| node.check_against(&root, *time).is_err()));
     }
 
     #[test]
     fn certificates_of_a_cross_signed_root_chain_up_to_both_roots() {
-        let (old, new) = (RootCa::create().expect("created"), RootCa::create().expect("created"));
+        let old = RootCa::create().expect("created");
+        let new = RootCa::create().expect("created");
         let cross = old.cross_sign(new.certificates_pem()).expect("cross-signed");
         let rotation = v1::RootRotation {
             ca_cert: new.certificates_pem().to_vec(),

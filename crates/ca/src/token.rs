@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn generated_tokens_differ_and_parse() {
         let digest = RootDigest([7; 32]);
-        let (a, b) = (JoinToken::generate(digest), JoinToken::generate(digest));
+        let a = JoinToken::generate(digest);
+        let b = JoinToken::generate(digest);
         assert!(!a.matches(&b.to_string()));
         assert_eq!(JoinToken::parse(&a.to_string()).map(|t| t.digest()).ok(), Some(digest));
         assert!(!format!("{a:?}").contains(&a.secret));

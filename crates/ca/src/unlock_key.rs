@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn only_newer_and_other_keys_replace() {
-        let (a, b) = (UnlockKey::generate(), UnlockKey::generate());
+        let a = UnlockKey::generate();
+        let b = UnlockKey::generate();
         let lock = |key: Option<&UnlockKey>, version| Lock { key: key.cloned(), version };
         for (from, to, expect) in [
             (lock(None, 0), lock(Some(&a), 5), true),

@@ -69,12 +69,12 @@ mod tests {
             let key = rcgen::KeyPair::generate().expect("a key");
             params.self_signed(&key).expect("a certificate").der().clone()
         };
-        let (old, fresh, later) = (made(2019, 2020), made(2019, 2030), made(2028, 2030));
+        let old = made(2019, 2020);
+        let fresh = made(2019, 2030);
+        let later = made(2028, 2030);
         let now = SystemTime::from(rcgen::date_time_ymd(2025, 1, 1));
-        let (expired, early) = (
-            Some("has expired at 2020-01-01T00:00:00Z"),
-            Some("is not valid before 2028-01-01T00:00:00Z"),
-        );
+        let expired = Some("has expired at 2020-01-01T00:00:00Z");
+        let early = Some("is not valid before 2028-01-01T00:00:00Z");
         for (certificates, own, authorities) in [
             (vec![&fresh], None, None),
             (vec![&old], expired, expired),

@@ -43,7 +43,8 @@ impl Cfssl {
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, cfssl) = (acceptor.clone(), self.clone());
+                let acceptor = acceptor.clone();
+                let cfssl = self.clone();
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
                     let service = service_fn(move |request| cfssl.clone().answer(request));
@@ -107,7 +108,8 @@ impl Cfssl {
 
 #[tokio::test]
 async fn an_external_authority_signs_for_nodes_and_cross_signs() {
-    let (root, next) = (RootCa::create().unwrap(), RootCa::create().unwrap());
+    let root = RootCa::create().unwrap();
+    let next = RootCa::create().unwrap();
     let seen = Arc::default();
     let cfssl = Cfssl { root: root.clone(), next: next.clone(), seen: Arc::clone(&seen) };
     let url = cfssl.start().await;

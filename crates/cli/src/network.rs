@@ -87,7 +87,8 @@ fn text(nodes: &[Node]) -> String {
     let others = others.iter().filter(|(count, _)| *count > 0);
     let others: String = others.map(|(count, kind)| format!(", {count} {kind}")).collect();
     let lines: String = nodes.iter().map(Node::lines).collect();
-    let (agreeing, all) = (count(Node::agrees), nodes.len());
+    let agreeing = count(Node::agrees);
+    let all = nodes.len();
     format!("{lines}Nodes that agree with the managers: {agreeing} of {all}{others}.\n")
 }
 

@@ -113,7 +113,8 @@ impl ClusterStore {
     where
         T: Document,
     {
-        let (key, _writing) = (self.keys.document(name), self.writing.lock().await);
+        let key = self.keys.document(name);
+        let _writing = self.writing.lock().await;
         loop {
             let (before, version) = self.read::<T>(name).await?;
             let mut after = before.clone();
@@ -130,7 +131,8 @@ impl ClusterStore {
 
 /// Runs a user's request. It is repeated for a while if the store is away, or if an endpoint is in its way.
 async fn persist<R, F: Future<Output = Result<R>>>(attempt: impl Fn() -> F) -> Result<R> {
-    let (start, mut last) = (Instant::now(), Error::Late);
+    let start = Instant::now();
+    let mut last = Error::Late;
     while let Ok(result) = timeout_at(start + REQUEST_MAX, attempt()).await {
         let patience = match &result {
             Err(Error::Store(StoreError::Unavailable { .. })) => REQUEST_MAX,

@@ -33,7 +33,8 @@ impl Frames {
         if is_snapshot {
             *self = Self { own_number, ..Self::default() };
         }
-        let (new_peers, mut frame) = (peers(catalog, engine), Frame::default());
+        let new_peers = peers(catalog, engine);
+        let mut frame = Frame::default();
         (frame.peers, frame.removed_peers) = difference(&self.peers, &new_peers);
         self.peers = new_peers;
         let mut earlier = std::mem::take(&mut self.networks);

@@ -82,7 +82,8 @@ impl Roster {
         earlier.and_then(|address| self.endpoints.remove(&address));
         if let Some((address, other)) = self.named(endpoint.name()) {
             if !catalog.is_lost(&other.engine) {
-                let (name, network) = (endpoint.name().to_owned(), network.name().to_owned());
+                let name = endpoint.name().to_owned();
+                let network = network.name().to_owned();
                 return Err(Error::EndpointExists { name, network });
             }
             self.evict_at(address);
@@ -156,7 +157,8 @@ impl Roster {
         let more = (self.endpoints.len() > NAMED_MAX).then_some("...");
         let names: Vec<_> =
             self.endpoints.values().take(NAMED_MAX).map(Endpoint::name).chain(more).collect();
-        let (name, id) = (network.name().to_owned(), network.id.clone());
+        let name = network.name().to_owned();
+        let id = network.id.clone();
         Err(Error::ActiveEndpoints { name, id, endpoints: names.join(", ") })
     }
 

@@ -271,7 +271,8 @@ fn addresses_that_a_restored_store_lacks_are_given_last() {
 
 #[test]
 fn frames_have_only_changes_of_networks_that_the_engine_uses() {
-    let (mut cluster, mut frames) = (Cluster::new(), Frames::default());
+    let mut cluster = Cluster::new();
+    let mut frames = Frames::default();
     cluster.add("b", "far", None).expect("an address");
     let first = cluster.frame(&mut frames).expect("a snapshot");
     assert_eq!(
@@ -304,7 +305,8 @@ fn frames_have_only_changes_of_networks_that_the_engine_uses() {
 
 #[test]
 fn garbage_is_reported_once_and_changes_nothing() {
-    let (cluster, mut world) = (Cluster::new(), World::default());
+    let cluster = Cluster::new();
+    let mut world = World::default();
     let mut documents = cluster.documents();
     world.update(&documents);
     documents.insert(CATALOG.into(), r#"{"version":2}"#.into());
@@ -333,9 +335,13 @@ fn version_1_keeps_its_text() {
 
 #[test]
 fn only_an_unbroken_absence_counts() {
-    let (start, engines, mut absences) = (Instant::now(), ["a".to_owned()], Absences::default());
-    let (nobody, all) = (BTreeSet::new(), BTreeSet::from(engines.clone()));
-    let (absent, present) = (Some(&nobody), Some(&all));
+    let start = Instant::now();
+    let engines = ["a".to_owned()];
+    let mut absences = Absences::default();
+    let nobody = BTreeSet::new();
+    let all = BTreeSet::from(engines.clone());
+    let absent = Some(&nobody);
+    let present = Some(&all);
     for (second, alive, expect) in [
         (0, absent, 0),
         (9, present, 0),

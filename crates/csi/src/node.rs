@@ -134,7 +134,8 @@ impl LocalVolume {
     /// What the managers must be told.
     pub(crate) fn report(&self) -> Option<VolumeStatusUpdate> {
         let Wish::Release(released) = &self.wish else { return None };
-        let (id, error) = (released.id.clone(), self.error.clone());
+        let id = released.id.clone();
+        let error = self.error.clone();
         let is_news = self.is_unmounted || (!error.is_empty() && error != self.reported_error);
         is_news.then_some(VolumeStatusUpdate { id, unpublished: self.is_unmounted, error })
     }

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_limit_for_each_operation() {
-        let (mut retries, now) = (Retries::new(), Instant::now());
+        let mut retries = Retries::new();
+        let now = Instant::now();
         for millis in [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000] {
             retries.failed("a", now);
             assert_eq!(retries.due(&"a"), Some(now + Duration::from_millis(millis)));

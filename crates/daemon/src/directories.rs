@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn restricts_access_to_existing_data() {
         let folder = tempfile::tempdir().expect("folder");
-        let (data, exec) = (folder.path().join("data"), folder.path().join("exec"));
+        let data = folder.path().join("data");
+        let exec = folder.path().join("exec");
         let tasks = data.join("swarm/tasks");
         fs::create_dir_all(&tasks).expect("tasks");
         fs::create_dir(&exec).expect("exec");

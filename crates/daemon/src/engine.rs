@@ -115,7 +115,8 @@ impl EngineBackend for EmbeddedEngine {
         let reloaded = self.reloaded.lock().clone();
         let mut info = describe::info(&self.engine, &reloaded.registry)?;
         plugins::add_drivers(&self.engine, &mut info).await;
-        let (labels, debug) = (Some(reloaded.labels), Some(reloaded.debug));
+        let labels = Some(reloaded.labels);
+        let debug = Some(reloaded.debug);
         Ok(SystemInfo { id: Some(self.id.clone()), labels, debug, ..info })
     }
 
@@ -373,7 +374,8 @@ impl EngineBackend for EmbeddedEngine {
         archive: BodyReader,
         platform: Option<String>,
     ) -> EngineResult<ProgressStream> {
-        let (images, platform) = (self.engine.images().clone(), self::platform(platform)?);
+        let images = self.engine.images().clone();
+        let platform = self::platform(platform)?;
         progress::run(|progress| async move {
             images.load_for(platform, archive, progress).await.map(|_| None)
         })

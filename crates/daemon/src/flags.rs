@@ -317,7 +317,8 @@ impl Flags {
 
 /// Parses a duration in Go's format, in whole hours, minutes and seconds; also accepts days.
 fn duration(text: &str) -> Option<Duration> {
-    let (mut seconds, mut rest) = (0_u64, text);
+    let mut seconds = 0_u64;
+    let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit())?;
         let number: u64 = rest[..digits].parse().ok()?;

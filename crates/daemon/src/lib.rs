@@ -117,7 +117,8 @@ async fn serve(
         .then(|| RootLock::take(&flags.exec_root, "--exec-root"))
         .transpose()?;
     runtimes::install(&flags)?;
-    let (is_router, folder) = (flags.networks.leaves_forward_policy(), flags.exec_root.clone());
+    let is_router = flags.networks.leaves_forward_policy();
+    let folder = flags.exec_root.clone();
     forwarding::configure(forwarding::Settings { is_router, folder });
     if let Some(score) = flags.oom_score_adjust
         && let Err(error) = std::fs::write("/proc/self/oom_score_adj", score.to_string())

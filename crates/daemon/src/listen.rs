@@ -287,7 +287,8 @@ impl SocketFile {
 
     /// Whether `path` names this socket.
     pub(crate) fn is_at(&self, path: &Path) -> io::Result<bool> {
-        let (own, found) = (self.file.metadata()?, fs::symlink_metadata(path)?);
+        let own = self.file.metadata()?;
+        let found = fs::symlink_metadata(path)?;
         Ok((own.dev(), own.ino()) == (found.dev(), found.ino()))
     }
 }

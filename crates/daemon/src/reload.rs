@@ -48,7 +48,8 @@ impl Reloader {
     fn reload(&self) -> anyhow::Result<()> {
         let mut flags = self.command_line.clone().with_config_file(&self.arguments)?;
         flags.data_root.clone_from(&self.engine.config().data_root);
-        let (filter, labels) = (log::filter(&flags)?, flags.labels()?);
+        let filter = log::filter(&flags)?;
+        let labels = flags.labels()?;
         let config = crate::engine_config(&flags)?;
         runtimes::install(&flags)?;
         self.engine.reload(&config)?;

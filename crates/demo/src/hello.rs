@@ -91,7 +91,9 @@ async fn serve(flags: &Flags) -> anyhow::Result<()> {
     terminal::line(&format!("listening on port {port}"));
     let hostname = nix::unistd::gethostname().context("reading the hostname")?;
     let variable = |name| std::env::var(name).unwrap_or_default();
-    let (task, node, hostname) = (variable(TASK), variable(NODE), hostname.to_string_lossy());
+    let task = variable(TASK);
+    let node = variable(NODE);
+    let hostname = hostname.to_string_lossy();
     let mut requests = JoinSet::new();
     loop {
         tokio::select! {

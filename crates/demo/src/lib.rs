@@ -204,7 +204,8 @@ fn next_steps(hosts: &[Host]) -> String {
         format!("  {} network check", program.display()),
     ];
     if let [_, .., worker] = hosts {
-        let (name, pid) = (worker.name(), worker.pid());
+        let name = worker.name();
+        let pid = worker.pid();
         lines.push("  docker node update --availability drain demo2".to_owned());
         lines.push(format!(
             "  kill -9 {pid}    # the daemon of {name}; its tasks restart on other nodes"

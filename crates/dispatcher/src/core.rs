@@ -336,7 +336,8 @@ impl Core {
             registration;
         let grace = self.timing.grace(is_swift);
         let suspect_grace = self.timing.suspect_grace();
-        let (mut attempts, mut replaced) = (0, None);
+        let mut attempts = 0;
+        let mut replaced = None;
         self.heard(now, &node_id);
         if self.alive.get(&node_id).is_some_and(|node| node.session.is_none()) {
             self.registered_at_last = Some(now);
@@ -416,7 +417,8 @@ impl Core {
             None if node.is_looking && claim.is_elsewhere && session_id.is_empty() => true,
             None => return None,
         };
-        let (node_id, addr) = (node_id.clone(), node.addr.clone());
+        let node_id = node_id.clone();
+        let addr = node.addr.clone();
         let note = is_new.then(|| Command::ReportClone {
             node_id: node_id.clone(),
             addr: addr.clone(),

@@ -39,7 +39,8 @@ impl Sequence {
             messages.push(self.message(Type::Complete, complete));
             rest = incremental;
         }
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for change in rest {
             let size = size(&change);
             let is_full = batch.len() >= CHANGES_PER_MESSAGE_MAX || bytes + size > self.bytes_max;

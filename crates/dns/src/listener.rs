@@ -98,7 +98,8 @@ async fn serve_udp(socket: Arc<UdpSocket>, view: ContainerView) {
                 failure(query, RCODE::Refused)
             }
             Some((Decision::Forward, client)) => {
-                let (socket, query) = (socket.clone(), query.to_vec());
+                let socket = socket.clone();
+                let query = query.to_vec();
                 forwards.spawn(async move {
                     socket.send_to(&forward(&client, &query, Transport::Udp).await, peer).await
                 });

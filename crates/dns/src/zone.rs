@@ -56,7 +56,8 @@ impl IndexedZone {
         };
         let names: BTreeSet<&String> = self.by_name.keys().chain(other.by_name.keys()).collect();
         let difference = |name: &String| {
-            let (found, wanted) = (self.addresses(name), other.addresses(name));
+            let found = self.addresses(name);
+            let wanted = other.addresses(name);
             (found != wanted).then(|| {
                 format!("the name {name:?} is {} and should be {}", show(found), show(wanted))
             })

@@ -7,7 +7,8 @@ use swarm_dns::{Record, Supervisor, Zone, ZoneChange, serve};
 
 fn zone(records: &[(&str, u8)]) -> Zone {
     let record = |&(name, host): &(&str, u8)| {
-        let (names, addresses) = (vec![name.to_owned()], vec![[10, 0, 0, host].into()]);
+        let names = vec![name.to_owned()];
+        let addresses = vec![[10, 0, 0, host].into()];
         (name.to_owned(), Record { names, addresses, has_reverse: true })
     };
     records.iter().map(record).collect()

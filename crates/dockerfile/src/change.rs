@@ -14,7 +14,8 @@ const KEYWORDS: &str =
 /// Applies instructions to the defaults of an image's containers. Refuses those that do more than that.
 pub fn change(defaults: Map<String, Value>, changes: &[String]) -> Result<Map<String, Value>> {
     let statements = statement::split(&text::decode(changes.join("\n").as_bytes(), "--change")?)?;
-    let (mut settings, budget) = (Settings::new(defaults), Budget::default());
+    let mut settings = Settings::new(defaults);
+    let budget = Budget::default();
     for statement in &statements.list {
         let (keyword, rest) = words::first(&statement.text);
         let keyword = keyword.to_uppercase();

@@ -205,7 +205,8 @@ fn pattern(text: &str) -> Result<Vec<Token>> {
     if text.len() > BYTES_MAX {
         return refuse(format!("a pattern in a substitution is longer than {BYTES_MAX} bytes"));
     }
-    let (mut tokens, mut rest) = (Vec::new(), text.chars());
+    let mut tokens = Vec::new();
+    let mut rest = text.chars();
     while let Some(c) = rest.next() {
         tokens.push(match c {
             '*' => Token::Text,
@@ -268,7 +269,9 @@ fn replace(
     budget: &Budget,
 ) -> Result<String> {
     let text: Vec<char> = value.chars().collect();
-    let (mut result, mut at, mut previous_end) = (String::new(), 0, None);
+    let mut result = String::new();
+    let mut at = 0;
+    let mut previous_end = None;
     while at <= text.len() && (replaces_all || previous_end.is_none()) {
         let length = prefix(tokens, &text[at..], true, budget)?;
         // An empty match right after another match does not count.

@@ -53,7 +53,8 @@ impl Dockerfile {
         for statement in list {
             let command = Command::parse(&statement, escape)
                 .map_err(|error| error.in_syntax_at(&statement.lines))?;
-            let (text, lines) = (statement.text, statement.lines);
+            let text = statement.text;
+            let lines = statement.lines;
             let steps = match (&command, file.stages.last_mut()) {
                 (Command::From(from), _) => {
                     file.stages.push(Stage { from: from.clone(), text, lines, steps: Vec::new() });

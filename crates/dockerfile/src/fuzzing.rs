@@ -32,7 +32,8 @@ fn dockerignore(data: &[u8]) {
 
 /// Plans with the same config for every base, and checks what [`Plan`] promises.
 pub(crate) fn plan(data: &[u8], options: &Options, config: &ImageConfig) -> Result<Plan, Error> {
-    let (file, mut configs) = (Dockerfile::parse(data)?, BTreeMap::new());
+    let file = Dockerfile::parse(data)?;
+    let mut configs = BTreeMap::new();
     let plan = loop {
         match file.plan(options, &configs)? {
             Planning::Done(plan) => break plan,

@@ -46,7 +46,8 @@ impl Token {
 
 /// Parses the syntax of Go's `filepath.Match`. With `spans_folders`, `**` matches any number of folders.
 pub(crate) fn parse(pattern: &str, spans_folders: bool) -> Option<Vec<Token>> {
-    let (mut tokens, mut rest) = (Vec::new(), pattern.chars().peekable());
+    let mut tokens = Vec::new();
+    let mut rest = pattern.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
             '*' if spans_folders && rest.next_if_eq(&'*').is_some() => {
@@ -77,7 +78,8 @@ fn class(rest: &mut Peekable<Chars>) -> Option<Token> {
         '\\' => rest.next(),
         c => Some(c),
     };
-    let (is_negated, mut ranges) = (rest.next_if_eq(&'^').is_some(), Vec::new());
+    let is_negated = rest.next_if_eq(&'^').is_some();
+    let mut ranges = Vec::new();
     while ranges.is_empty() || rest.next_if_eq(&']').is_none() {
         let first = member(rest)?;
         let last = if rest.next_if_eq(&'-').is_some() { member(rest)? } else { first };

@@ -73,7 +73,8 @@ impl Action {
 }
 
 fn clause(text: &str) -> Option<Vec<Action>> {
-    let (mut who, mut actions) = (0, Vec::<Action>::new());
+    let mut who = 0;
+    let mut actions = Vec::<Action>::new();
     for c in text.chars() {
         match (c, actions.last_mut()) {
             ('+' | '-' | '=', _) => actions.push(Action::new(if who == 0 { ALL } else { who }, c)),

@@ -195,7 +195,8 @@ fn shown_pairs(pairs: &[(String, String)]) -> String {
 }
 
 fn expand_ports(words: &[String], expander: Expander) -> Result<Vec<String>> {
-    let (mut words, mut all) = (words.to_vec(), Vec::new());
+    let mut words = words.to_vec();
+    let mut all = Vec::new();
     words.sort();
     for word in expander.words(&words)?.iter().flat_map(|word| word.split_whitespace()) {
         let ports = ports::parse(word)?;

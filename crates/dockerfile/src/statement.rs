@@ -44,13 +44,16 @@ pub(crate) struct Heredoc {
 
 pub(crate) fn split(text: &str) -> Result<Statements> {
     let escape = directives(text)?;
-    let (mut list, mut warnings) = (Vec::new(), Vec::new());
+    let mut list = Vec::new();
+    let mut warnings = Vec::new();
     let mut rest = text.lines().zip(1..);
     while let Some((line, first)) = rest.next() {
         if is_comment(line) || line.trim().is_empty() {
             continue;
         }
-        let (mut text, mut last, mut gap) = (String::new(), first, None);
+        let mut text = String::new();
+        let mut last = first;
+        let mut gap = None;
         let mut continues = append(&mut text, line, escape);
         while continues && let Some((line, number)) = rest.next() {
             last = number;
@@ -88,7 +91,8 @@ fn directives(text: &str) -> Result<char> {
         }
         let directive = line.trim_start().strip_prefix('#').and_then(|line| line.split_once('='));
         let Some((name, value)) = directive else { break };
-        let (name, value) = (name.trim().to_lowercase(), value.trim());
+        let name = name.trim().to_lowercase();
+        let value = value.trim();
         let problem = match name.as_str() {
             _ if value.is_empty() => break,
             _ if seen.contains_key(&name) => {
@@ -152,7 +156,8 @@ fn heredocs(text: &str) -> Vec<Heredoc> {
 
 /// Splits into words, so that `<< NAME` is one.
 pub(crate) fn shell_words(text: &str) -> Vec<String> {
-    let (mut joined, mut rest) = (Vec::new(), words::quoted(text, '\\').into_iter());
+    let mut joined = Vec::new();
+    let mut rest = words::quoted(text, '\\').into_iter();
     while let Some(word) = rest.next() {
         let name = if word.ends_with("<<") { rest.next() } else { None };
         joined.push(format!("{word}{}", name.unwrap_or_default()));

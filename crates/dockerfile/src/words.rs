@@ -12,7 +12,10 @@ pub(crate) fn first(text: &str) -> (&str, &str) {
 
 /// Splits at whitespace outside quotes and `${…}`. The words keep their quotes and escapes.
 pub(crate) fn quoted(text: &str, escape: char) -> Vec<&str> {
-    let (mut quote, mut is_escaped, mut follows_dollar, mut braces) = (None, false, false, 0usize);
+    let mut quote = None;
+    let mut is_escaped = false;
+    let mut follows_dollar = false;
+    let mut braces = 0usize;
     let words = text.split(|c: char| {
         let opens = std::mem::replace(&mut follows_dollar, c == '$' && !is_escaped);
         match (quote, c) {
@@ -52,7 +55,9 @@ pub(crate) fn list(text: &str) -> Result<Vec<String>> {
 
 /// The fields of one line of CSV, as in `--mount`.
 pub(crate) fn fields(text: &str) -> Result<Vec<String>> {
-    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut is_quoted = false;
     let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
         match c {

@@ -932,7 +932,8 @@ async fn names_and_prefixes_resolve() {
 #[tokio::test(flavor = "multi_thread")]
 async fn creates_a_container_for_the_requested_platform() {
     let Some(fixture) = Fixture::open().await else { return };
-    let (own, foreign) = (Platform::host(), Platform::parse("linux/riscv64").expect("valid"));
+    let own = Platform::host();
+    let foreign = Platform::parse("linux/riscv64").expect("valid");
     let options = ImportOptions {
         name: Some(Reference::parse("foreign:latest").expect("valid")),
         platform: Some(foreign.clone()),

@@ -221,7 +221,8 @@ fn filling_a_volume_follows_no_link_that_appears_in_it() {
     let before = outside.path().metadata().expect("status");
     store.create(named("data")).expect("create");
     let data = store.mount("data", "other").expect("mount");
-    let (folder, link) = (data.join("folder"), outside.path().with_extension("link"));
+    let folder = data.join("folder");
+    let link = outside.path().with_extension("link");
     symlink(outside.path(), &link).expect("symlink");
     std::thread::scope(|scope| {
         let copy = scope.spawn(|| store.copy_up("data", rootfs.path(), "/".as_ref()));

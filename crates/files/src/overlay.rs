@@ -99,7 +99,8 @@ impl Overlay {
         let own = [self.folder.clone()];
         let layers = if layers.is_empty() { &own[..] } else { layers };
         let lower: Vec<String> = layers.iter().map(|l| escape(l)).collect();
-        let (upper, work) = (escape(&self.upper()), escape(&self.work()));
+        let upper = escape(&self.upper());
+        let work = escape(&self.work());
         format!(
             "lowerdir={},upperdir={upper},workdir={work}{}",
             lower.join(":"),
@@ -115,7 +116,9 @@ impl Overlay {
 /// descriptors.
 pub fn mount_open_layers(layers: &[File], folders: &[PathBuf; 3], more: &str) -> io::Result<()> {
     let [upper, work, point] = folders.each_ref().map(File::open);
-    let (upper, work, point) = (upper?, work?, point?);
+    let upper = upper?;
+    let work = work?;
+    let point = point?;
     let number = |folder: &File| folder.as_raw_fd().to_string();
     let lower = layers.iter().map(number).collect::<Vec<_>>().join(":");
     let options =

@@ -127,8 +127,8 @@ impl Root {
             match mkdirat(parent.as_fd(), Path::new(name), Mode::from_bits_truncate(0o755)) {
                 // The folder belongs to root even if this process has switched to the container's user.
                 Ok(()) => {
-                    let (root, flags) =
-                        ((Uid::from_raw(0), Gid::from_raw(0)), AtFlags::AT_SYMLINK_NOFOLLOW);
+                    let root = (Uid::from_raw(0), Gid::from_raw(0));
+                    let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
                     fchownat(parent.as_fd(), Path::new(name), Some(root.0), Some(root.1), flags)?;
                 }
                 Err(Errno::EEXIST) => {}

@@ -27,7 +27,8 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
         return fs::remove_file(path);
     }
     let mut folder = open(CWD, path)?;
-    let (mut levels, mut left) = (Vec::new(), remove_files(&folder)?);
+    let mut levels = Vec::new();
+    let mut left = remove_files(&folder)?;
     loop {
         if let Some(entered) = left.pop() {
             let Some(inner) = unless_gone(open(&folder, &entered))? else { continue };

@@ -56,7 +56,9 @@ impl Sender {
         let next = Arc::new(Next::default());
         let pulse = Arc::new(watch::Sender::default());
         let others = Arc::new(Others::default());
-        let (invitations, state, known) = (next.clone(), pulse.clone(), others.clone());
+        let invitations = next.clone();
+        let state = pulse.clone();
+        let known = others.clone();
         let thread = std::thread::Builder::new().name("pulse-sender".to_owned());
         // The thread ends when the pipe is closed.
         thread.spawn(move || {

@@ -245,7 +245,9 @@ mod tests {
     fn a_new_leader_accepts_heartbeats_of_nodes_that_the_old_one_invited() {
         let now = Instant::now();
         let mut schedule = invited(&new_term(), "s1", now);
-        let (follower, next, uninvited) = (Sessions::default(), new_term(), Uninvited::default());
+        let follower = Sessions::default();
+        let next = new_term();
+        let uninvited = Uninvited::default();
         let heard = || uninvited.0.lock().len();
         let heartbeat = schedule.next_heartbeat(now);
         assert_eq!(follower.take(now, &heartbeat, here(), &uninvited), None, "it does not lead");

@@ -113,7 +113,8 @@ async fn take(
         return Err(BodyError::TooLarge(bytes_max));
     }
     let mut body = request.into_body();
-    let (mut text, mut share) = (Vec::new(), None);
+    let mut text = Vec::new();
+    let mut share = None;
     while let Some(chunk) = chunk(&mut body, share.as_ref().map(|_| IDLE_TIMEOUT)).await? {
         let size = text.len() + chunk.len();
         if size > bytes_max {

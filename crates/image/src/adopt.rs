@@ -24,7 +24,8 @@ impl ImageStore {
         let scratch = ScratchFolder::new(&self.scratch()).map_err(io("create layer folder"))?;
         fill(scratch.path())?;
         let chain = Digest::chain(parent, diff_id);
-        let (parent, diff_id) = (parent.cloned(), diff_id.clone());
+        let parent = parent.cloned();
+        let diff_id = diff_id.clone();
         let record = LayerRecord { version: LAYER_VERSION, diff_id, parent, size_bytes };
         let publish = || {
             fs::write(scratch.path().join("layer.json"), serde_json::to_vec(&record)?)?;

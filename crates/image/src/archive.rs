@@ -50,7 +50,8 @@ impl ImageStore {
         archive: impl AsyncRead + Send + Unpin + 'static,
         progress: Progress,
     ) -> Result<Vec<Arc<Image>>> {
-        let (store, reader) = (self.clone(), SyncIoBridge::new(archive));
+        let store = self.clone();
+        let reader = SyncIoBridge::new(archive);
         blocking(move || store.load_images(platform.as_ref(), reader, &progress)).await
     }
 
@@ -101,13 +102,15 @@ impl ImageStore {
         found: &'a [Found],
         lease: &mut Lease,
     ) -> Result<Vec<Missing<'a>>> {
-        let (mut missing, mut seen) = (Vec::new(), HashSet::new());
+        let mut missing = Vec::new();
+        let mut seen = HashSet::new();
         for found in found {
             let image = Image::parse(&found.config)?;
             check_runnable(&image)?;
             let diff_ids = &image.file.rootfs.diff_ids;
             if found.layers.len() != diff_ids.len() {
-                let (expected, got) = (found.layers.len(), diff_ids.len());
+                let expected = found.layers.len();
+                let got = diff_ids.len();
                 return Err(Error::invalid(format!(
                     "invalid manifest, layers length mismatch: expected {expected}, got {got}"
                 )));
@@ -162,7 +165,8 @@ impl ImageStore {
 
     /// Docker's lines about the images that lose a name.
     fn renamed_by(&self, found: &[Found]) -> Vec<Message> {
-        let (state, mut lines) = (self.state(), Vec::new());
+        let state = self.state();
+        let mut lines = Vec::new();
         for image in found {
             let id = Digest::of(&image.config);
             for name in &image.names {

@@ -67,7 +67,8 @@ impl Assembly {
     /// Starts with the layers of `base`.
     pub fn new(store: &ImageStore, base: Option<&BaseImage>) -> Self {
         let diff_ids = base.map_or_else(Vec::new, |it| it.image().file.rootfs.diff_ids.clone());
-        let (top, mut lease) = (chain_ids(&diff_ids).pop(), Lease::new(store));
+        let top = chain_ids(&diff_ids).pop();
+        let mut lease = Lease::new(store);
         top.iter().for_each(|chain| lease.hold(chain));
         let base_layers = diff_ids.len();
         Self { store: store.clone(), lease, diff_ids, base_layers, top, staged: Vec::new() }
@@ -126,7 +127,8 @@ impl Assembly {
                 false => self.store.stage_layer(self.top.as_ref(), None, archive),
             }
         })?;
-        let (diff_id, chain) = (staged.diff_id().clone(), staged.chain());
+        let diff_id = staged.diff_id().clone();
+        let chain = staged.chain();
         if !self.push_stored(&diff_id) {
             self.diff_ids.push(diff_id.clone());
             self.top = Some(chain.clone());
@@ -175,7 +177,8 @@ impl Assembly {
         let (config, image) = self.complete(config)?;
         let id = image.id.clone();
         let held = HeldImage { image: Arc::new(image), config, lease: self.lease };
-        let (store, images) = (self.store, [(held, names.to_vec())]);
+        let store = self.store;
+        let images = [(held, names.to_vec())];
         Ok((id, produce(move |output| store.write_archive(&images, output))))
     }
 

@@ -67,7 +67,8 @@ fn image_reference(data: &[u8]) {
 /// archive again, unless a member replaced another one.
 fn unpacked_layer(data: &[u8]) {
     let folder = Folder::make();
-    let (root, outside) = (folder.0.join("root"), folder.0.join("outside"));
+    let root = folder.0.join("root");
+    let outside = folder.0.join("outside");
     fs::create_dir(&root).expect("a folder");
     fs::write(&outside, "outside").expect("a file");
     let before = fs::metadata(&outside).expect("a file").permissions();

@@ -50,7 +50,8 @@ impl ImageStore {
             let state = self.state();
             state.images.get(id).or(state.removed.get(id)).cloned().ok_or_else(missing)
         };
-        let (image, mut lease) = (find()?, Lease::new(self));
+        let image = find()?;
+        let mut lease = Lease::new(self);
         if !image.chain_ids().iter().all(|layer| self.hold_layer(layer, &mut lease)) {
             return Err(missing());
         }
@@ -75,7 +76,8 @@ impl ImageStore {
         config
             .insert("rootfs".into(), serde_json::json!({ "type": "layers", "diff_ids": diff_ids }));
         let config = serde_json::Value::Object(config).to_string().into_bytes();
-        let (id, new_id) = (&held.image.id, Digest::of(&config));
+        let id = &held.image.id;
+        let new_id = Digest::of(&config);
         tracing::info!(image.id = %id, %new_id, "layers were packed again, so the image leaves with another ID");
         Ok(OutgoingImage { config, layers })
     }

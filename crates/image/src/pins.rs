@@ -57,7 +57,8 @@ impl ImageStore {
     /// Stores a layer whose flushed `files` are elsewhere, and pins it. The files stay where they are if this fails, or
     /// if the store has the layer. The caller's lease must hold it.
     pub(crate) fn store_pinned(&self, layer: StagedLayer, files: &Path) -> Result<()> {
-        let (chain, staged) = (layer.chain(), layer.folder().to_owned());
+        let chain = layer.chain();
+        let staged = layer.folder().to_owned();
         let publish = || -> io::Result<()> {
             File::create_new(staged.join(PIN))?;
             File::open(&staged)?.sync_all()?;

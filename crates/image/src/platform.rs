@@ -65,7 +65,8 @@ impl Platform {
             )));
         }
         let of = |os: &str, architecture: &str, variant: Option<&str>| {
-            let (os, architecture) = (os.to_owned(), architecture.to_owned());
+            let os = os.to_owned();
+            let architecture = architecture.to_owned();
             Self { os, architecture, variant: variant.map(str::to_owned) }.normalized()
         };
         let platform = match parts.as_slice() {
@@ -116,7 +117,8 @@ impl Platform {
 
     /// Whether an image whose config names platform `image` runs where `self` is wanted. Many configs omit the variant.
     pub fn accepts_config(&self, image: &Platform) -> bool {
-        let (own, other) = (self.clone().normalized(), image.clone().normalized());
+        let own = self.clone().normalized();
+        let other = image.clone().normalized();
         let is_alike = own.os == other.os && own.architecture == other.architecture;
         self.accepts(image).is_some() || (image.variant.is_none() && is_alike)
     }

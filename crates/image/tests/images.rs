@@ -311,7 +311,8 @@ fn a_hard_link_to_a_symlink_changes_nothing_outside() {
     let outside = tempfile::NamedTempFile::new().expect("temporary file");
     let status =
         || outside.as_file().metadata().map(|it| (it.mode(), it.ctime_nsec())).expect("status");
-    let (before, (_root, store)) = (status(), store());
+    let before = status();
+    let (_root, store) = store();
     let layer = Layer::new()
         .symlink("out", outside.path().to_str().expect("UTF-8"))
         .hard_link("link", "out");

@@ -122,11 +122,9 @@ fn cluster(
 ) -> Result<(Address, Option<Certificates>), String> {
     let url = flags.swarm_url.clone().or_else(|| env("DOCKER_HOST"));
     let url = url.unwrap_or_else(|| DEFAULT_URL.to_owned());
-    let (ca, cert, key) = (
-        flags.swarm_tls_ca_cert.clone(),
-        flags.swarm_tls_cert.clone(),
-        flags.swarm_tls_key.clone(),
-    );
+    let ca = flags.swarm_tls_ca_cert.clone();
+    let cert = flags.swarm_tls_cert.clone();
+    let key = flags.swarm_tls_key.clone();
     let from_env = env("DOCKER_CERT_PATH").filter(|_| env("DOCKER_TLS_VERIFY").is_some());
     let certificates = match (ca, cert, key) {
         (None, None, None) => from_env.filter(|_| !url.starts_with("unix:")).map(|folder| {

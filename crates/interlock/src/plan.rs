@@ -306,7 +306,8 @@ impl Host {
 /// Usually it is the domain with `_` for each dot, or `ctx` and the path with `_` for each slash, as in Interlock 0.3.
 /// If that could be the name of another backend too, the name contains `:`.
 fn name(host: &Host) -> String {
-    let (domain, path) = (&host.domain, &host.context_root);
+    let domain = &host.domain;
+    let path = &host.context_root;
     if path.is_empty() {
         return match domain.contains('_') || domain.starts_with("ctx.") {
             true => format!("host:{domain}"),

@@ -165,7 +165,8 @@ impl Controller {
     async fn try_update(&mut self) -> Result<bool, UpdateError> {
         let WorkloadView { candidates, has_services, notices } = self.reader.read().await?;
         self.interval = if has_services { UPDATE_INTERVAL_SERVICES } else { UPDATE_INTERVAL };
-        let (client, settings) = (self.client.clone(), self.settings.clone());
+        let client = self.client.clone();
+        let settings = self.settings.clone();
         let addresses =
             Addresses { overriding: settings.override_address.as_deref(), fallback: client.host() };
         let mut planned = plan(&candidates, addresses, &Omissions::default());

@@ -142,7 +142,8 @@ impl ZooKeeper {
         let folder = absolute(path);
         let client = self.common().await?;
         self.make_folder(&client, &folder).await?;
-        let (mut known, mut continuity) = (BTreeMap::new(), Continuity::Broken);
+        let mut known = BTreeMap::new();
+        let mut continuity = Continuity::Broken;
         loop {
             let (names, change) = self.within(client.list_and_watch_children(&folder)).await?;
             tell(self.read(&client, &folder, names, &mut known).await?, continuity);

@@ -175,8 +175,8 @@ fn encode(origin: &Origin, message: &Message, has_nanos: bool, chunk: Option<&st
     record.extend(partial.iter().flatten().map(|(key, value)| (*key, value.as_bytes())));
     let mut out = vec![0x94];
     add_text(&mut out, origin.tag.as_bytes());
-    let (seconds, nanos) =
-        ((message.nanos / 1_000_000_000) as u32, (message.nanos % 1_000_000_000) as u32);
+    let seconds = (message.nanos / 1_000_000_000) as u32;
+    let nanos = (message.nanos % 1_000_000_000) as u32;
     if has_nanos {
         // The extension type `EventTime`.
         out.extend([0xd7, 0].into_iter().chain(seconds.to_be_bytes()).chain(nanos.to_be_bytes()));

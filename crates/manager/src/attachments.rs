@@ -93,7 +93,8 @@ impl ResourceAllocator for Attachments {
         &self,
         request: Request<AttachNetworkRequest>,
     ) -> Result<Response<AttachNetworkResponse>, Status> {
-        let (service, node_id) = (self.clone(), self.caller(&request)?);
+        let service = self.clone();
+        let node_id = self.caller(&request)?;
         // A failed attachment is deleted even if the connection breaks.
         let attached =
             tokio::spawn(async move { service.attach(&node_id, request.into_inner()).await });

@@ -138,7 +138,8 @@ impl KeyManager {
     }
 
     async fn apply(&self, cluster: Option<&Cluster>) -> Result<(), CaError> {
-        let (current, mut keys) = (self.files.lock(), self.files.raft_keys());
+        let current = self.files.lock();
+        let mut keys = self.files.raft_keys();
         if let Some(wanted) = cluster.map(lock_of).filter(|wanted| current.is_replaced_by(wanted)) {
             let is_locked = wanted.key.is_some();
             info!(locked = is_locked, version = wanted.version, "this manager's lock is changing");

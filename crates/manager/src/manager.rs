@@ -143,7 +143,8 @@ impl Manager {
 
     /// The source of backups of this manager's state.
     pub fn backups(&self) -> BackupSource {
-        let (raft, store) = (self.raft.clone(), self.store.clone());
+        let raft = self.raft.clone();
+        let store = self.store.clone();
         BackupSource { raft, store, identity: self.identity.clone() }
     }
 

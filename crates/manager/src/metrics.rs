@@ -154,7 +154,8 @@ pub(crate) async fn record_delays(store: Store) {
 fn delay(delta: &Delta<Task>) -> Option<f64> {
     let state = |task: &Task| task.status.as_ref().map(|status| status.state);
     let running = Some(TaskState::Running as i32);
-    let (old, new) = (delta.old.as_ref()?, delta.new.as_ref()?);
+    let old = delta.old.as_ref()?;
+    let new = delta.new.as_ref()?;
     if state(new) != running || state(old) >= running {
         return None;
     }

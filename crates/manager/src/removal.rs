@@ -94,10 +94,12 @@ impl Search {
 /// Runs as long as this member. Sets `conflict` to a warning about another swarm with the same ID.
 pub(crate) async fn watch(group: Group, conflict: watch::Sender<String>) {
     let Some(raft) = group.node() else { return };
-    let (mut search, mut identified) = (Search::default(), BTreeMap::new());
+    let mut search = Search::default();
+    let mut identified = BTreeMap::new();
     let mut asked_at = Instant::now();
     loop {
-        let (now, status) = (Instant::now(), raft.status());
+        let now = Instant::now();
+        let status = raft.status();
         let is_led = status.leader.is_some();
         if is_led && status.leader != Some(status.id) && now - asked_at >= ASK_INTERVAL {
             asked_at = now;
@@ -184,7 +186,8 @@ fn describe(
         let name_of = seen.values().filter(lasts).map(|seen| name_of(tables, seen));
         name_of.collect::<Vec<_>>().join(", ")
     };
-    let (forced, left) = (lasting(denials), lasting(former_leaders));
+    let forced = lasting(denials);
+    let left = lasting(former_leaders);
     let who = match (forced.as_str(), left.as_str()) {
         ("", "") => return String::new(),
         (forced, "") => format!(
@@ -259,10 +262,12 @@ mod tests {
 
     #[test]
     fn warns_only_of_lasting_conflicts() {
-        let (start, tables) = (Instant::now(), Tables::default());
+        let start = Instant::now();
+        let tables = Tables::default();
         let seen = |seconds| {
             let last = start + Duration::from_secs(seconds);
-            let (node_id, addr) = ("n1".to_owned(), "10.0.0.1:2377".to_owned());
+            let node_id = "n1".to_owned();
+            let addr = "10.0.0.1:2377".to_owned();
             BTreeMap::from([(1, Sighting { node_id, addr, since: start, last })])
         };
         let nobody = BTreeMap::new();

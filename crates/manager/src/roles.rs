@@ -70,7 +70,8 @@ mod tests {
 
     /// The nodes n1, n2 and so on, with their role, desired role and Raft ID (0 if not a member).
     fn tables(nodes: &[(NodeRole, NodeRole, u64)]) -> (Tables, Vec<RaftMember>) {
-        let (mut tables, mut members) = (Tables::default(), Vec::new());
+        let mut tables = Tables::default();
+        let mut members = Vec::new();
         for (number, (role, desired, raft_id)) in (1..).zip(nodes) {
             let id = format!("n{number}");
             let spec = NodeSpec { desired_role: (*desired).into(), ..NodeSpec::default() };

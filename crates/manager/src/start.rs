@@ -177,7 +177,8 @@ impl Serving {
             (Some(raft_id), _) => raft_id,
             (None, raft_id) if raft_id != 0 => raft_id,
             (None, _) => {
-                let (directory, addr) = (&config.raft_dir, &base.advertised_addr);
+                let directory = &config.raft_dir;
+                let addr = &base.advertised_addr;
                 let answer =
                     ask(directory, &config.materials, &config.remotes, asking, addr).await?;
                 base.members.introduce(answer.members);

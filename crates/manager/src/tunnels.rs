@@ -81,8 +81,9 @@ impl Tunnels {
 
     /// Ends a direction of a tunnel when its manager is demoted or its node is removed.
     fn guarded(&self, chunks: Chunks, manager_id: &str, node_id: &str) -> Chunks {
-        let (store, manager_id, node_id) =
-            (self.store.clone(), manager_id.to_owned(), node_id.to_owned());
+        let store = self.store.clone();
+        let manager_id = manager_id.to_owned();
+        let node_id = node_id.to_owned();
         let check = move |chunk: Chunk| {
             let tables = store.view();
             let is_allowed = standing(&tables, &manager_id) == Admission::AsCertified

@@ -142,7 +142,8 @@ impl World {
 
 /// The error with its causes, as users see it.
 fn causes(error: &dyn std::error::Error) -> String {
-    let (mut all, mut cause) = (vec![error.to_string()], error.source());
+    let mut all = vec![error.to_string()];
+    let mut cause = error.source();
     while let Some(error) = cause {
         all.push(error.to_string());
         cause = error.source();
@@ -410,7 +411,8 @@ async fn relay(to: String, met: watch::Sender<bool>, cut: watch::Receiver<bool>)
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
             met.send_replace(true);
-            let (to, mut cut) = (to.clone(), cut.clone());
+            let to = to.clone();
+            let mut cut = cut.clone();
             tokio::spawn(async move {
                 let Ok(mut far) = TcpStream::connect(to).await else { return };
                 let blocked = async { drop(cut.wait_for(|cut| *cut).await) };
@@ -434,7 +436,9 @@ async fn a_new_manager_votes_even_if_the_answer_to_its_join_was_lost() {
     // From the leader's health check, right before the admission, the new manager receives nothing more from the
     // leader.
     let flag = || watch::Sender::new(false);
-    let (looked, ignored, never) = (flag(), flag(), flag());
+    let looked = flag();
+    let ignored = flag();
+    let never = flag();
     let line = relay(addr.clone(), ignored, looked.subscribe()).await;
     let mut joining = world.config("n2", &data, &[&line]).await;
     joining.advertise_addr = relay(joining.advertise_addr, looked, never.subscribe()).await;
@@ -528,7 +532,8 @@ async fn managers_with_expired_certificates_reconnect_and_renew_them() {
         config.renewer = Renewer::new(config.materials.clone(), config.files.clone());
         config.listener = TcpListener::bind(addr).await.expect("the same port");
         config.advertise_addr = addr.clone();
-        let (materials, renewer) = (config.materials.clone(), config.renewer.clone());
+        let materials = config.materials.clone();
+        let renewer = config.renewer.clone();
         assert!(materials.certificate().validity().not_after < SystemTime::now());
         managers.push((Manager::start(config).await.expect("started"), materials, renewer));
     }
@@ -570,7 +575,8 @@ async fn a_manager_renews_its_expired_certificate_while_the_others_keep_working(
     again.renewer = Renewer::new(again.materials.clone(), again.files.clone());
     again.listener = TcpListener::bind(&second_addr).await.expect("the same port");
     again.advertise_addr = second_addr;
-    let (materials, renewer) = (again.materials.clone(), again.renewer.clone());
+    let materials = again.materials.clone();
+    let renewer = again.renewer.clone();
     let second = Manager::start(again).await.expect("started");
     // The leader's certificate is valid, but it needs the other member's answers to write anything.
     within(async {

@@ -479,7 +479,8 @@ async fn endless_anonymous_requests_do_not_block_others() {
         endless.spawn(async move {
             let mut client = Grpc::new(channel);
             client.ready().await.expect("ready");
-            let (path, codec) = (issue.parse().expect("a path"), ProstCodec::default());
+            let path = issue.parse().expect("a path");
+            let codec = ProstCodec::default();
             let never = tokio_stream::pending::<Bytes>();
             let asked = client.client_streaming::<_, _, Bytes, _>(Request::new(never), path, codec);
             asked.await.expect_err("given up")

@@ -171,7 +171,8 @@ fn only_of_interface(interface: &str, group: &[&HostAddress]) -> Result<IpAddr, 
             (first, _) => Ok(first),
         }
     };
-    let (v4, v6) = (of_family(true)?, of_family(false)?);
+    let v4 = of_family(true)?;
+    let v6 = of_family(false)?;
     v4.or(v6).ok_or(AdvertiseError::NoAddress)
 }
 

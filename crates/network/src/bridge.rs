@@ -146,7 +146,8 @@ impl Bridge {
             true => Ok(()),
             false => self.publish(container_id, "", &[]).await.map(drop),
         };
-        let (inner, container_id) = (self.inner.clone(), container_id.to_owned());
+        let inner = self.inner.clone();
+        let container_id = container_id.to_owned();
         blocking(move || {
             let deleted = delete_link_promptly(&attachment.host_interface);
             // The address is free only when neither a rule nor a link leads to it.

@@ -73,7 +73,8 @@ fn delete_udp(
     backend: Option<Ipv4Addr>,
     is_stale: impl Fn(Flow) -> bool,
 ) -> io::Result<()> {
-    let (list, changes) = (Socket::new(NETLINK_NETFILTER)?, Socket::new(NETLINK_NETFILTER)?);
+    let list = Socket::new(NETLINK_NETFILTER)?;
+    let changes = Socket::new(NETLINK_NETFILTER)?;
     let mut filter = vec![nested(ORIGINAL, &[nested(TRANSPORT, &[attribute(PROTOCOL, &UDP)])])];
     let mut fields = vec![attribute(ORIGINAL, &FILTER_BY_PROTOCOL.to_ne_bytes())];
     if let Some(backend) = backend {

@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn an_update_keeps_the_lines_of_others() {
-        let (addresses, links) =
-            ([[10, 0, 1, 2].into()], [([10, 0, 0, 9].into(), "db h1".to_owned())]);
+        let addresses = [[10, 0, 1, 2].into()];
+        let links = [([10, 0, 0, 9].into(), "db h1".to_owned())];
         let hosts =
             Hosts { addresses: &addresses, hostname: "c1", links: &links, ..Hosts::default() };
         let present = "1.1.1.1\tc1\n10.0.0.3\tdb h1\n10.0.0.2\tc1\n2.2.2.2 mine";

@@ -85,8 +85,10 @@ impl Lan {
     /// Connects a container, and ignores its ports. If this fails, it leaves nothing behind.
     pub async fn attach(&self, request: AttachRequest) -> Result<Attachment> {
         self.change(move |lan, netlink| {
-            let (id, mut attachment) = (&request.container_id, lan.plan(&request)?);
-            let (parent, namespace) = (lan.parent(netlink)?, netns::open(&request.netns)?);
+            let id = &request.container_id;
+            let mut attachment = lan.plan(&request)?;
+            let parent = lan.parent(netlink)?;
+            let namespace = netns::open(&request.netns)?;
             // Older kernels want the name to be free on the host too, so the link gets its final one inside.
             let unique = format!("lan{:.12}", attachment.endpoint_id);
             let link = NewLink { name: &unique, mac: attachment.mac, netns: namespace.as_raw_fd() };
@@ -172,7 +174,8 @@ impl Lan {
         let config = self.config();
         let mut taken = config.reserved.clone();
         taken.extend(endpoints.values().flat_map(Attachment::addresses));
-        let (mut v4, mut v6) = (Vec::new(), Vec::new());
+        let mut v4 = Vec::new();
+        let mut v6 = Vec::new();
         for gateway in &config.gateways {
             match gateway {
                 IpNet::V4(own) => v4.push((*gateway, own.addr())),
@@ -255,7 +258,8 @@ mod tests {
             let subnet: Ipv4Net = text.parse().expect("a subnet");
             (IpNet::V4(subnet), subnet.addr())
         });
-        let (first, second) = (Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(10, 0, 1, 2));
+        let first = Ipv4Addr::new(10, 0, 0, 2);
+        let second = Ipv4Addr::new(10, 0, 1, 2);
         let config = LanConfig {
             id: String::new(),
             kind: LanKind::macvlan("bridge").expect("a mode"),

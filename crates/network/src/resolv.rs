@@ -149,7 +149,9 @@ mod tests {
     }
 
     fn check(host: &str, dns: &[&str], search: &[&str], options: &[&str], expect: &str) {
-        let (servers, search, options) = (strings(dns), strings(search), strings(options));
+        let servers = strings(dns);
+        let search = strings(search);
+        let options = strings(options);
         let overrides = Overrides { servers: &servers, search: &search, options: &options };
         assert_eq!(text(host, &overrides, false), expect, "{host:?}");
     }

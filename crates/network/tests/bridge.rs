@@ -191,7 +191,8 @@ fn run_inside(mode: &str, path: Option<&str>) {
 async fn without_nft() {
     let folder = tempfile::tempdir().expect("a folder");
     let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
-    let (one, two) = (Namespace::new(folder.path(), "one"), Namespace::new(folder.path(), "two"));
+    let one = Namespace::new(folder.path(), "one");
+    let two = Namespace::new(folder.path(), "two");
     attach(&bridge, &one, "one", vec![]).await;
     let request = AttachRequest {
         container_id: "two".into(),
@@ -214,7 +215,8 @@ async fn containers_communicate() {
     let client = add_client(folder.path());
     let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
     assert_eq!(bridge.subnet().to_string(), "172.17.0.0/16");
-    let (one, two) = (Namespace::new(folder.path(), "one"), Namespace::new(folder.path(), "two"));
+    let one = Namespace::new(folder.path(), "one");
+    let two = Namespace::new(folder.path(), "two");
     let first = attach(&bridge, &one, "c1", vec![]).await;
     let started = Instant::now();
     let second = attach(&bridge, &two, "c2", vec![]).await;
@@ -280,8 +282,8 @@ async fn endpoints_survive_a_restart() {
     let client = add_client(folder.path());
     let config = BridgeConfig::new(folder.path());
     let bridge = Bridge::open(config.clone()).await.expect("open");
-    let (kept, gone) =
-        (Namespace::new(folder.path(), "kept"), Namespace::new(folder.path(), "gone"));
+    let kept = Namespace::new(folder.path(), "kept");
+    let gone = Namespace::new(folder.path(), "gone");
     kept.serve(80);
     let attachment = attach(&bridge, &kept, "kept", publish(HostPort::Fixed(8080))).await;
     attach(&bridge, &gone, "gone", publish(HostPort::Fixed(8081))).await;
@@ -388,7 +390,8 @@ async fn closed_bridge() {
         ..BridgeConfig::new(folder.path())
     };
     let bridge = Bridge::open(config.clone()).await.expect("open");
-    let (one, two) = (Namespace::new(folder.path(), "one"), Namespace::new(folder.path(), "two"));
+    let one = Namespace::new(folder.path(), "one");
+    let two = Namespace::new(folder.path(), "two");
     attach(&bridge, &one, "one", vec![]).await;
     let second = attach(&bridge, &two, "two", vec![]).await;
     two.serve(80);

@@ -115,7 +115,8 @@ impl Catalog {
                 missing.join(", ")
             )));
         }
-        let (mut edits, mut files) = (Edits::default(), BTreeSet::new());
+        let mut edits = Edits::default();
+        let mut files = BTreeSet::new();
         for (file, device) in names.iter().filter_map(|name| self.devices.get(name)) {
             if files.insert(file) {
                 edits.add(&self.files[*file].container_edits)?;
@@ -128,8 +129,8 @@ impl Catalog {
     /// The full names of the devices of a request.
     fn names(&self, request: &DeviceRequest) -> Result<Vec<String>> {
         let ids = request.device_ids.clone().unwrap_or_default();
-        let (driver, count) =
-            (request.driver.as_deref().unwrap_or_default(), request.count.unwrap_or(0));
+        let driver = request.driver.as_deref().unwrap_or_default();
+        let count = request.count.unwrap_or(0);
         if count != 0 && !ids.is_empty() {
             return Err(Error::invalid("cannot set both Count and DeviceIDs on device request"));
         }

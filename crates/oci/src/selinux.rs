@@ -36,8 +36,11 @@ pub fn random_level() -> String {
 impl Labels {
     /// The labels for the values of `--security-opt label=…`; `None` for `disable`.
     pub fn new(options: &[String], level: &str) -> Result<Option<Self>> {
-        let (mut user, mut role, mut level) = ("system_u", "system_r", level);
-        let (mut process_type, mut file_type) = ("container_t", "container_file_t");
+        let mut user = "system_u";
+        let mut role = "system_r";
+        let mut level = level;
+        let mut process_type = "container_t";
+        let mut file_type = "container_file_t";
         for option in options {
             // The label becomes a part of the options of mounts.
             let is_plain = option.chars().all(|c| c.is_ascii_alphanumeric() || "_.,:-".contains(c));

@@ -41,7 +41,8 @@ fn schedule(data: &[u8]) {
     // Half an hour before the European clocks go forward and back, and a day without a change.
     for seconds in [1_774_744_200, 1_792_888_200, 1_797_800_000] {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let (last, next) = (schedule.last_until(at), schedule.next_after(at));
+        let last = schedule.last_until(at);
+        let next = schedule.next_after(at);
         assert!(last.is_none_or(|last| last <= at) && next.is_none_or(|next| next > at));
         if let Some(last) = last {
             assert_eq!(schedule.next_after(last), next, "after {last:?}");

@@ -78,7 +78,8 @@ pub(crate) fn log_invalid(service: &Service) {
 /// # Errors
 /// The first label that has an invalid value or is misspelt.
 pub fn check_node(spec: &NodeSpec, before: Option<&NodeSpec>) -> Result<(), OptionError> {
-    let (none, service) = (Labels::new(), ServiceSpec::default());
+    let none = Labels::new();
+    let service = ServiceSpec::default();
     let input = |annotations| Input { spec: &service, labels: labels(annotations, &none) };
     let before = before.map(|before| input(before.annotations.as_ref()));
     NODES.check(input(spec.annotations.as_ref()), before)

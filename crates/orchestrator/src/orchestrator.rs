@@ -340,7 +340,8 @@ impl Orchestrator {
                 self.deferred.add(until, &id);
                 continue;
             }
-            let (restarts, updates) = (&mut self.restarts, &mut self.updates);
+            let restarts = &mut self.restarts;
+            let updates = &mut self.updates;
             let is_all = match mode(&service) {
                 Some(Mode::Replicated(replicated)) => {
                     let replicas = replicated.replicas;
@@ -389,7 +390,8 @@ impl Orchestrator {
             !self.services.contains(&service.id) && deferred_until(service, plan.now).is_none()
         };
         let services: Vec<_> = plan.tables.iter::<Service>().filter(is_done).cloned().collect();
-        let (restarts, updates) = (&mut self.restarts, &mut self.updates);
+        let restarts = &mut self.restarts;
+        let updates = &mut self.updates;
         for service in &services {
             match mode(service) {
                 Some(Mode::Global(_)) => nodes.iter().for_each(|node| {

@@ -119,7 +119,8 @@ impl StartOrder {
         if self.dependents.is_empty() {
             return;
         }
-        let (mut names, mut seen) = (vec![service.name()], BTreeSet::new());
+        let mut names = vec![service.name()];
+        let mut seen = BTreeSet::new();
         while let Some(name) = names.pop() {
             let ids = self.dependents.get(&name.to_lowercase()).into_iter().flatten();
             let new = ids.filter(|id| seen.insert(*id));
@@ -181,7 +182,8 @@ impl StartOrder {
                 });
             }
         }
-        let (mut names, mut service) = (vec![start.name()], start);
+        let mut names = vec![start.name()];
+        let mut service = start;
         while names.len() == 1 || service.id != start.id {
             service = reached_from.get(service.id.as_str())?;
             names.push(service.name());

@@ -62,7 +62,8 @@ pub fn replace<T: Versioned>(
     transaction.update(old)?;
     transaction.create(new.clone())?;
     update_volumes(transaction, &old_id, new.id())?;
-    let (tables, now) = (transaction.tables().clone(), transaction.now());
+    let tables = transaction.tables().clone();
+    let now = transaction.now();
     for service in tables.iter::<Service>().filter_map(|service| follow(service, new, now)) {
         if service.encoded_len() + META_BYTES_MAX > transaction.room_for_client() {
             let Some(mut old) = tables.get::<T>(&old_id).map(|old| T::clone(old)) else { break };

@@ -33,7 +33,8 @@ pub(crate) struct Definition {
 impl Definition {
     pub(crate) fn of(network: &Network) -> Result<Self> {
         let vni = network.option(VNI_OPTION).and_then(|list| list.split(',').next()?.parse().ok());
-        let (mut gateways, mut gateway_v6) = (Vec::new(), None);
+        let mut gateways = Vec::new();
+        let mut gateway_v6 = None;
         for config in network.ipam.iter().flat_map(|ipam| &ipam.configs) {
             let subnet: IpNet = config.subnet.parse().map_err(|_| Error::Definition("subnet"))?;
             let gateway = config.gateway.parse().ok().filter(|gateway| subnet.contains(gateway));

@@ -111,7 +111,8 @@ impl Overlays {
     }
 
     async fn probe_once(&self) -> &Support {
-        let (folder, key_path) = (self.inner.folder.clone(), self.inner.key_path.clone());
+        let folder = self.inner.folder.clone();
+        let key_path = self.inner.key_path.clone();
         let probe = async || {
             spawn_blocking(move || Support::probe(&folder, &key_path)).await.unwrap_or_default()
         };
@@ -214,7 +215,8 @@ impl Overlays {
 
     /// Disconnects a container. Does nothing if it is not connected.
     pub async fn detach(&self, network: &str, container: &str) -> Result<()> {
-        let (network, container) = (network.to_owned(), container.to_owned());
+        let network = network.to_owned();
+        let container = container.to_owned();
         self.run_to_end(|overlays| async move {
             let id = container.clone();
             let unused = overlays.change(move |state| state.detach(&network, &id)).await?;
@@ -266,7 +268,8 @@ impl Overlays {
 
     /// Waits until a condition holds, or until the time is over.
     async fn await_state(&self, time_max: Duration, condition: impl Fn(&OverlayState) -> bool) {
-        let (deadline, mut changed) = (Instant::now() + time_max, self.inner.changed.subscribe());
+        let deadline = Instant::now() + time_max;
+        let mut changed = self.inner.changed.subscribe();
         while !condition(&*self.inner.state.lock().await)
             && timeout_at(deadline, changed.changed()).await.is_ok()
         {}

@@ -68,7 +68,8 @@ impl<'a> Plan<'a> {
     /// The remote end of the tunnel to a node. A tunnel can't connect IPv4 with IPv6.
     pub(crate) fn tunnel_end(&self, number: NodeNumber) -> Option<IpAddr> {
         let address = |number| self.peers.get(&number)?.address.parse::<IpAddr>().ok();
-        let (own, other) = (address(self.own)?, address(number)?);
+        let own = address(self.own)?;
+        let other = address(number)?;
         let end = if self.definition.is_encrypted { number.encrypted_end().into() } else { other };
         (own.is_ipv6() == other.is_ipv6()).then_some(end)
     }

@@ -184,7 +184,8 @@ impl OverlayState {
 
     fn update(&mut self, id: &str, parts: &BTreeSet<Part>) -> Result<()> {
         let Some(router) = self.routers.get_mut(id) else { return self.synchronize(id) };
-        let (definition, locals) = (router.definition.clone(), self.shared.locals(id));
+        let definition = router.definition.clone();
+        let locals = self.shared.locals(id);
         let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
             return Ok(());
         };
@@ -203,7 +204,8 @@ impl OverlayState {
     /// A network that the view lacks stays as it is: the journal was lost, and the managers will send it again.
     fn synchronize(&mut self, id: &str) -> Result<()> {
         let Some(network) = self.view.networks.get(id) else { return Ok(()) };
-        let (definition, locals) = (Definition::of(&network.definition)?, self.shared.locals(id));
+        let definition = Definition::of(&network.definition)?;
+        let locals = self.shared.locals(id);
         let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
             return Ok(());
         };

@@ -30,7 +30,9 @@ fn decode_all<M: Message + Default + PartialEq + Debug>(bytes: &[u8]) -> M {
 
 fn assignments(bytes: &[u8]) -> (Vec<Task>, Vec<Secret>, Vec<Config>) {
     let message: AssignmentsMessage = decode_all(bytes);
-    let (mut tasks, mut secrets, mut configs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut tasks = Vec::new();
+    let mut secrets = Vec::new();
+    let mut configs = Vec::new();
     for change in message.changes {
         match change.assignment.and_then(|assignment| assignment.item) {
             Some(Item::Task(task)) => tasks.push(task),

@@ -45,7 +45,8 @@ async fn main() {
         for task in tasks {
             task.await.expect("ends");
         }
-        let (total, count) = (begun.elapsed(), f64::from(clients * rounds));
+        let total = begun.elapsed();
+        let count = f64::from(clients * rounds);
         let mean = total * clients / (clients * rounds);
         println!(
             "{clients} outstanding: {:.0} proposals/s, {mean:?} each",

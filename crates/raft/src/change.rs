@@ -39,7 +39,8 @@ impl MemberChange {
             return None;
         }
         let change = ConfChange::decode(entry.data.as_ref()).ok()?;
-        let (id, context) = (change.node_id(), change.context().to_vec());
+        let id = change.node_id();
+        let context = change.context().to_vec();
         match ConfChangeType::try_from(change.r#type.unwrap_or_default()).ok()? {
             ConfChangeType::ConfChangeAddNode => Some(Self::Added { id, context }),
             ConfChangeType::ConfChangeUpdateNode => Some(Self::Updated { id, context }),

@@ -19,7 +19,8 @@ fn raft_segment(data: &[u8]) {
 
 /// The same for records with valid checksums. Each is preceded by its length in two bytes.
 fn raft_records(data: &[u8]) {
-    let (mut all, mut rest) = (Vec::new(), data);
+    let mut all = Vec::new();
+    let mut rest = data;
     while let Some((length, after)) = rest.split_first_chunk() {
         let length = usize::from(u16::from_le_bytes(*length)).min(after.len());
         let (record, after) = after.split_at(length);

@@ -159,7 +159,8 @@ impl StateMachine for StoreMachine {
     }
 
     fn snapshot(&mut self) -> Capture {
-        let (membership, tables) = (self.members.to_snapshot(), self.store.view());
+        let membership = self.members.to_snapshot();
+        let tables = self.store.view();
         Box::new(move || encode(&membership, &tables))
     }
 

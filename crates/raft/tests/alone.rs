@@ -76,7 +76,8 @@ impl StateMachine for Numbers {
     }
 
     fn snapshot(&mut self) -> Capture {
-        let (applied, gate) = (self.applied(), self.gate.clone());
+        let applied = self.applied();
+        let gate = self.gate.clone();
         Box::new(move || {
             // Encoding blocks while the gate is closed.
             gate.pass();
@@ -189,7 +190,8 @@ async fn entries_are_committed_while_a_snapshot_is_being_made() {
     until(&node, |status| status.serving).await;
     let captured = propose(&node, 0).await.expect("committed");
     machine.gate.set(true);
-    let (first, second) = (node.snapshot(), node.snapshot());
+    let first = node.snapshot();
+    let second = node.snapshot();
     for number in 1..100 {
         propose(&node, number).await.expect("committed");
     }

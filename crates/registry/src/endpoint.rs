@@ -69,7 +69,8 @@ impl RegistryConfig {
 
     /// The endpoints of a registry itself, without mirrors.
     pub(super) async fn own_endpoints(&self, domain: &str) -> Result<Vec<Endpoint>> {
-        let (config, domain) = (self.clone(), domain.to_owned());
+        let config = self.clone();
+        let domain = domain.to_owned();
         let all = blocking(move || Ok(config.endpoints_at(&domain))).await?;
         Ok(all.into_iter().filter(|endpoint| !endpoint.mirror).collect())
     }

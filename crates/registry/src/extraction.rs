@@ -47,11 +47,12 @@ pub(super) async fn install_layers(
 ) -> Result<Lease> {
     let mut lease = Lease::new(images);
     let scratch = ScratchFolder::new(&images.scratch()).map_err(io("create download folder"))?;
-    let (downloads, threads) =
-        (Arc::new(Semaphore::new(transfers.downloads_max)), Semaphore::new(stagings_at_once()));
+    let downloads = Arc::new(Semaphore::new(transfers.downloads_max));
+    let threads = Semaphore::new(stagings_at_once());
     let stop = CancellationToken::new();
     let _stop_on_drop = stop.clone().drop_guard();
-    let (chain, mut extractions) = (chain_ids(diff_ids), FuturesOrdered::new());
+    let chain = chain_ids(diff_ids);
+    let mut extractions = FuturesOrdered::new();
     for (number, layer) in layers.iter().enumerate() {
         if images.hold_layer(&chain[number], &mut lease) {
             note_repository(images, &chain[number], session.reference(), &layer.digest);
@@ -80,7 +81,8 @@ pub(super) async fn install_layers(
         extractions.push_back(extraction.run(download, &threads));
     }
     // All threads end before a failure is reported, so that they leave nothing behind.
-    let (mut staged, mut failure) = (Vec::new(), None);
+    let mut staged = Vec::new();
+    let mut failure = None;
     while let Some(outcome) = extractions.next().await {
         match outcome {
             Some(Ok((blob, layer))) => {
@@ -106,7 +108,8 @@ impl Extraction {
         download: Download,
         threads: &Semaphore,
     ) -> Option<Result<(Digest, StagedLayer)>> {
-        let (stop, blob) = (self.stop.clone(), self.blob.clone());
+        let stop = self.stop.clone();
+        let blob = self.blob.clone();
         let downloaded: Result<PathBuf> = stop.run_until_cancelled(download.finish()).await?;
         let outcome = match downloaded {
             Ok(file) => {

@@ -36,7 +36,8 @@ impl Failure {
 
     /// Like [`new`](Self::new), for anything but a pull.
     pub(super) fn at(problem: Problem, remote: &Remote) -> Self {
-        let (endpoint, login) = (&remote.endpoint, remote.login());
+        let endpoint = &remote.endpoint;
+        let login = remote.login();
         Self::worded(problem, endpoint, |problem| plain_error(problem, endpoint, login))
     }
 

@@ -93,7 +93,9 @@ fn stored(output: &mut impl Write, part: &[u8], is_last: bool) -> io::Result<()>
 
 /// Whether two sampled bytes are equal hardly more often than in random data, where the chance is 1 in 256.
 fn looks_random(block: &[u8]) -> bool {
-    let (mut counts, mut samples, mut equal_pairs) = ([0u64; 256], 0u64, 0);
+    let mut counts = [0u64; 256];
+    let mut samples = 0u64;
+    let mut equal_pairs = 0;
     for byte in block.iter().step_by(SAMPLE_STEP) {
         equal_pairs += counts[usize::from(*byte)];
         counts[usize::from(*byte)] += 1;
@@ -121,7 +123,8 @@ mod tests {
         let letters: Vec<u8> = random.iter().map(|byte| byte % 128).collect();
         assert!(looks_random(&random) && !looks_random(&text) && !looks_random(&letters));
         for content in [Vec::new(), vec![7], [&*text, &random, &letters, &text, &random].concat()] {
-            let (mut compressed, mut again) = (Vec::new(), Vec::new());
+            let mut compressed = Vec::new();
+            let mut again = Vec::new();
             let mut gzip = Gzip::new(&mut compressed).expect("in memory");
             gzip.write_all(&content).and_then(|()| gzip.finish()).expect("in memory");
             flate2::read::GzDecoder::new(&*compressed).read_to_end(&mut again).expect("valid");

@@ -40,7 +40,8 @@ impl KnownBlob {
         (digest, size): (Digest, u64),
         diff_id: &Digest,
     ) -> Self {
-        let (domain, path) = (repository.domain().to_owned(), repository.path().to_owned());
+        let domain = repository.domain().to_owned();
+        let path = repository.path().to_owned();
         Self { domain, path, digest, size, diff_id: diff_id.clone() }
     }
 

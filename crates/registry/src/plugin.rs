@@ -86,7 +86,8 @@ impl RemotePlugin {
         target: PathBuf,
         progress: &Progress,
     ) -> Result<()> {
-        let (session, layer) = (self.session.clone(), self.layers[position].clone());
+        let session = self.session.clone();
+        let layer = self.layers[position].clone();
         let id = layer.digest.short();
         progress.send(Message::of(id, "Pulling fs layer").with_progress(None, None)).await;
         let permits = Arc::new(Semaphore::new(1));

@@ -71,7 +71,8 @@ impl<'a> Publisher<'a> {
 
     /// Makes sure that the repository has a config; returns its digest and size.
     pub(super) async fn config(&self, config: Vec<u8>) -> Result<(Digest, u64)> {
-        let (digest, size) = (Digest::of(&config), config.len() as u64);
+        let digest = Digest::of(&config);
+        let size = config.len() as u64;
         if self.remote.has_blob(&digest, size).await {
             return Ok((digest, size));
         }
@@ -115,7 +116,8 @@ impl<'a> Publisher<'a> {
     async fn reuse(&self, layer: &OutgoingLayer) -> Option<((Digest, u64), String)> {
         let mut known = KnownBlob::all(&layer.folder);
         known.retain(|blob| blob.diff_id == layer.diff_id);
-        let (domain, path) = (self.repository.domain(), self.repository.path());
+        let domain = self.repository.domain();
+        let path = self.repository.path();
         known.sort_by_key(|blob| (blob.domain != domain, blob.path != path));
         let mut asked: Vec<&Digest> = Vec::new();
         for blob in &known {
@@ -141,7 +143,8 @@ impl<'a> Publisher<'a> {
     }
 
     async fn upload(&self, id: &str, content: &Content) -> Result<(Digest, u64)> {
-        let (mut mode, mut attempt) = (Mode::Stream, 1);
+        let mut mode = Mode::Stream;
+        let mut attempt = 1;
         loop {
             let problem = match self.remote.upload(content, mode).await {
                 Ok(blob) => return Ok(blob),
@@ -166,7 +169,8 @@ impl<'a> Publisher<'a> {
 
 /// A layer's archive, compressed.
 fn compressed(layer: &OutgoingLayer, progress: &Progress) -> Content {
-    let (layer, progress) = (layer.clone(), progress.clone());
+    let layer = layer.clone();
+    let progress = progress.clone();
     Arc::new(move |output: &mut dyn Write| {
         let bar = Bar::new(layer.diff_id.short(), "Pushing", layer.length()?, &progress);
         let mut gzip = Gzip::new(output).map_err(io("compressing the layer"))?;

@@ -45,7 +45,8 @@ impl RegistryClient {
         let mut is_new = false;
         for tag in tags {
             let reference = Reference::parse(&format!("{name}:{tag}"))?;
-            let (platform, auth) = (platform.clone(), auth.clone());
+            let platform = platform.clone();
+            let auth = auth.clone();
             let request = PullRequest { reference, platform, auth };
             is_new |= tokio::select! {
                 outcome = self.pull_one(&request, progress) => outcome?.1,
@@ -165,7 +166,8 @@ impl RegistryClient {
             progress,
         )
         .await?;
-        let (images, names) = (self.images.clone(), names.to_vec());
+        let images = self.images.clone();
+        let names = names.to_vec();
         let added = blocking(move || images.add(&config, &names, &lease)).await?;
         Ok((added, true))
     }

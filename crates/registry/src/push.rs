@@ -138,7 +138,8 @@ impl RegistryClient {
         id: &Digest,
         progress: &Progress,
     ) -> Result<Arc<Image>> {
-        let (held, images) = (self.images.hold_image(id)?, self.images.clone());
+        let held = self.images.hold_image(id)?;
+        let images = self.images.clone();
         let (outgoing, held) = blocking(move || Ok((images.outgoing(&held)?, held))).await?;
         let layers = push_layers(publisher, &outgoing.layers, progress).await?;
         let config = publisher.config(outgoing.config).await?;
@@ -149,9 +150,11 @@ impl RegistryClient {
             );
             progress.send(Message::status(note)).await;
         }
-        let (tag, manifest) = (name.tag().unwrap_or_default(), manifest(CONFIG, config, layers)?);
+        let tag = name.tag().unwrap_or_default();
+        let manifest = manifest(CONFIG, config, layers)?;
         publisher.manifest(tag, &manifest).await?;
-        let (digest, size) = (Digest::of(&manifest), manifest.len());
+        let digest = Digest::of(&manifest);
+        let size = manifest.len();
         if let Err(error) = self.images.name_all(&held.image, &[name.with_digest(digest.clone())]) {
             tracing::warn!(image = %name, %digest, %error, "the image was pushed, but its digest was not recorded");
         }
@@ -168,7 +171,8 @@ async fn push_layers(
     layers: &[OutgoingLayer],
     progress: &Progress,
 ) -> Result<Vec<(Digest, u64)>> {
-    let (mut places, mut pushes) = (HashMap::new(), Vec::new());
+    let mut places = HashMap::new();
+    let mut pushes = Vec::new();
     for layer in layers.iter().rev() {
         progress.step(layer.diff_id.short(), "Preparing").await;
         places.entry(&layer.diff_id).or_insert_with(|| {

@@ -125,8 +125,8 @@ fn split(term: &str) -> Result<(String, &str)> {
 }
 
 fn selection(filters: &Filters) -> Result<impl Fn(&SearchResult) -> bool + use<>> {
-    let (official, automated) =
-        (boolean(filters, "is-official")?, boolean(filters, "is-automated")?);
+    let official = boolean(filters, "is-official")?;
+    let automated = boolean(filters, "is-automated")?;
     let mut stars = 0;
     for text in values(filters, "stars") {
         let invalid = |_| Error::invalid(format!("invalid filter 'stars={text}'"));

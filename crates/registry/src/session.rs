@@ -105,7 +105,8 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
         if given_up.as_ref() == Some(&endpoint.host) {
             continue;
         }
-        let (host, mirror) = (endpoint.host.clone(), endpoint.mirror);
+        let host = endpoint.host.clone();
+        let mirror = endpoint.mirror;
         match attempt(endpoint).await {
             Ok(opened) => return Ok(opened),
             Err(failure) => {

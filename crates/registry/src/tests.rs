@@ -143,7 +143,8 @@ async fn a_registry_gets_the_client_certificate_listed_for_it() {
     assert!(ask(&address, certificates.path()).await.is_some());
     fs::write(folder.join("client.cert"), client.pem()).expect("write");
     let message = ask(&address, certificates.path()).await.expect("no key");
-    let (key_file, file) = (folder.join("client.key"), folder.join("client.cert"));
+    let key_file = folder.join("client.key");
+    let file = folder.join("client.cert");
     assert_eq!(
         message,
         format!(

@@ -42,7 +42,8 @@ impl TokenRequest<'_> {
     pub(super) async fn send(self, client: &Client) -> Answer<Tokens> {
         let request = match self.auth {
             RegistryAuth::Identity(token) => {
-                let (kind, form) = ("application/x-www-form-urlencoded", self.form(token));
+                let kind = "application/x-www-form-urlencoded";
+                let form = self.form(token);
                 client.post(self.realm).header(CONTENT_TYPE, kind).body(form)
             }
             RegistryAuth::Basic(name, password) => {

@@ -96,7 +96,8 @@ impl Remote {
         let mut upload = Upload::of(self, &self.begin("").await?)?;
         let stop = CancellationToken::new();
         let _stop_on_drop = stop.clone().drop_guard();
-        let ((output, pieces), content) = (Transfer::new(stop).download(), content.clone());
+        let (output, pieces) = Transfer::new(stop).download();
+        let content = content.clone();
         let producer = tokio::task::spawn_blocking(move || -> swarm_base::error::Result<_> {
             let mut output = Hashing::new(output);
             content(&mut output)?;
@@ -169,7 +170,8 @@ impl Upload {
     async fn send_chunks(&mut self, mut pieces: impl Stream<Item = Bytes> + Unpin) -> Answer<()> {
         let mut start = 0u64;
         loop {
-            let (mut chunk, mut length) = (Vec::new(), 0);
+            let mut chunk = Vec::new();
+            let mut length = 0;
             while length < CHUNK_BYTES
                 && let Some(piece) = pieces.next().await
             {

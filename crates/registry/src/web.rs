@@ -40,7 +40,8 @@ pub async fn get(url: &str) -> Result<Download> {
     let failed = |cause: &dyn std::error::Error| {
         Error::system(format!("Get \"{shown}\": {}", swarm_base::log::causes(cause)))
     };
-    let (host, is_plain) = (parsed.authority().to_owned(), parsed.scheme() == "http");
+    let host = parsed.authority().to_owned();
+    let is_plain = parsed.scheme() == "http";
     let host = host.rsplit('@').next().unwrap_or_default().to_owned();
     // A redirect from HTTP to HTTPS is verified too, unless the machine trusts no authority at all.
     let endpoint = Endpoint::secure(host.clone());

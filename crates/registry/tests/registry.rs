@@ -269,7 +269,8 @@ async fn concurrent_pulls_of_one_image_both_succeed() {
 /// An image for a fake registry: the registry's answers, and the digest of the image's layer.
 fn prepared() -> (Content, Digest) {
     let tar = Layer::new().file("a", b"one").tar();
-    let (layer, config) = (gzip(&tar), config(&[Digest::of(&tar)]));
+    let layer = gzip(&tar);
+    let config = config(&[Digest::of(&tar)]);
     let manifest = serde_json::json!({
         "schemaVersion": 2, "mediaType": MANIFEST,
         "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": Digest::of(&config), "size": config.len()},
@@ -323,7 +324,8 @@ async fn requests_a_token_from_the_token_service() {
 #[tokio::test(flavor = "multi_thread")]
 async fn exchanges_an_identity_token_for_a_token() {
     let form = "grant_type=refresh_token&refresh_token=i%26d&client_id=docker&service=test&scope=repository%3Aapp%3Apull";
-    let (login, form) = (Some("by form".to_owned()), Some(form.to_owned()));
+    let login = Some("by form".to_owned());
+    let form = Some(form.to_owned());
     let registry = FakeRegistry::start(Content { login, form, ..prepared().0 });
     let host = host(RegistryConfig::default());
     let image = format!("{}/app:v1", registry.address);
@@ -390,7 +392,8 @@ async fn a_pull_gives_up_on_endlessly_nested_indexes() {
     }
     content.answers.insert("/v2/app/manifests/v1".to_owned(), answer(INDEX, &inner));
     let registry = FakeRegistry::start(content);
-    let (host, image) = (host(RegistryConfig::default()), format!("{}/app:v1", registry.address));
+    let host = host(RegistryConfig::default());
+    let image = format!("{}/app:v1", registry.address);
     let error = host.pull(&image, RegistryAuth::Anonymous).await.expect_err("refused");
     assert!(error.to_string().contains("none of its first 100 entries"), "{error}");
 }
@@ -405,7 +408,8 @@ async fn a_layer_s_own_url_gets_no_request() {
     changed["layers"][0]["urls"] = serde_json::json!([url]);
     *manifest = changed.to_string().into_bytes();
     let registry = FakeRegistry::start(content);
-    let (host, image) = (host(RegistryConfig::default()), format!("{}/app:v1", registry.address));
+    let host = host(RegistryConfig::default());
+    let image = format!("{}/app:v1", registry.address);
     host.pull(&image, basic(LOGIN.1)).await.expect("pull");
     other.set_nonblocking(true).expect("a mode");
     assert!(other.accept().is_err());

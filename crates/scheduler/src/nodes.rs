@@ -187,9 +187,11 @@ impl Nodes {
 
     fn change_at(&mut self, index: NodeIndex, service: &str, change: impl FnOnce(&mut NodeInfo)) {
         let Some(Some(info)) = self.infos.get_mut(index) else { return };
-        let (load, of_service) = (info.active, info.active_of(service));
+        let load = info.active;
+        let of_service = info.active_of(service);
         change(info);
-        let (load_now, of_service_now) = (info.active, info.active_of(service));
+        let load_now = info.active;
+        let of_service_now = info.active_of(service);
         if load != load_now {
             for class in &mut self.classes {
                 if class.by_load.remove(&(load, index)) {

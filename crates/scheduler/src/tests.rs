@@ -556,8 +556,9 @@ fn unwanted_tasks_are_never_placed() {
             )
         })
         .into();
-    let (shutdown, pending, assigned) =
-        (TaskState::Shutdown as i32, TaskState::Pending as i32, TaskState::Assigned as i32);
+    let shutdown = TaskState::Shutdown as i32;
+    let pending = TaskState::Pending as i32;
+    let assigned = TaskState::Assigned as i32;
     assert_eq!(states, [("", shutdown), ("", pending), ("n1", assigned)]);
 }
 

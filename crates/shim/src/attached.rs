@@ -62,7 +62,8 @@ pub(super) struct Attached {
 
 impl Attached {
     pub(super) fn new(input: Option<File>, input_once: bool) -> Self {
-        let (clients, input_waiting) = (Vec::new(), Vec::new());
+        let clients = Vec::new();
+        let input_waiting = Vec::new();
         Self { clients, input, input_waiting, input_once, arrived: 0 }
     }
 

@@ -143,7 +143,8 @@ fn assume(spec: &Spec, working_dir: &Path) -> Result<(), Failure> {
     nix::unistd::setuid(nix::unistd::Uid::from_raw(user.uid())).map_err(of_nix("user"))?;
     sys::raise_capabilities().map_err(failed("capabilities"))?;
     working_dir::enter_existing(working_dir).map_err(|error| {
-        let (path, why) = (working_dir.display(), lower(&error));
+        let path = working_dir.display();
+        let why = lower(&error);
         let message = format!("chdir to cwd (\"{path}\") set in config.json failed: {why}");
         Failure { exit_code: 126, message }
     })

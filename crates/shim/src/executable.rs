@@ -80,8 +80,8 @@ impl HostFile {
 fn open_in_overlay(executable: &Path, folder: &Path) -> io::Result<File> {
     let invalid = || io::Error::from(io::ErrorKind::InvalidInput);
     let executable = executable.canonicalize()?;
-    let (parent, name) =
-        (executable.parent().ok_or_else(invalid)?, executable.file_name().ok_or_else(invalid)?);
+    let parent = executable.parent().ok_or_else(invalid)?;
+    let name = executable.file_name().ok_or_else(invalid)?;
     // An overlay shows no mounts, so it would have the file that lies below this one.
     let directory = File::open(parent)?.into();
     open_resolved(&directory, Path::new(name), OFlag::O_PATH, ResolveFlag::RESOLVE_NO_XDEV)?;

@@ -54,7 +54,8 @@ impl JsonLog {
         let size_bytes = file.metadata()?.len();
         let files_max = files_max.max(1);
         let path = path.to_owned();
-        let (line, lost) = (Vec::new(), Lost::default());
+        let line = Vec::new();
+        let lost = Lost::default();
         Ok(Self {
             path,
             file,

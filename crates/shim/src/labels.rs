@@ -76,7 +76,8 @@ fn selinux_label(spec: &Spec) -> Option<&str> {
 }
 
 fn attribute(name: &str) -> io::Result<File> {
-    let (path, flags) = (format!("attr/{name}"), OpenFlags::O_WRONLY | OpenFlags::O_CLOEXEC);
+    let path = format!("attr/{name}");
+    let flags = OpenFlags::O_WRONLY | OpenFlags::O_CLOEXEC;
     let file =
         ProcfsHandle::new().and_then(|own| own.open(ProcfsBase::ProcThreadSelf, path, flags));
     file.map_err(io::Error::other)

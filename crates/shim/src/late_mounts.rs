@@ -65,7 +65,8 @@ impl LateMounts {
             return Ok(());
         }
         // This process has the container's user already, but mount points belong to root.
-        let (user, group) = (setfsuid(Uid::from_raw(0)), setfsgid(Gid::from_raw(0)));
+        let user = setfsuid(Uid::from_raw(0));
+        let group = setfsgid(Gid::from_raw(0));
         let mounted = self.mount_all();
         let _ = (setfsuid(user), setfsgid(group));
         // A change from root to another user clears the capabilities that concern files.
@@ -83,8 +84,8 @@ impl LateMounts {
                 Some(tree) => mount_tree(mount, tree),
                 None => mount_tmpfs(mount, self.label.as_deref()),
             };
-            let (source, destination) =
-                (mount.source().clone().unwrap_or_default(), mount.destination());
+            let source = mount.source().clone().unwrap_or_default();
+            let destination = mount.destination();
             let failed = |error| format!("{source:?} to rootfs at {destination:?}: {error}");
             mounted.map_err(|error| io::Error::other(failed(error)))?;
         }
@@ -111,7 +112,8 @@ fn mount_tmpfs(tmpfs: &Mount, label: Option<&str>) -> io::Result<()> {
     let propagation =
         MsFlags::MS_PRIVATE | MsFlags::MS_SLAVE | MsFlags::MS_SHARED | MsFlags::MS_UNBINDABLE;
     let flags = options.flags.bits() & !(propagation | MsFlags::MS_REC).bits();
-    let (flags, data) = (MsFlags::from_bits_retain(flags), options.data.join(","));
+    let flags = MsFlags::from_bits_retain(flags);
+    let data = options.data.join(",");
     fchdir(mount_point(tmpfs.destination(), Missing::Folder)?)?;
     mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(data.as_str()))
         .map_err(|error| io::Error::other(format!("data: {data}: {}", error.desc())))?;

@@ -82,7 +82,9 @@ impl LogFeed {
 
 /// Reads a frame: whether it is from standard error, its time and its piece. `None` at the end of the feed.
 pub(super) fn read_frame(feed: &mut impl Read) -> Option<(bool, u64, Vec<u8>)> {
-    let (mut stream, mut nanos, mut length) = ([0], [0; 8], [0; 4]);
+    let mut stream = [0];
+    let mut nanos = [0; 8];
+    let mut length = [0; 4];
     for field in [&mut stream[..], &mut nanos, &mut length] {
         feed.read_exact(field).ok()?;
     }

@@ -106,7 +106,8 @@ fn buffered(
     thread::spawn(move || {
         let (lines, bytes) = &*counted;
         for message in messages {
-            let (count, total) = (lines.load(Ordering::Relaxed), bytes.load(Ordering::Relaxed));
+            let count = lines.load(Ordering::Relaxed);
+            let total = bytes.load(Ordering::Relaxed);
             if count == 0
                 || (count < limits.lines_max && total + size(&message) <= limits.bytes_max)
             {

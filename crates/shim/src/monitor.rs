@@ -283,7 +283,9 @@ impl Monitor {
         let output = &mut self.outputs[index];
         let mut buffer = [0u8; READ_BYTES];
         let count = output.pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut buffer));
-        let (log, feed, stream) = (&mut self.log, &mut self.feed, output.stream);
+        let log = &mut self.log;
+        let feed = &mut self.feed;
+        let stream = output.stream;
         let mut write = |line: &[u8]| write_line(log, feed, stream, line);
         match count {
             Ok(count) if count > 0 => {

@@ -160,7 +160,8 @@ pub(super) fn clone_source(source: &Path, options: &[String]) -> io::Result<Owne
 
 fn change(tree: &OwnedFd, attributes: MountAttr, below: bool) -> io::Result<()> {
     let flags = AT_EMPTY_PATH | if below { AT_RECURSIVE } else { 0 };
-    let (system, size) = (create_syscall(), size_of::<MountAttr>());
+    let system = create_syscall();
+    let size = size_of::<MountAttr>();
     system.mount_setattr(tree.as_fd(), Path::new(""), flags, &attributes, size).map_err(plain)
 }
 

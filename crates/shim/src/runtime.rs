@@ -159,8 +159,9 @@ pub(super) fn external_exec(
     std::env::set_current_dir("../..").map_err(|e| internal("bundle", e))?;
     let folder = Path::new(EXEC_FOLDER).join(folder.file_name().unwrap_or_default());
     let file = |name: &str| folder.join(name).to_string_lossy().into_owned();
-    let (process, pid_file, console) =
-        (file("process.json"), file("init.pid"), file(CONSOLE_SOCKET));
+    let process = file("process.json");
+    let pid_file = file("init.pid");
+    let console = file(CONSOLE_SOCKET);
     let mut arguments = vec!["exec", "--detach", "--pid-file", &pid_file, "--process", &process];
     let (output, ends) = match streams {
         Streams::Pipes(Pipes { stdin, stdout, stderr }) => (

@@ -63,7 +63,8 @@ fn argument_memory(status: &str) -> Option<(usize, usize)> {
     // The second field is a name, which may contain anything.
     let (_, fields) = status.rsplit_once(')')?;
     let mut fields = fields.split_ascii_whitespace().skip(45).map(str::parse::<usize>);
-    let (start, end) = (fields.next()?.ok()?, fields.next()?.ok()?);
+    let start = fields.next()?.ok()?;
+    let end = fields.next()?.ok()?;
     let size = end.checked_sub(start)?;
     (start > 0).then_some((start, size))
 }
@@ -330,7 +331,9 @@ pub fn forget_code() {
 /// The start and length of a mapping of code or constants, from its line in /proc/self/maps.
 fn code_range(line: &str) -> Option<(usize, usize)> {
     let mut fields = line.split_ascii_whitespace();
-    let (range, rights, offset) = (fields.next()?, fields.next()?, fields.next()?);
+    let range = fields.next()?;
+    let rights = fields.next()?;
+    let offset = fields.next()?;
     // Relocated data is read-only too, but never at the start of its file; it could not be read again.
     let is_code = rights == "r-xp" || (rights == "r--p" && offset.bytes().all(|b| b == b'0'));
     if !is_code || !fields.nth(2)?.starts_with('/') {

@@ -29,7 +29,8 @@ impl Worker {
     /// Applies a message from the assignments stream.
     pub(crate) fn assign(&mut self, env: &mut Env, message: AssignmentsMessage) {
         let is_complete = message.r#type() == Type::Complete;
-        let (mut assigned, mut gone) = (BTreeSet::new(), BTreeSet::new());
+        let mut assigned = BTreeSet::new();
+        let mut gone = BTreeSet::new();
         for change in message.changes {
             let action = change.action();
             let Some(Item::Task(task)) = change.assignment.and_then(|a| a.item) else { continue };

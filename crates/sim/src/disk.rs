@@ -210,7 +210,8 @@ impl LogStore for OpenDisk {
     }
 
     fn snapshot_writer(&self) -> SnapshotWriter {
-        let (disk, writer) = (self.disk.clone(), self.log.snapshot_writer());
+        let disk = self.disk.clone();
+        let writer = self.log.snapshot_writer();
         Box::new(move |snapshot| match disk.state().fault {
             Some(DiskFault::Full) => Err(failed(io::ErrorKind::StorageFull)),
             _ => writer(snapshot),

@@ -58,7 +58,8 @@ impl World {
     /// Whether a call and its answer arrive on all of these hops.
     fn is_through(&mut self, hops: &[(u64, u64)]) -> bool {
         hops.iter().filter(|(from, to)| from != to).all(|(from, to)| {
-            let (from, to) = (Host::Manager(*from), Host::Manager(*to));
+            let from = Host::Manager(*from);
+            let to = Host::Manager(*to);
             !self.net.datagram(self.env.now, &mut self.env.random, from, to).is_empty()
         })
     }
@@ -167,7 +168,8 @@ impl World {
     }
 
     fn follow_joining(&mut self, id: u64) {
-        let (now, is_lost) = (self.env.now, self.env.options.loses_admissions);
+        let now = self.env.now;
+        let is_lost = self.env.options.loses_admissions;
         let Some(membership) = self.managers.get_mut(&id).map(|machine| &mut machine.membership)
         else {
             return;
@@ -215,7 +217,8 @@ impl World {
 
     /// Asks the leader to join the group. The leader does the same as the `RaftMembership` service.
     fn join(&mut self, id: u64) {
-        let (now, admits_anybody) = (self.env.now, self.env.options.bug == Some(Bug::AdmitAnybody));
+        let now = self.env.now;
+        let admits_anybody = self.env.options.bug == Some(Bug::AdmitAnybody);
         let Some(membership) = self.managers.get_mut(&id).map(|machine| &mut machine.membership)
         else {
             return;

@@ -105,7 +105,8 @@ impl Manager {
         let proposer = Arc::new(RaftProposer::default());
         let store = Store::with_clock(proposer.clone(), clock::now);
         let watch = store.watch(Kind::ALL);
-        let (outbox, members) = (Outbox::default(), Members::default());
+        let outbox = Outbox::default();
+        let members = Members::default();
         let machine: Box<dyn StateMachine> =
             Box::new(StoreMachine::new(store.clone(), members.clone()));
         let id = config.member.id;
@@ -151,7 +152,9 @@ impl Process {
             self.answer_reads(env);
             let is_busy = match &mut self.term {
                 Some(term) => {
-                    let (node, members, heard) = (&self.node, &self.members, &self.heard);
+                    let node = &self.node;
+                    let members = &self.members;
+                    let heard = &self.heard;
                     term.work(env, &self.store, &Peers { node, members, heard })
                 }
                 None => false,
@@ -236,7 +239,8 @@ impl Process {
 
     /// Starts a client's read, on any member.
     pub(crate) fn read(&mut self, env: &mut Env) {
-        let (mark, index) = (env.checks.acknowledged.mark(), self.node.read_index());
+        let mark = env.checks.acknowledged.mark();
+        let index = self.node.read_index();
         self.reads.push(Read { mark, index });
     }
 
@@ -304,7 +308,9 @@ impl Process {
 
     /// Whether the others would have a quorum without this member.
     pub(crate) fn can_remove(&self, now: Duration, raft_id: u64) -> bool {
-        let (node, members, heard) = (&self.node, &self.members, &self.heard);
+        let node = &self.node;
+        let members = &self.members;
+        let heard = &self.heard;
         Peers { node, members, heard }.can_remove(now, raft_id)
     }
 

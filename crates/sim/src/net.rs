@@ -130,7 +130,8 @@ impl Net {
         to_manager: bool,
     ) -> Option<Duration> {
         let conn = self.conns.get(&id)?;
-        let (worker, manager) = (Host::Worker(conn.worker), Host::Manager(conn.manager));
+        let worker = Host::Worker(conn.worker);
+        let manager = Host::Manager(conn.manager);
         let (from, to) = if to_manager { (worker, manager) } else { (manager, worker) };
         // TCP repeats lost packets, so a cut breaks a connection, while single losses only delay it.
         if self.is_cut(now, from, to) || self.is_cut(now, to, from) {

@@ -221,7 +221,8 @@ fn disagreement(world: &mut World) -> Option<String> {
     let Some(leader) = world.leader() else { return Some("there is no leader".to_owned()) };
     let wanted: Vec<u64> = world.operator.wanted().iter().copied().collect();
     let process = world.process(leader)?;
-    let (status, tables) = (process.status(), process.tables());
+    let status = process.status();
+    let tables = process.tables();
     let voters: Vec<u64> = status.voters.iter().copied().map(machine_of).collect();
     if voters != wanted {
         return Some(format!("the members are {:?} instead of {wanted:?}", status.voters));

@@ -14,11 +14,13 @@ use crate::world::{Event, World};
 impl World {
     pub(crate) fn deliver(&mut self, to: u64, body: &[u8]) {
         let Ok(message) = Message::decode(body) else { return };
-        let (from, now) = (message.from(), self.env.now);
+        let from = message.from();
+        let now = self.env.now;
         let sender = self.managers.get(&machine_of(from));
         let is_expired = sender.is_some_and(|machine| machine.membership.is_expired);
         let Some(process) = self.member(to) else { return };
-        let (tables, status) = (process.tables(), process.status());
+        let tables = process.tables();
+        let status = process.status();
         let listener = Listener { members: process.members(), tables: &tables, status: &status };
         let speaker = RaftSender { node_id: &node_id(machine_of(from)), is_expired };
         match listener.takes(speaker, &message) {
@@ -59,10 +61,12 @@ impl World {
 
     fn break_conn(&mut self, id: ConnId, is_silent: bool) {
         let Some(conn) = self.net.drop_conn(id) else { return };
-        let (worker, worker_max) = (conn.worker, if is_silent { 6000 } else { 20 });
+        let worker = conn.worker;
+        let worker_max = if is_silent { 6000 } else { 20 };
         let pause = self.env.random.millis(1, worker_max);
         self.after(pause, Event::LostByWorker { worker, boot: conn.worker_boot, conn: id });
-        let (manager, manager_max) = (conn.manager, if is_silent { 20_000 } else { 20 });
+        let manager = conn.manager;
+        let manager_max = if is_silent { 20_000 } else { 20 };
         let pause = self.env.random.millis(1, manager_max);
         self.after(pause, Event::LostByManager { manager, boot: conn.manager_boot, conn: id });
     }
@@ -100,7 +104,8 @@ impl World {
     }
 
     fn send(&mut self, from: u64, to: u64, body: &[u8], is_snapshot: bool) {
-        let (a, b) = (Host::Manager(machine_of(from)), Host::Manager(machine_of(to)));
+        let a = Host::Manager(machine_of(from));
+        let b = Host::Manager(machine_of(to));
         let arrivals = self.net.datagram(self.env.now, &mut self.env.random, a, b);
         if is_snapshot {
             let sent = !arrivals.is_empty();

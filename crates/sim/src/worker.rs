@@ -148,7 +148,9 @@ impl Worker {
 
     /// Registers on a new connection.
     pub(crate) fn connected(&mut self, env: &mut Env, conn: ConnId) {
-        let (is_registered, applied, frames) = (false, String::new(), Vec::new());
+        let is_registered = false;
+        let applied = String::new();
+        let frames = Vec::new();
         self.session =
             Some(Session { conn, is_registered, applied, asked: 0, answered: 0, frames });
         let session_id = self.session_id.clone();
@@ -159,7 +161,8 @@ impl Worker {
     fn ask(&mut self, env: &mut Env, call: Call) {
         let Some(session) = &mut self.session else { return };
         session.asked += 1;
-        let (conn, asked) = (session.conn, session.asked);
+        let conn = session.conn;
+        let asked = session.asked;
         env.effects.push(Effect::Call { conn, call });
         self.timer(env, ANSWER_MAX, Timer::Overdue(conn, asked));
     }

@@ -29,8 +29,13 @@ fn every_check_holds_for_a_few_seeds() {
 #[test]
 #[ignore = "long: many seeds"]
 fn every_check_holds() {
-    let (mut terms, mut acknowledged, mut reads, mut tasks) = (0, 0, 0, 0);
-    let (mut endpoints, mut drains, mut reuses) = (0, 0, 0);
+    let mut terms = 0;
+    let mut acknowledged = 0;
+    let mut reads = 0;
+    let mut tasks = 0;
+    let mut endpoints = 0;
+    let mut drains = 0;
+    let mut reuses = 0;
     for seed in 0..50 {
         let report = expect(seed, Options::default());
         terms += report.terms;
@@ -55,7 +60,8 @@ fn every_check_holds() {
 #[ignore = "long: many seeds"]
 fn every_check_holds_with_features_that_docker_lacks() {
     let options = Options { has_labels: true, ..Options::default() };
-    let (mut replacements, mut scalings) = (0, 0);
+    let mut replacements = 0;
+    let mut scalings = 0;
     for seed in 2000..2025 {
         let report = expect(seed, options);
         replacements += report.replacements;

@@ -67,7 +67,8 @@ pub(crate) async fn engine(
 ) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let addr = listener.local_addr().expect("an address").to_string();
-    let (answer, connections) = (Arc::new(answer), Arc::new(AtomicUsize::new(0)));
+    let answer = Arc::new(answer);
+    let connections = Arc::new(AtomicUsize::new(0));
     let counted = connections.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -88,7 +89,8 @@ async fn talk(
 ) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
-        let (mut head, mut length) = (String::new(), 0);
+        let mut head = String::new();
+        let mut length = 0;
         while !head.ends_with("\r\n\r\n") {
             let begin = head.len();
             if stream.read_line(&mut head).await? == 0 {
@@ -226,7 +228,8 @@ async fn an_engine_that_cannot_be_read_stays_out_and_alone() {
         (Box::new(|_| Some(Answer::Hang)), ""),
     ];
     let (good, _) = engine(|path| honest("good", path)).await;
-    let (mut addrs, mut expects) = (vec![good], Vec::new());
+    let mut addrs = vec![good];
+    let mut expects = Vec::new();
     for (lie, expect) in lies {
         addrs.push(engine(move |path| lie(path).unwrap_or_else(|| honest("bad", path))).await.0);
         expects.push(expect);

@@ -20,9 +20,11 @@ pub(crate) fn parse_rfc3339(text: &str) -> Option<SystemTime> {
 
 /// Compares names by the numbers in them: `node-2` comes before `node-10`.
 pub(crate) fn natural_order(one: &str, other: &str) -> Ordering {
-    let (mut one, mut other) = (one, other);
+    let mut one = one;
+    let mut other = other;
     loop {
-        let ((first, rest), (second, rest_of_other)) = (part(one), part(other));
+        let (first, rest) = part(one);
+        let (second, rest_of_other) = part(other);
         let number = |text: &str| text.parse::<u128>().ok();
         let order = match (number(first), number(second)) {
             (Some(one), Some(other)) => one.cmp(&other),

@@ -156,7 +156,8 @@ mod tests {
             let params = rcgen::CertificateParams::new(vec!["a".to_owned()]).expect("params");
             (params.self_signed(&key).expect("a certificate").pem(), key.serialize_pem())
         };
-        let ((cert, key), (_, other)) = (pair(), pair());
+        let (cert, key) = pair();
+        let (_, other) = pair();
         let files = |ca: Option<&PathBuf>| TlsFiles {
             cert: write("cert.pem", &cert),
             key: write("key.pem", &key),
@@ -187,8 +188,8 @@ mod tests {
             let mut params = params(name, &["engine-1"]);
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
             let cert = params.self_signed(&key).expect("a certificate");
-            let (cert_file, key_file) =
-                (folder.join(format!("{name}.pem")), folder.join(format!("{name}-key.pem")));
+            let cert_file = folder.join(format!("{name}.pem"));
+            let key_file = folder.join(format!("{name}-key.pem"));
             fs::write(&cert_file, cert.pem()).expect("write");
             fs::write(&key_file, key.serialize_pem()).expect("write");
             let ca = Some(folder.join(format!("{ca}.pem")));
@@ -219,7 +220,8 @@ mod tests {
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
             rcgen::CertifiedIssuer::self_signed(params, key()).expect("an authority")
         };
-        let (own, other) = (authority("own"), authority("other"));
+        let own = authority("own");
+        let other = authority("other");
         let load = |ca: &rcgen::CertifiedIssuer<'_, rcgen::KeyPair>, name: &str, names: &[&str]| {
             let key = key();
             let cert = params(name, names).signed_by(&key, ca).expect("a certificate");
@@ -228,8 +230,8 @@ mod tests {
                 folder.join(file)
             };
             let ca = Some(write("ca.pem", own.pem()));
-            let (cert, key) =
-                (write("cert.pem", cert.pem()), write("key.pem", key.serialize_pem()));
+            let cert = write("cert.pem", cert.pem());
+            let key = write("key.pem", key.serialize_pem());
             Tls::load(&TlsFiles { cert, key, ca }).expect("good files")
         };
         let manager = load(&own, "manager", &[]);

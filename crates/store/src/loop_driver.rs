@@ -122,7 +122,8 @@ impl LoopDriver {
                 if self.backlog.is_empty() {
                     let start = Instant::now();
                     self.backlog.extend(loops[index].plan(now, transaction.tables()));
-                    let (took, name) = (start.elapsed(), loops[index].name());
+                    let took = start.elapsed();
+                    let name = loops[index].name();
                     if took >= SLOW_PLAN {
                         debug!(name, ?took, writes = self.backlog.len(), "slow plan");
                     }

@@ -49,7 +49,8 @@ mod tests {
     }
 
     fn task(id: &str, spec: TaskSpec) -> Task {
-        let (id, service_id) = (id.into(), "s".into());
+        let id = id.into();
+        let service_id = "s".into();
         Task { id, service_id, spec: Some(spec.into()), ..Task::default() }
     }
 

@@ -223,8 +223,8 @@ impl Tables {
                 self.tasks_by_slot.insert(key);
             }
         }
-        let (old_node, new_node) =
-            (old.as_deref().and_then(node_of), new.as_deref().and_then(node_of));
+        let old_node = old.as_deref().and_then(node_of);
+        let new_node = new.as_deref().and_then(node_of);
         if old_node != new_node {
             if let Some(node) = old_node {
                 self.remove_from_node(node, id);

@@ -29,7 +29,8 @@ pub fn format(nanos: u64) -> String {
 
 /// Like [`format`], but into a buffer; returns the length used.
 pub fn format_into(nanos: u64, out: &mut [u8; 30]) -> usize {
-    let (seconds, fraction) = (nanos / 1_000_000_000, nanos % 1_000_000_000);
+    let seconds = nanos / 1_000_000_000;
+    let fraction = nanos % 1_000_000_000;
     let (year, month, day) = civil(seconds / SECONDS_PER_DAY);
     let in_day = seconds % SECONDS_PER_DAY;
     put(&mut out[0..4], year);

@@ -69,7 +69,8 @@ impl<'a> Bucket<'a> {
     pub(crate) fn entries(self) -> Result<Vec<(&'a [u8], BucketEntry<'a>)>> {
         // No tree has more elements than fit in the file, so more of them mean a cycle.
         let budget = Cell::new(self.database.bytes.len() / HEADER);
-        let (mut entries, mut pages) = (Vec::new(), vec![self.page]);
+        let mut entries = Vec::new();
+        let mut pages = vec![self.page];
         while let Some(page) = pages.pop() {
             self.read_page(page, &budget, &mut entries, &mut pages).ok_or_else(damaged)?;
         }
@@ -105,7 +106,8 @@ impl<'a> Bucket<'a> {
         entries: &mut Vec<(&'a [u8], BucketEntry<'a>)>,
         pages: &mut Vec<&'a [u8]>,
     ) -> Option<()> {
-        let (kind, count) = (number(page, 8, 2)?, size(page, 10, 2)?);
+        let kind = number(page, 8, 2)?;
+        let count = size(page, 10, 2)?;
         budget.set(budget.get().checked_sub(count)?);
         let elements = (1..=count).map(|index| page.get(index * HEADER..));
         match kind {

@@ -68,7 +68,8 @@ impl Planner<'_> {
         needs: &mut Vec<(&'static str, String)>,
         notes: &mut Vec<String>,
     ) -> Result<Option<(u64, Work)>> {
-        let (source, config) = (self.source, &self.target.config);
+        let source = self.source;
+        let config = &self.target.config;
         if config.container_dir(id.as_str()).exists() {
             return Ok(None);
         }
@@ -152,7 +153,8 @@ impl Planner<'_> {
 
 /// The container exists once its folder does, so that comes last.
 fn add(target: &Target, record: &Record, files: &Tree, logs: &[LogFile]) -> Result<()> {
-    let (id, failed) = (record.id.as_str(), || io("store container"));
+    let id = record.id.as_str();
+    let failed = || io("store container");
     let scratch = target.images.scratch();
     let overlay = ScratchFolder::new(&scratch).map_err(failed())?;
     let layout = Overlay::new(overlay.path().to_owned());

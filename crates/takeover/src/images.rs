@@ -58,7 +58,9 @@ impl Planned {
                 None => names.push(name.clone()),
                 Some(owner) if owner == image.id => {}
                 Some(owner) => {
-                    let (name, owner, own) = (name.familiar(), owner.short(), image.id.short());
+                    let name = name.familiar();
+                    let owner = owner.short();
+                    let own = image.id.short();
                     notes.push(format!("{name} remains the name of {owner}; this image is {own}"));
                 }
             }
@@ -79,7 +81,8 @@ impl Planned {
             }
         }
         self.names.extend(names.iter().map(|name| (name.key(), image.id.clone())));
-        let (config, layers) = (image.config.clone(), image.layers.clone());
+        let config = image.config.clone();
+        let layers = image.layers.clone();
         Ok(Some((bytes, Box::new(move |target| add_image(target, &config, &layers, &names)))))
     }
 }

@@ -39,7 +39,8 @@ struct Line {
 
 /// The log files in dockerd's folder of a container, with the rotated ones.
 pub(super) fn find(folder: &Path, id: &ContainerId) -> Vec<LogFile> {
-    let (json, local) = (format!("{id}-json.log"), format!("{id}-local.log"));
+    let json = format!("{id}-json.log");
+    let local = format!("{id}-local.log");
     let paths = children(folder).into_iter().chain(children(&folder.join("local-logs")));
     let files = paths.filter_map(|from| {
         let name = file_name(&from);
@@ -66,7 +67,8 @@ impl LogFile {
                 return copy_file(&self.from, &fs::metadata(&self.from)?, &to);
             }
             let file = File::options().write(true).create_new(true).mode(0o640).open(&to)?;
-            let (from, mut output) = (File::open(&self.from)?, BufWriter::new(file));
+            let from = File::open(&self.from)?;
+            let mut output = BufWriter::new(file);
             if self.name.ends_with(".gz") {
                 let mut packed = GzEncoder::new(&mut output, Compression::fast());
                 convert(decompress(from)?, &mut packed)?;
@@ -82,7 +84,8 @@ impl LogFile {
 
 /// Each entry has its length before and after it. A log that a crash damaged ends at the damage, as for dockerd.
 pub(crate) fn convert(mut input: impl Read, output: &mut impl Write) -> io::Result<()> {
-    let (mut length, mut entry) = ([0; 4], Vec::new());
+    let mut length = [0; 4];
+    let mut entry = Vec::new();
     let mut fill = |buffer: &mut [u8]| match input.read_exact(buffer) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
         read => read.map(|()| true),
@@ -101,7 +104,8 @@ pub(crate) fn convert(mut input: impl Read, output: &mut impl Write) -> io::Resu
 
 /// Parses moby's `LogEntry`.
 fn parse(mut entry: &[u8]) -> Option<Line> {
-    let (mut line, mut ends_line) = (Line::default(), true);
+    let mut line = Line::default();
+    let mut ends_line = true;
     while !entry.is_empty() {
         match field(&mut entry)? {
             (1, _, text) => line.stream = String::from_utf8_lossy(text).into_owned(),
@@ -117,7 +121,8 @@ fn parse(mut entry: &[u8]) -> Option<Line> {
 
 /// The next field's number, and its value as a number or as bytes.
 fn field<'a>(input: &mut &'a [u8]) -> Option<(u64, u64, &'a [u8])> {
-    let (key, value) = (varint(input)?, varint(input)?);
+    let key = varint(input)?;
+    let value = varint(input)?;
     let length = if key & 7 == 2 { usize::try_from(value).ok()? } else { 0 };
     Some((key >> 3, value, input.split_off(..length)?))
 }

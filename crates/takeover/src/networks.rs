@@ -92,7 +92,8 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     let mut stored = StoredNetworks::read(&target.config.data_root);
     let steps = networks.into_iter().map(|network| {
         Step::new(KIND, &network.name.clone(), |_| {
-            let (id, created) = (network.id.clone(), network.created.clone());
+            let id = network.id.clone();
+            let created = network.created.clone();
             let config_from = network.config_from.clone();
             let save = stored.plan(&id, created, network.request()?, &config_from)?;
             Ok(save.map(|save| (0, Box::new(|_: &Target| save()) as Work)))
@@ -136,7 +137,8 @@ fn subnets(requested: &str, allocated: &str) -> Result<Vec<IpamConfig>> {
         "" | "null" => Ok(Vec::new()),
         text => parse_json::<Vec<Pool>>(text.as_bytes(), DATABASE),
     };
-    let (requested, allocated) = (parse(requested)?, parse(allocated)?);
+    let requested = parse(requested)?;
+    let allocated = parse(allocated)?;
     let mut configs = Vec::new();
     let none = Pool::default();
     for index in 0..requested.len().max(allocated.len()) {

@@ -81,7 +81,8 @@ impl Source {
 
 /// Takes dockerd's own lock, shared, so that it neither runs nor starts.
 fn lock(root: &Path) -> Result<Flock<File>> {
-    let (path, shown) = (root.join(VOLUME_DATABASE), root.display());
+    let path = root.join(VOLUME_DATABASE);
+    let shown = root.display();
     let file = File::open(&path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => Error::invalid(format!(
             "{shown} is not a data root of dockerd: it has no {VOLUME_DATABASE}"

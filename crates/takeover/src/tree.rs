@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn a_copy_keeps_links_and_holes_and_shares_nothing() {
         let root = tempfile::tempdir().unwrap();
-        let (from, to) = (root.path().join("from"), root.path().join("to"));
+        let from = root.path().join("from");
+        let to = root.path().join("to");
         fs::create_dir_all(from.join("sub")).unwrap();
         File::create(from.join("sparse")).unwrap().set_len(1 << 30).unwrap();
         fs::hard_link(from.join("sparse"), from.join("sub/second")).unwrap();

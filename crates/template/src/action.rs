@@ -238,7 +238,8 @@ impl ActionParser<'_, '_> {
                 return Err(self.unexpected(context));
             }
         };
-        let (mut at, mut end) = (lexeme.start, self.lexemes[self.next - 1].end);
+        let mut at = lexeme.start;
+        let mut end = self.lexemes[self.next - 1].end;
         while let Some(Token::Field(name)) = self.peek().cloned() {
             // As in Go, an error in a chain of fields is reported at the second field.
             if fields.len() < 2 {

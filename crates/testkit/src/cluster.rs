@@ -32,7 +32,8 @@ impl Cluster {
         let manager = cluster[0].host().address().to_string();
         cluster[0].docker(&["swarm", "init", "--advertise-addr", &manager]).ok();
         let token = |role: &str| cluster[0].docker(&["swarm", "join-token", "--quiet", role]).ok();
-        let (manager_token, worker_token) = (token("manager"), token("worker"));
+        let manager_token = token("manager");
+        let worker_token = token("worker");
         let remote = format!("{manager}:2377");
         for (number, daemon) in cluster.daemons.iter().enumerate().skip(1) {
             let token = if number < managers { &manager_token } else { &worker_token };

@@ -64,7 +64,9 @@ pub(crate) fn archive<W: Write>(
     config: &Value,
     layers: impl Iterator<Item = Result<Vec<u8>>>,
 ) -> Result<W> {
-    let (mut archive, mut diff_ids, mut layer_names) = (Builder::new(output), vec![], vec![]);
+    let mut archive = Builder::new(output);
+    let mut diff_ids = vec![];
+    let mut layer_names = vec![];
     for layer in layers {
         let layer = layer?;
         let digest = hex::encode(Sha256::digest(&layer));
@@ -95,8 +97,8 @@ fn large_layer(number: usize, bytes: usize) -> Result<Vec<u8>> {
     // gzip finds no repetition that is further apart than 32 KiB, so one piece of each kind is enough.
     let random: Vec<u8> = (0..4096u32).flat_map(|n| Sha256::digest(n.to_le_bytes())).collect();
     let program = fs::read(find_busybox()?)?;
-    let (random, program) =
-        (random.repeat(bytes / 4 / random.len() + 1), program.repeat(bytes / program.len() + 1));
+    let random = random.repeat(bytes / 4 / random.len() + 1);
+    let program = program.repeat(bytes / program.len() + 1);
     let mut layer = Builder::new(Vec::new());
     for (kind, mut rest) in
         [("random", &random[..bytes / 4]), ("program", &program[..bytes / 4 * 3])]

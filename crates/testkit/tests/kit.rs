@@ -17,7 +17,8 @@ fn hosts_reach_each_other_and_are_cleaned_up() {
     }
     let lab = Lab::new();
     let folder = lab.folder().to_owned();
-    let (one, two) = (lab.host("one"), lab.host("two"));
+    let one = lab.host("one");
+    let two = lab.host("two");
     assert_eq!(Output::of(&mut one.command("hostname")).ok(), "one");
     let listener = two.in_network(|| TcpListener::bind(("10.77.0.2", 80))).expect("listen");
     let connect = || TcpStream::connect((two.address(), 80)).and_then(|mut s| s.read(&mut [0]));
@@ -37,9 +38,11 @@ fn deafen_blocks_one_direction_only() {
         return;
     }
     let lab = Lab::new();
-    let (one, two) = (lab.host("one"), lab.host("two"));
+    let one = lab.host("one");
+    let two = lab.host("two");
     let socket = |host: &Host| host.in_network(|| UdpSocket::bind((host.address(), 80)));
-    let (first, second) = (socket(&one).expect("a socket"), socket(&two).expect("a socket"));
+    let first = socket(&one).expect("a socket");
+    let second = socket(&two).expect("a socket");
     for socket in [&first, &second] {
         socket.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
     }

@@ -57,7 +57,8 @@ impl AnonymousPeers {
 
     /// Counts a new connection until the returned value is dropped.
     pub(crate) fn admit(&self, address: IpAddr) -> Arc<PeerSlot> {
-        let (address, slot) = (counted_address(address), Arc::new(PeerSlot::default()));
+        let address = counted_address(address);
+        let slot = Arc::new(PeerSlot::default());
         let mut connections = self.connections.lock();
         connections.retain(|(_, known)| known.strong_count() > 0);
         let same_address = connections.iter().filter(|(other, _)| *other == address).count();
@@ -131,7 +132,9 @@ mod tests {
 
     #[test]
     fn a_connection_over_the_limit_evicts_the_oldest_of_the_busiest_address() {
-        let (a, b, c) = ("10.0.0.1", "10.0.0.2", "10.0.0.3");
+        let a = "10.0.0.1";
+        let b = "10.0.0.2";
+        let c = "10.0.0.3";
         for (addresses, expect) in [
             (vec![a, b, a], vec![]),
             // Three from one address.

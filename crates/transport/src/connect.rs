@@ -170,9 +170,13 @@ fn channel(
     let endpoint = Endpoint::from(uri)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT);
-    let (target, peer, own) = (addr.to_owned(), addr.to_owned(), credentials.clone());
+    let target = addr.to_owned();
+    let peer = addr.to_owned();
+    let own = credentials.clone();
     let channel = endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-        let (target, credentials, express) = (target.clone(), credentials.clone(), express.clone());
+        let target = target.clone();
+        let credentials = credentials.clone();
+        let express = express.clone();
         async move {
             let (stream, peer) = dial(&target, &credentials, express.as_ref()).await?;
             if let Some(answering) = express {

@@ -143,8 +143,8 @@ mod tests {
     fn renews_between_half_and_four_fifths_of_the_lifetime() {
         let start = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000);
         let validity = Validity { not_before: start, not_after: start + Duration::from_secs(1000) };
-        let (idle, requested) =
-            (RenewalClock::default(), RenewalClock { failures: 0, forced: true });
+        let idle = RenewalClock::default();
+        let requested = RenewalClock { failures: 0, forced: true };
         let failed = |failures| RenewalClock { failures, forced: false };
         for (clock, age, chance, expect) in [
             (idle, 0, 0.0, 500),

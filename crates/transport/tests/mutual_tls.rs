@@ -353,7 +353,8 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
         tokio::spawn(serve(listener, materials, routes, runtime, std::future::pending()));
         addr
     };
-    let (with, without) = (listen(Some(express.handle().clone())).await, listen(None).await);
+    let with = listen(Some(express.handle().clone())).await;
+    let without = listen(None).await;
     for (addr, role, is_express, expect) in [
         (&with, Role::Manager, true, true),
         (&with, Role::Manager, false, false),

@@ -82,7 +82,8 @@ impl Peers {
 
     /// Sets this node's address and replaces the peers. Those that stay keep their sessions. Returns the ignored ones.
     pub(crate) fn set(&mut self, address: Ipv4Addr, peers: &[Peer]) -> Vec<Peer> {
-        let (mut table, mut ignored) = (Table::default(), Vec::new());
+        let mut table = Table::default();
+        let mut ignored = Vec::new();
         for peer in peers {
             if peer.public_key == self.public.to_bytes()
                 || peer.address == address
@@ -210,7 +211,8 @@ impl Peers {
                     break index;
                 }
             };
-            let (key, limiter) = (entry.peer.public_key.into(), Some(self.limiter.clone()));
+            let key = entry.peer.public_key.into();
+            let limiter = Some(self.limiter.clone());
             let noise = Tunn::new(self.secret.clone(), key, None, None, index, limiter);
             self.sessions.insert(index, Box::new(Session::new(entry.peer.clone(), noise)));
             index

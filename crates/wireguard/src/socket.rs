@@ -75,7 +75,8 @@ impl Socket {
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
         let mut control = [0; 64];
         let mut buffers = [IoSliceMut::new(buffer)];
-        let (file, flags) = (self.file.as_raw_fd(), MsgFlags::empty());
+        let file = self.file.as_raw_fd();
+        let flags = MsgFlags::empty();
         let message = recvmsg::<SockaddrStorage>(file, &mut buffers, Some(&mut control), flags)?;
         let segment_bytes = message.cmsgs()?.find_map(|control| match control {
             ControlMessageOwned::UdpGroSegments(size) => usize::try_from(size).ok(),

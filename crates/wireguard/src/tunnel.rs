@@ -88,26 +88,29 @@ impl Tunnel {
         let Self { device, socket, peers, ticks, buffer, batch, .. } = self;
         let mut output = Ends { device: device.file.get_ref(), socket, batch };
         tokio::select! {
-            ready = device.file.ready(Interest::READABLE | Interest::ERROR) => {
-                let (mut ready, now) = (ready?, Instant::now());
-                for _ in 0..BURST_MAX {
-                    let Ok(bytes) = ready.try_io(|file| file.get_ref().read(buffer)) else { break };
-                    peers.send(now, &buffer[..bytes?], &mut output);
-                }
-            }
-            ready = socket.file.readable() => {
-                let (mut ready, now, mut count) = (ready?, Instant::now(), 0);
-                while count < BURST_MAX {
-                    // An error concerns one datagram.
-                    let Ok(Ok(received)) = ready.try_io(|_| socket.receive(buffer)) else { break };
-                    for datagram in buffer[..received.bytes].chunks(received.segment_bytes) {
-                        peers.receive(now, received.from, datagram, &mut output);
+                    ready = device.file.ready(Interest::READABLE | Interest::ERROR) => {
+                        let mut ready = ready?;
+        let now = Instant::now();
+                        for _ in 0..BURST_MAX {
+                            let Ok(bytes) = ready.try_io(|file| file.get_ref().read(buffer)) else { break };
+                            peers.send(now, &buffer[..bytes?], &mut output);
+                        }
                     }
-                    count += 1 + received.bytes / received.segment_bytes;
+                    ready = socket.file.readable() => {
+                        let mut ready = ready?;
+        let now = Instant::now();
+        let mut count = 0;
+                        while count < BURST_MAX {
+                            // An error concerns one datagram.
+                            let Ok(Ok(received)) = ready.try_io(|_| socket.receive(buffer)) else { break };
+                            for datagram in buffer[..received.bytes].chunks(received.segment_bytes) {
+                                peers.receive(now, received.from, datagram, &mut output);
+                            }
+                            count += 1 + received.bytes / received.segment_bytes;
+                        }
+                    }
+                    _ = ticks.tick(), if peers.has_sessions() => peers.tick(Instant::now(), &mut output),
                 }
-            }
-            _ = ticks.tick(), if peers.has_sessions() => peers.tick(Instant::now(), &mut output),
-        }
         socket.flush(batch);
         Ok(())
     }

@@ -118,7 +118,8 @@ type Wire = Arc<Mutex<Vec<Vec<u8>>>>;
 
 /// Forwards datagrams to a port; returns the address at which it takes them.
 fn relay(listen: &str, port: u16, wire: &Wire) -> SocketAddr {
-    let (socket, wire) = (UdpSocket::bind(listen).expect("bind"), wire.clone());
+    let socket = UdpSocket::bind(listen).expect("bind");
+    let wire = wire.clone();
     let address = socket.local_addr().expect("an address");
     std::thread::spawn(move || {
         let mut buffer = [0; 2000];
@@ -164,7 +165,9 @@ fn two_nodes() {
 
 async fn scenario() {
     Netlink::open().expect("netlink").link_up(1).expect("loopback");
-    let (mut a, mut b, wire) = (Node::new(1), Node::new(2), Wire::default());
+    let mut a = Node::new(1);
+    let mut b = Node::new(2);
+    let wire = Wire::default();
     a.supervisor.stop().await;
     assert_eq!(a.pid().as_raw(), 0, "nothing is launched before it is needed");
     a.config.peers = vec![b.at(relay("127.0.0.1:0", b.config.port, &wire))];
@@ -203,7 +206,8 @@ async fn scenario() {
 }
 
 async fn a_new_daemon_takes_over(a: &mut Node, b: &Node, wire: &Wire) {
-    let (pid, before) = (a.pid(), handshakes(wire));
+    let pid = a.pid();
+    let before = handshakes(wire);
     a.supervisor = supervise(a.folder.path(), &a.pid);
     assert!(a.reaches(b, PATIENCE));
     a.config.peers.extend((0..3000u32).map(|number| Peer {
@@ -244,7 +248,8 @@ async fn another_source_gets_nothing(a: &mut Node, b: &Node) {
 }
 
 fn a_killed_process_is_replaced(a: &Node, b: &Node) {
-    let (pid, index) = (b.pid(), b.device_index());
+    let pid = b.pid();
+    let index = b.device_index();
     kill(pid, Signal::SIGKILL).expect("kill");
     eventually("a new process", || b.pid() != pid);
     // Only the peer sends, with keys that the new process lacks.
@@ -266,7 +271,9 @@ fn a_stream_arrives_intact(a: &Node, b: &Node) {
     let mut sender = a.inside(|| TcpStream::connect_timeout(&address, PATIENCE)).expect("connect");
     let (mut receiver, _) = listener.accept().expect("accept");
     receiver.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let (start, sent, mut received) = (Instant::now(), data.clone(), Vec::new());
+    let start = Instant::now();
+    let sent = data.clone();
+    let mut received = Vec::new();
     std::thread::spawn(move || sender.write_all(&sent));
     receiver.read_to_end(&mut received).expect("receive");
     println!("{} bytes in {:?}", data.len(), start.elapsed());

@@ -39,7 +39,8 @@ fn main() -> io::Result<()> {
         let both = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
         both.into_iter().skip(usize::from(is_ipv4_only)).collect::<Vec<SocketAddr>>()
     };
-    let (mut listeners, mut sockets) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut sockets = Vec::new();
     // UDP comes first, so that a successful health check covers it.
     for port in ports(&arguments, "--udp")? {
         let socket = UdpSocket::bind(&addresses(port)[..])?;

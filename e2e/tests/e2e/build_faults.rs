@@ -20,7 +20,8 @@ fn start(prepare: &str, config: &str) -> Option<Daemon> {
         return None;
     }
     let host = Lab::new().host("node1");
-    let (folder, file) = (host.folder().display().to_string(), host.folder().join("daemon.json"));
+    let folder = host.folder().display().to_string();
+    let file = host.folder().join("daemon.json");
     host.shell(&format!("cd {folder}; mkdir context; {prepare}")).ok();
     fs::write(&file, config).expect("write the configuration");
     let daemon = Daemon::start(host, &["--config-file", &file.display().to_string()]);
@@ -77,7 +78,8 @@ fn hanging(daemon: &Daemon) -> usize {
 }
 
 fn start_hanging(daemon: &Daemon) -> Child {
-    let (folder, secret) = (daemon.host().folder().display(), context(daemon).join("Dockerfile"));
+    let folder = daemon.host().folder().display();
+    let secret = context(daemon).join("Dockerfile");
     let dockerfile = format!(
         "FROM BASE\nENV MARK={folder}\nRUN --mount=type=secret,id=s --mount=type=cache,target=/c \
          --mount=target=/b,rw echo x > /x; exec {HANG}"

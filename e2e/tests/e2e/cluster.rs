@@ -88,7 +88,8 @@ fn compare_columns(manager: &impl Engine) {
     let header = ["ID", "HOSTNAME", "STATUS", "AVAILABILITY", "MANAGER STATUS", "ENGINE VERSION"];
     assert_eq!(nodes[0], header);
     for node in &nodes[1..] {
-        let (id, is_self) = (&node[0][..25], node[0].ends_with(" *"));
+        let id = &node[0][..25];
+        let is_self = node[0].ends_with(" *");
         assert!(id.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()), "{node:?}");
         assert_eq!(is_self, node[1] == "node1", "the star must mark the node that answers");
         assert_eq!(node[2..4], ["Ready", "Active"]);

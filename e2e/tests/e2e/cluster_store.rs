@@ -28,7 +28,8 @@ fn run_sleeper(engine: &impl Engine, flags: &str) -> Output {
 fn daemons(lab: &Lab, store: &dyn KeyStore, ttl: u32) -> [Daemon; 2] {
     ["node1", "node2"].map(|name| {
         let host = lab.host(name);
-        let (address, url) = (host.address(), store.url());
+        let address = host.address();
+        let url = store.url();
         let flags = format!(
             "--host=tcp://{address}:2375 --cluster-store={url}/p --cluster-advertise=eth0:2375 \
              --cluster-store-opt=discovery.ttl={ttl}"

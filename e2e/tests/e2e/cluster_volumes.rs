@@ -105,7 +105,8 @@ fn volumes_are_created_used_moved_and_removed() {
         return;
     }
     let cluster = swarm(2);
-    let (manager, storage) = (&cluster[0], Storage::new(cluster.lab().folder()));
+    let manager = &cluster[0];
+    let storage = Storage::new(cluster.lab().folder());
     // Other plugins: one that answers in HTTP/1, and one that never answers.
     let http = UnixListener::bind(plugin::socket(manager.host(), "http")).expect("a socket");
     std::thread::spawn(move || {
@@ -316,7 +317,8 @@ fn a_managed_plugin_publishes_through_its_propagated_mount() {
     }
     let mut cluster = swarm(1);
     let storage = Storage::new(cluster.lab().folder());
-    let (manager, folder) = (&mut cluster[0], storage.data(""));
+    let manager = &mut cluster[0];
+    let folder = storage.data("");
     std::fs::create_dir_all(&folder).expect("the storage");
     let bind = |path: Value| json!({ "source": path, "destination": path, "type": "bind", "options": ["rbind"] });
     let config = json!({

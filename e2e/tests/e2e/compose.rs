@@ -133,7 +133,8 @@ fn projects_join_an_attachable_overlay_network() {
         return;
     }
     let cluster = swarm(3);
-    let (manager, observer) = (&cluster[0], &cluster[2]);
+    let manager = &cluster[0];
+    let observer = &cluster[2];
     let id = manager
         .docker_line("network create -d overlay --attachable --subnet 10.6.0.0/24 shared")
         .ok();

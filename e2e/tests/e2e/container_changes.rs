@@ -40,10 +40,8 @@ fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
 
     // The daemon is killed between the record and the cgroup of an update.
     daemon.kill();
-    let (record, bundle) = (
-        data.join("containers").join(&id),
-        daemon.host().folder().join("exec/containers").join(&id),
-    );
+    let record = data.join("containers").join(&id);
+    let bundle = daemon.host().folder().join("exec/containers").join(&id);
     let interrupt =
         format!("sed -i 's/\"PidsLimit\":50/\"PidsLimit\":60/' {}/config.json", record.display());
     daemon.host().shell(&interrupt).ok();

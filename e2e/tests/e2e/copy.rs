@@ -119,7 +119,8 @@ fn names_and_links_stay_in_the_container() {
     daemon.docker(&["rm", "-f", "web"]).ok();
 
     // The container replaces the source of one bind through another.
-    let (outer, inner) = (format!("{folder}/bound:/a"), format!("{folder}/bound/b:/b"));
+    let outer = format!("{folder}/bound:/a");
+    let inner = format!("{folder}/bound/b:/b");
     let script = "mv /a/b /a/old; ln -s .. /a/b";
     daemon
         .docker(&["run", "--name", "web", "-v", &outer, "-v", &inner, IMAGE, "sh", "-c", script])

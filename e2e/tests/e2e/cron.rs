@@ -34,7 +34,9 @@ fn try_ticks(engine: &impl Engine, name: &str) -> Option<Ticks> {
         let part = message.split(", ").find_map(|part| part.strip_prefix(what));
         part.map(|at| at.trim().to_owned())
     };
-    let (last, skipped, next) = (tick("last tick"), tick("last skipped tick"), tick("next tick"));
+    let last = tick("last tick");
+    let skipped = tick("last skipped tick");
+    let next = tick("next tick");
     Some(Ticks { iteration, last, skipped, next })
 }
 

@@ -20,7 +20,8 @@ fn docker_py_looks_inside_containers() {
     if !(can_run() && require(is_installed, "python3-docker or python3-websocket is missing")) {
         return;
     }
-    let (lab, flags) = (Lab::new(), ["--debug", "--host", ADDRESS]);
+    let lab = Lab::new();
+    let flags = ["--debug", "--host", ADDRESS];
     run_script(&Daemon::start(lab.host("ours"), &flags));
     if require_command("dockerd") {
         run_script(&StockEngine::start(lab.host("stock"), &flags));

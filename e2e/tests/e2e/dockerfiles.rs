@@ -72,7 +72,8 @@ struct Bench<'a, E> {
 impl<'a, E: Engine> Bench<'a, E> {
     fn new(engine: &'a E) -> Self {
         load_image(engine);
-        let (host, folder) = (engine.host(), engine.host().folder().join("table"));
+        let host = engine.host();
+        let folder = engine.host().folder().join("table");
         Output::of(host.command("sh").arg("-eu").arg(format!("{DATA}/prepare.sh")).arg(&folder))
             .ok();
         wait_until(PATIENCE, "the Git server", || {

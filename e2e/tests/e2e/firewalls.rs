@@ -28,7 +28,8 @@ impl Site {
     /// `prepare` runs on the daemon's host before the daemon starts.
     fn new(prepare: &str) -> Self {
         let lab = Lab::new();
-        let (host, outside) = (lab.host("ours"), lab.host("outside"));
+        let host = lab.host("ours");
+        let outside = lab.host("outside");
         // On a host that forwards already, the daemon sets no policy of its own.
         host.shell("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1").ok();
         host.shell(&format!("set -e; cd {}; {prepare}", host.folder().display())).ok();

@@ -74,7 +74,8 @@ impl Site {
     /// Runs a script on the host, in its folder. `$OUTSIDE` is the folder that nothing may change.
     #[track_caller]
     fn sh(&self, script: &str) -> String {
-        let (host, outside) = (self.daemon.host(), self.outside.display());
+        let host = self.daemon.host();
+        let outside = self.outside.display();
         host.shell(&format!("set -e; cd {}; OUTSIDE={outside}\n{script}", host.folder().display()))
             .ok()
     }

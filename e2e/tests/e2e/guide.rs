@@ -31,7 +31,8 @@ fn commands_do_what_the_pages_say() {
     let mut scenes = scene::read_all(&repository().join("e2e/tests/data/guide"));
     let mut pages = files(&repository().join("docs/guide"), "md");
     pages.push(repository().join("README.md"));
-    let (mut count, mut failures) = (0, Vec::new());
+    let mut count = 0;
+    let mut failures = Vec::new();
     for path in pages {
         let commands = page::commands(&fs::read_to_string(&path).expect("read a page"));
         if commands.is_empty() {
@@ -63,7 +64,8 @@ fn commands_do_what_the_pages_say() {
 
 /// Runs a page until its first failure.
 fn play(path: &Path, commands: &[Command], scene: &Scene) -> Result<(), String> {
-    let (mut cues, plain) = (scene.cues.iter().peekable(), Cue::default());
+    let mut cues = scene.cues.iter().peekable();
+    let plain = Cue::default();
     let cue_of =
         |command: &Command| cues.next_if(|cue| command.text.starts_with(&cue.at)).unwrap_or(&plain);
     let matched: Vec<&Cue> = commands.iter().map(cue_of).collect();

@@ -46,7 +46,8 @@ fn no_task_is_restarted_through_a_partition() {
     start_four_sleepers(&cluster, "held", &["swarm.hold=1h"]);
     start_four_sleepers(&cluster, "short", &["swarm.hold=3s"]);
     start_four_sleepers(&cluster, "plain", &[]);
-    let (held, short) = (tasks(&cluster[0], "held"), tasks(&cluster[0], "short"));
+    let held = tasks(&cluster[0], "held");
+    let short = tasks(&cluster[0], "short");
     let on_third = containers(&cluster[2]);
     cluster[2].host().cut_off();
     await_nodes(&cluster[0], &CUT);
@@ -88,7 +89,8 @@ fn original_tasks_come_back_if_preferred() {
     let cluster = swarm(3);
     start_four_sleepers(&cluster, "home", &["swarm.return=original"]);
     start_four_sleepers(&cluster, "docker", &[]);
-    let (home, docker) = (tasks(&cluster[0], "home"), tasks(&cluster[0], "docker"));
+    let home = tasks(&cluster[0], "home");
+    let docker = tasks(&cluster[0], "docker");
     cluster[2].host().cut_off();
     await_nodes(&cluster[0], &CUT);
     await_running(&cluster[0], "home", 4);

@@ -42,7 +42,8 @@ fn an_image_arrives_whole_or_not_at_all() {
         .docker(&["run", "--detach", "--network=none", "--name=source", IMAGE, "sleep", "1000"])
         .ok();
     daemon.docker(&["exec", "source", "truncate", "-s", "40M", "/large"]).ok();
-    let (empty, archive) = (content(&daemon), lab.folder().join("large.tar"));
+    let empty = content(&daemon);
+    let archive = lab.folder().join("large.tar");
     write_large_image(&archive, LARGE, 3, 4 << 20);
     let load = ["load", "--input", archive.to_str().expect("a plain path")];
     daemon.docker(&load).ok();

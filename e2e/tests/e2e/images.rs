@@ -27,7 +27,8 @@ fn images_go_out_and_in_as_with_docker() {
     if !(can_run() && has_tools() && require(has_python, "python3-docker is missing")) {
         return;
     }
-    let (lab, flags) = (Lab::new(), ["--insecure-registry", REGISTRY]);
+    let lab = Lab::new();
+    let flags = ["--insecure-registry", REGISTRY];
     let ours = Daemon::start(lab.host("ours"), &flags);
     let stock = StockEngine::start(lab.host("stock"), &flags);
     start_registry(ours.host(), 5000, Some(HTPASSWD));

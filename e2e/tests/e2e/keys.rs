@@ -280,7 +280,8 @@ fn the_root_ca_is_rotated_while_services_run() {
     await_running(&cluster[0], "web", 4);
     let before: Vec<_> = cluster.daemons().iter().map(processes).collect();
     let worker_token = || cluster[1].docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
-    let (old_root, old_token) = (cluster[1].docker(&["swarm", "ca"]).ok(), worker_token());
+    let old_root = cluster[1].docker(&["swarm", "ca"]).ok();
+    let old_token = worker_token();
 
     let start = Instant::now();
     let output = cluster[1].docker(&["swarm", "ca", "--rotate"]).ok();
@@ -390,7 +391,8 @@ fn bad_certificates_and_keys_change_nothing() {
     let root = manager.docker(&["swarm", "ca"]).ok();
     let file = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
     let certificate = |name: &str, days: &str, key_kind: &[&str]| {
-        let (key, cert) = (file(&format!("{name}.key")), file(&format!("{name}.crt")));
+        let key = file(&format!("{name}.key"));
+        let cert = file(&format!("{name}.crt"));
         let mut command = std::process::Command::new("openssl");
         command
             .args(["req", "-x509", "-newkey"])

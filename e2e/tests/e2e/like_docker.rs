@@ -100,7 +100,8 @@ fn compare(stock: &(dyn Engine + Sync), ours: &(dyn Engine + Sync), folder: &str
             .collect();
         let mut differences = Vec::new();
         for (cases, stock, ours) in running {
-            let (stock, ours) = (stock.join().expect("answers"), ours.join().expect("answers"));
+            let stock = stock.join().expect("answers");
+            let ours = ours.join().expect("answers");
             let answers = cases.iter().zip(stock.iter().zip(&ours));
             differences.extend(answers.filter_map(|(case, (s, o))| difference(case, s, o)));
         }
@@ -118,7 +119,8 @@ fn read_cases(path: &PathBuf) -> Vec<Case> {
             continue;
         }
         let (name, commands) = line.split_once(": ").unwrap_or_else(colon);
-        let (name, commands) = (name.to_owned(), commands.to_owned());
+        let name = name.to_owned();
+        let commands = commands.to_owned();
         cases.push(Case { name, commands, excuses: Vec::new() });
     }
     cases

@@ -44,7 +44,9 @@ impl Load {
         let newest = Arc::new(Mutex::new(Instant::now()));
         let sockets: Vec<PathBuf> = cluster.daemons().iter().map(Engine::socket).collect();
         let start = |client| {
-            let (sockets, stop, newest) = (sockets.clone(), stop.clone(), newest.clone());
+            let sockets = sockets.clone();
+            let stop = stop.clone();
+            let newest = newest.clone();
             let prefix = format!("{prefix}{client}");
             std::thread::spawn(move || write(&sockets, client, &prefix, &stop, &newest))
         };

@@ -96,7 +96,8 @@ fn await_refusal(daemon: &Daemon) {
     wait_until(PATIENCE, "the manager to notice the missing leader", || {
         let start = Instant::now();
         let (status, body) = request(daemon, "POST", "/services/create", spec);
-        let (elapsed, message) = (start.elapsed(), body["message"].as_str().unwrap_or_default());
+        let elapsed = start.elapsed();
+        let message = body["message"].as_str().unwrap_or_default();
         assert!(elapsed < ANSWER_MAX, "{elapsed:?}: {message}");
         assert!(status >= 500, "{status}: {message}");
         message.contains("The swarm does not have a leader").then_some(())

@@ -11,7 +11,8 @@ fn containers_and_tasks_are_on_the_lan() {
         return;
     }
     let lab = Lab::new();
-    let (mut daemon, neighbour) = (Daemon::start(lab.host("node"), &[]), lab.host("neighbour"));
+    let mut daemon = Daemon::start(lab.host("node"), &[]);
+    let neighbour = lab.host("neighbour");
     load_image(&daemon);
     let is_reached = |address| {
         Output::of(neighbour.command("busybox").args(["ping", "-c1", "-w10", address])).success()
@@ -112,7 +113,8 @@ fn a_network_of_the_swarm_has_the_settings_of_each_node() {
         return;
     }
     let cluster = swarm_e2e::swarm(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     let configure = |node: &Daemon, range: &str| {
         let settings = format!("-o parent=eth0 --subnet 10.77.0.0/24 --ip-range {range}/28");
         node.docker_line(&format!(

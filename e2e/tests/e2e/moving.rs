@@ -122,7 +122,8 @@ fn a_copy_of_a_managers_data_is_refused_while_the_manager_runs() {
     let mut cluster = Cluster::swarm_of(3, 0);
     assert_eq!(cluster[2].stop(), 0);
     let folder = |daemon: &Daemon| daemon.data_root().join("swarm");
-    let (own, other) = (folder(&cluster[2]), folder(&cluster[1]));
+    let own = folder(&cluster[2]);
+    let other = folder(&cluster[1]);
     let kept = own.with_extension("kept");
     std::fs::rename(&own, &kept).expect("move the data away");
     let copied = std::process::Command::new("cp").arg("-a").args([&other, &own]).status();
@@ -188,7 +189,8 @@ fn the_data_path_follows_its_interface() {
         return;
     }
     let cluster = Cluster::start(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
     let token = manager.docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
     worker

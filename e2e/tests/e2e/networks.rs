@@ -109,8 +109,10 @@ fn only_published_ports_lead_in_and_nothing_leaves_an_internal_network() {
         return;
     }
     let lab = Lab::new();
-    let (engine, outside) = (&daemon(&lab), lab.host("outside"));
-    let (host, address) = (engine.host(), engine.host().address());
+    let engine = &daemon(&lab);
+    let outside = lab.host("outside");
+    let host = engine.host();
+    let address = engine.host().address();
     serve_upstream(host);
     for (number, flags) in [(1, "a"), (2, "b"), (3, "--internal closed")] {
         engine.docker_line(&format!("network create --ipv6 --subnet 10.{number}.0.0/24 --subnet fd00:{number}::/64 {flags}")).ok();
@@ -179,7 +181,8 @@ fn names_survive_the_daemon_the_server_and_a_reboot() {
             "run -d --name side --network container:web --restart always {IMAGE} sleep 999"
         ))
         .ok();
-    let (web, gone) = (pid(&engine, "web"), pid(&engine, "gone"));
+    let web = pid(&engine, "web");
+    let gone = pid(&engine, "gone");
     let server = engine.host().shell(&format!("pgrep -P {} swarm-dns", engine.pid())).ok();
     engine.kill();
     assert_eq!(dig(engine.host(), &web, "gone"), "10.1.0.3");
@@ -296,7 +299,8 @@ fn services_use_bridges_of_the_swarm() {
         return;
     }
     let cluster = swarm(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create own").ok();
     let create = |network: &str| {
         manager.docker_line(&format!(

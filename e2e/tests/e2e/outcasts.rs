@@ -63,7 +63,8 @@ fn a_node_reports_its_expired_certificate_and_how_to_rejoin() {
     let new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout root.key";
     openssl(&folder, &format!("req -x509 {new_key} -subj /CN=mine -days 3650 -out root.crt"));
     let file = |name: &str| folder.join(name).to_str().expect("plain").to_owned();
-    let (root, key) = (file("root.crt"), file("root.key"));
+    let root = file("root.crt");
+    let key = file("root.key");
     let rotate = ["swarm", "ca", "--rotate", "--quiet", "--ca-cert", &root, "--ca-key", &key];
     cluster[0].docker(&rotate).ok();
 

@@ -75,7 +75,8 @@ fn networks_are_created_with_their_subnets_or_refused() {
         return;
     }
     let cluster = Cluster::swarm(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     assert_eq!(manager.inspect_object("network", "ingress", SUBNETS), "10.255.0.0/16 10.255.0.1");
     for (name, flags, expect) in [
         ("a", "--attachable --internal", "10.0.0.0/24 10.0.0.1"),

@@ -45,7 +45,8 @@ fn constraints_and_preferences_choose_nodes() {
         manager.docker(&[&["node", "update"][..], labels, &[node]].concat()).ok();
     }
     let id = manager.inspect_object("node", "node2", "{{.ID}}");
-    let (is, not) = (format!("node.id=={id}"), format!("node.id!={id}"));
+    let is = format!("node.id=={id}");
+    let not = format!("node.id!={id}");
     let table: [(&str, &[&str]); 12] = [
         (&is, &["node2"]),
         (&not, &["node1", "node3"]),

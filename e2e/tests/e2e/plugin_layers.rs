@@ -75,8 +75,8 @@ fn the_layers_of_a_plugin_make_one_root() {
 
     // The second round installs what the first has pushed.
     for (remote, alias) in [("first", "second"), ("second", "third")] {
-        let (remote, alias) =
-            (format!("127.0.0.1:5000/{remote}:1"), format!("127.0.0.1:5000/{alias}:1"));
+        let remote = format!("127.0.0.1:5000/{remote}:1");
+        let alias = format!("127.0.0.1:5000/{alias}:1");
         daemon
             .docker_line(&format!(
                 "plugin install --disable --grant-all-permissions --alias {alias} {remote}"

@@ -39,7 +39,8 @@ fn stock(lab: &Lab) -> StockEngine {
 
 /// Starts the plugin `disk` on a socket; returns its folder and its process. It ends with its host.
 fn serve(host: &Host) -> (PathBuf, Child) {
-    let (socket, folder) = (host.folder().join("plugins/disk.sock"), host.folder().join("disk"));
+    let socket = host.folder().join("plugins/disk.sock");
+    let folder = host.folder().join("disk");
     fs::create_dir_all(host.folder().join("plugins")).unwrap();
     let mut command = host.command(PYTHON);
     let _ = fs::remove_file(&socket);
@@ -351,7 +352,8 @@ fn logs_flow_while_the_daemon_or_the_plugin_restarts() {
     refuses(node, &format!("create --log-driver logs {IMAGE}"), "no log driver named 'logs'");
     create_plugin(node, "logs", "logdriver", "").ok();
     node.docker_line("plugin enable logs").ok();
-    let (data, writer) = (data_of(node, "logs"), start_writer(node, "logs"));
+    let data = data_of(node, "logs");
+    let writer = start_writer(node, "logs");
     await_log(&data, &writer, "first");
     let pid = node.docker_line(&format!("inspect -f {{{{.State.Pid}}}} {writer}")).ok();
     let go = || fs::write(format!("/proc/{pid}/root/go"), "").unwrap();

@@ -103,7 +103,8 @@ impl Place {
     /// Asks until the address answers, for example while a server starts.
     #[track_caller]
     pub(crate) fn await_answer(&self, to: impl Into<SocketAddr>) -> Answer {
-        let (to, hasty) = (to.into(), self.with_timeout(Duration::from_secs(1)));
+        let to = to.into();
+        let hasty = self.with_timeout(Duration::from_secs(1));
         wait_until(PATIENCE, &format!("an answer from {to}"), || hasty.ask(to).ok())
     }
 
@@ -133,7 +134,8 @@ impl Place {
             3 => return Err(io::Error::new(io::ErrorKind::NotFound, format!("{name}: NXDOMAIN"))),
             code => return Err(io::Error::other(format!("{name}: response code {code}"))),
         }
-        let (mut rest, mut addresses) = (&reply[query.len()..], Vec::new());
+        let mut rest = &reply[query.len()..];
+        let mut addresses = Vec::new();
         for _ in 0..u16::from_be_bytes([reply[6], reply[7]]) {
             // A name ends with an empty label or a pointer. Type, class, TTL and length take ten bytes.
             while (1..0xc0).contains(&rest[0]) {
@@ -213,7 +215,8 @@ fn the_probe_answers_and_stops_gracefully() {
     assert_eq!(client.await_answer(server).host, "web");
     node.docker(&["exec", "web", "probe", "--check", "80"]).ok();
 
-    let (idle, udp) = (client.connect(server).expect("TCP"), client.udp(server).expect("UDP"));
+    let idle = client.connect(server).expect("TCP");
+    let udp = client.udp(server).expect("UDP");
     let answer = idle.ask(100_000).expect("an answer");
     assert_eq!((answer.client, answer.size), (idle.0.local_addr().expect("an address"), 100_000));
     idle.download(100_000).expect("a download");

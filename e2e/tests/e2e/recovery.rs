@@ -51,7 +51,8 @@ fn one_manager_continues_alone_after_the_loss_of_the_quorum() {
     create_sleepers(&cluster[2], "web", 8);
     await_running(&cluster[0], "web", 8);
     let config = support_config(&cluster);
-    let (own, workers) = (processes(&cluster[0]), processes(&cluster[3]));
+    let own = processes(&cluster[0]);
+    let workers = processes(&cluster[3]);
     let id = cluster[0].docker(&["info", "--format", "{{.Swarm.Cluster.ID}}"]).ok();
     cluster[1].kill_machine();
     cluster[2].kill_machine();
@@ -198,7 +199,10 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
     let id = inspect(&cluster[0], "Cluster.ID");
     let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
     let file = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
-    let (plain, sealed, key, wrong) = (file("plain"), file("sealed"), file("key"), file("wrong"));
+    let plain = file("plain");
+    let sealed = file("sealed");
+    let key = file("key");
+    let wrong = file("wrong");
     fs::write(&key, "correct horse\n").expect("written");
     fs::write(&wrong, "horse\n").expect("written");
     // Back up through a follower. The latest acknowledged write must be included.
@@ -661,7 +665,8 @@ fn locked_managers_are_backed_up_and_recovered_with_their_key() {
     create_sleepers(&cluster[0], "web", 0);
     let key = cluster[0].docker(&["swarm", "unlock-key", "--quiet"]).ok();
     let path = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
-    let (file, key_file) = (path("sealed"), path("key"));
+    let file = path("sealed");
+    let key_file = path("key");
     fs::write(&key_file, &key).expect("written");
     swarm(&cluster[1], &["backup", &file]).expect("a backup");
 

@@ -245,7 +245,8 @@ impl<'a> Registry<'a> {
         let files = unpack(&busybox_image_tar(IMAGE));
         let list: Value = serde_json::from_slice(&files["manifest.json"]).expect("a manifest");
         let content = |path: &Value| &files[path.as_str().expect("a path")];
-        let (layer, config) = (content(&list[0]["Layers"][0]), content(&list[0]["Config"]));
+        let layer = content(&list[0]["Layers"][0]);
+        let config = content(&list[0]["Config"]);
         let mut config: Value = serde_json::from_slice(config).expect("a configuration");
         config["config"]["Cmd"] = json!(["echo", line]);
         let config = config.to_string();

@@ -44,7 +44,8 @@ fn flags_are_visible_in_the_container() {
     let manager = &cluster[0];
     let variables = file(&cluster, "variables", b"E=file\n");
     let source = file(&cluster, "shown", b"");
-    let (variables, source) = (variables.display(), source.display());
+    let variables = variables.display();
+    let source = source.display();
     let flags = format!(
         "--cap-add NET_ADMIN --cap-drop CHOWN --container-label inside=1 --label a=b --dns 1.2.3.4 \
          --dns-option ndots:3 --dns-search x.y --env A=1 --env-file {variables} --group 0 \

@@ -57,7 +57,8 @@ fn no_container_is_lost_doubled_or_ended() {
     let mut clients: Vec<Client> = (0..CLIENTS)
         .map(|number| Client::new(number, rng.random(), sockets.clone(), &diary))
         .collect();
-    let (mut verdict, mut done) = (Verdict::default(), 0);
+    let mut verdict = Verdict::default();
+    let mut done = 0;
     while done < rounds {
         let storm = Storm::of(&mut rng, ROUNDS_PER_STORM.min(rounds - done), rounds <= ROUNDS);
         done += storm.len();

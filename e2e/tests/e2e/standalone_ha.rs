@@ -58,7 +58,8 @@ impl Process {
     pub(crate) fn manager_at(host: Host, store: &str, ttl: Duration) -> Self {
         let socket = format!("unix://{}", host.folder().join("docker.sock").display());
         let own = format!("{}:{PORT}", host.address());
-        let (ttl, store) = (format!("{}ms", ttl.as_millis()), format!("{store}/{PREFIX}"));
+        let ttl = format!("{}ms", ttl.as_millis());
+        let store = format!("{store}/{PREFIX}");
         let listen = format!(":{PORT}");
         let mut arguments = vec!["manage", "-H", &socket, "-H", &listen, "--replication"];
         arguments.extend(["--replication-ttl", &ttl, "--advertise", &own, &store]);
@@ -375,7 +376,8 @@ fn never_two_primaries_however_often_one_is_killed() {
         }
     }
     times.sort();
-    let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let longest = times[times.len() - 1];
     println!("{kills} primaries lost, lock of {ttl:?}: median {median:.2?}, longest {longest:.2?}");
     assert!(longest < ttl + Duration::from_secs(1), "{times:?}");
 }

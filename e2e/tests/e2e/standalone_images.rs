@@ -62,7 +62,8 @@ fn buildkit_builds_through_the_manager() {
     for node in ["node1", "node2"] {
         let mut docker = Command::new(BUILDKIT_CLIENT);
         docker.env("DOCKER_BUILDKIT", "1").stdin(File::open(&archive).expect("open the archive"));
-        let (tag, wanted) = (format!("{node}:1"), format!("constraint:node=={node}"));
+        let tag = format!("{node}:1");
+        let wanted = format!("constraint:node=={node}");
         let flags = ["--tag", &tag, "--build-arg", &wanted];
         build_with(&mut docker, &manager, Path::new("-"), &flags).ok();
         assert_eq!(nodes_with(&engines, &tag), [node]);

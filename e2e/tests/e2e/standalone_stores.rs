@@ -49,7 +49,8 @@ impl Drop for Agent {
 /// Waits until one manager is the primary and all of them list this many engines.
 #[track_caller]
 fn await_all(managers: &[Manager], nodes: usize, when: &str) {
-    let (begun, nodes) = (Instant::now(), format!("Nodes: {nodes}"));
+    let begun = Instant::now();
+    let nodes = format!("Nodes: {nodes}");
     wait_until(PATIENCE, &format!("one primary, and {nodes} at all, {when}"), || {
         let told: Vec<String> =
             managers.iter().map(|manager| manager.docker(&["info"]).ok()).collect();

@@ -107,7 +107,8 @@ fn builds_and_networks_are_steered_in_a_mixed_pool() {
         return;
     }
     let lab = Lab::new();
-    let (host, own) = (lab.host("own1"), lab.host("stock1"));
+    let host = lab.host("own1");
+    let own = lab.host("stock1");
     let listen = format!("--host=tcp://{}:2375", host.address());
     let list = format!("{}:2375,{}:2375", host.address(), own.address());
     let daemon = Daemon::start(host, &[&listen, "--label=engine=swarm"]);

@@ -39,7 +39,8 @@ fn takes_over(driver: &str) {
     let lab = Lab::new();
     let mut stock = StockEngine::start(lab.host("stock"), &["--storage-driver", driver]);
     let mut ours = Daemon::start(lab.host("ours"), &["--bip", "10.88.0.1/24"]);
-    let (from, to) = (stock.host().folder().join("data"), ours.data_root());
+    let from = stock.host().folder().join("data");
+    let to = ours.data_root();
     fill(&stock);
     ours.docker_line("volume create clash").ok();
     let expected = summary(&stock);

@@ -36,7 +36,8 @@ fn any_manager_reaches_a_task_on_a_worker() {
         return;
     }
     let cluster = cluster();
-    let (follower, worker) = (&cluster[1], &cluster[3]);
+    let follower = &cluster[1];
+    let worker = &cluster[3];
     let id = worker.docker(&["ps", "--quiet"]).ok();
     let name = worker.docker(&["ps", "--format", "{{.Names}}"]).ok();
     for (manager, reference) in cluster.daemons().iter().zip(["web.1", &id, &name]) {
@@ -96,7 +97,8 @@ fn tunnels_reach_nothing_else_and_report_their_loss() {
         return;
     }
     let mut cluster = cluster();
-    let (manager, worker) = (&cluster[1], &cluster[3]);
+    let manager = &cluster[1];
+    let worker = &cluster[3];
     let task = manager.docker(&["service", "ps", "--quiet", "--no-trunc", "web"]).ok();
     assert_eq!(manager.inspect(&task, "{{.Slot}}"), "1");
     assert_eq!(manager.inspect("web", "{{.Spec.Name}}"), "web");

@@ -29,7 +29,8 @@ struct Relay(Arc<AtomicI64>);
 impl Relay {
     fn start(host: &Host) -> Self {
         let listener = host.in_network(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 5001)));
-        let (listener, network) = (listener.expect("listen"), host.netns());
+        let listener = listener.expect("listen");
+        let network = host.netns();
         let budget = Arc::new(AtomicI64::new(i64::MAX));
         let shared = budget.clone();
         std::thread::spawn(move || {
@@ -58,7 +59,8 @@ impl Relay {
 }
 
 fn pass(mut from: TcpStream, mut to: TcpStream, budget: &AtomicI64) {
-    let (mut buffer, mut is_open) = (vec![0; 64 << 10], true);
+    let mut buffer = vec![0; 64 << 10];
+    let mut is_open = true;
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         is_open = is_open
             && budget.fetch_sub(count as i64, Ordering::SeqCst) >= count as i64
@@ -91,7 +93,8 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     let data = host.folder().join("data").display().to_string();
     host.shell(&format!("mkdir {data} && mount -t tmpfs -o size=64m tmpfs {data}")).ok();
     let sh = |daemon: &Daemon, script: &str| daemon.host().shell(&format!("cd {data}; {script}"));
-    let (registry, relay) = (start_registry(&host, 5000, None), Relay::start(&host));
+    let registry = start_registry(&host, 5000, None);
+    let relay = Relay::start(&host);
     let mut daemon = Daemon::start(host, &[]);
     load_image(&daemon);
     let archive = lab.folder().join("large.tar");
@@ -107,7 +110,8 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
             output.stdout.len()
         })
     };
-    let (whole, mounts) = (archives(&daemon), sh(&daemon, "grep -c $PWD /proc/mounts").ok());
+    let whole = archives(&daemon);
+    let mounts = sh(&daemon, "grep -c $PWD /proc/mounts").ok();
     for arguments in [["export", "stopped"], ["save", LARGE]] {
         let mut client = start(&daemon, &arguments);
         client.stdout.as_mut().expect("a pipe").read_exact(&mut [0; 512]).expect("the beginning");
@@ -126,7 +130,8 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&files)));
     publish(&registry, "plugin", &[files]);
     let path = format!("127.0.0.1:5001/v2/plugin/blobs/{digest}");
-    let (url, images) = (format!("http://me:secret@{path}"), daemon.docker_line("images -aq").ok());
+    let url = format!("http://me:secret@{path}");
+    let images = daemon.docker_line("images -aq").ok();
     relay.kill_during(&mut daemon, &["import", &url, "imported"]);
     let refusal = daemon.docker_line("import http://127.0.0.1:5001/nothing").refused();
     assert!(refusal.contains("404"), "{refusal}");

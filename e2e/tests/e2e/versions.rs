@@ -63,7 +63,8 @@ fn a_deployment_changes_files_and_a_rollback_restores_them() {
         return;
     }
     let cluster = swarm(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker(&["node", "update", "--label-add", "web=yes", "node2"]).ok();
     deploy(manager, "c1", "k1", "m1");
     await_files(worker, "c1 k1 m1");

@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn the_newest_vote_counts_in_any_order_of_arrival() {
         use Choice::{Cats, Dogs};
-        let (first, retried) = (vote(1, 1, 50, Cats), vote(1, 1, 60, Dogs));
+        let first = vote(1, 1, 50, Cats);
+        let retried = vote(1, 1, 60, Dogs);
         // Received by a front end whose clock is behind.
         let changed = vote(1, 2, 40, Cats);
         let other = vote(2, 1, 10, Dogs);

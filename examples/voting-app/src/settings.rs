@@ -133,7 +133,8 @@ impl FrontEnd {
 impl Worker {
     /// Returns the settings for the worker itself.
     pub fn settings(&self) -> Result<crate::worker::Settings, EmptyRange> {
-        let (from, to) = (self.from_redis_host, self.to_redis_host);
+        let from = self.from_redis_host;
+        let to = self.to_redis_host;
         let redis = match self.redis.is_empty() {
             false => self.redis.clone(),
             true if from <= to => {

@@ -25,7 +25,8 @@ pub(super) fn resolve(name: &str) -> Result<BTreeSet<Ipv4Addr>> {
     socket.send(&query)?;
     let mut buffer = [0; 512];
     let length = socket.recv(&mut buffer).with_context(|| format!("no answer for {name}"))?;
-    let (answer, count) = (&buffer[..length], usize::from(buffer[7]));
+    let answer = &buffer[..length];
+    let count = usize::from(buffer[7]);
     let (records, _) = answer.get(query.len()..).unwrap_or_default().as_chunks::<RECORD_BYTES>();
     ensure!(count == 0 || records.len() == count, "unexpected answer for {name}: {answer:02x?}");
     Ok(records.iter().take(count).map(|&[.., a, b, c, d]| Ipv4Addr::new(a, b, c, d)).collect())

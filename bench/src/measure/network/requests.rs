@@ -135,7 +135,9 @@ fn serve(mut stream: TcpStream, answer: &[u8]) -> std::io::Result<()> {
 
 /// Keeps one request open on each connection, and compares every answer with the expected one.
 fn ask(mut clients: Vec<(TcpStream, Vec<u8>)>) -> Result<f64> {
-    let (start, mut answers, mut buffer) = (Instant::now(), 0_u32, [0; 128]);
+    let start = Instant::now();
+    let mut answers = 0_u32;
+    let mut buffer = [0; 128];
     clients.iter_mut().try_for_each(|(stream, _)| stream.write_all(REQUEST))?;
     loop {
         let is_last = start.elapsed() >= ROUND;

@@ -43,7 +43,8 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
 
 /// Scales a new service from no task to one, so that only the new task can answer.
 fn milliseconds(overlay: &Overlay<'_>, observers: &[Place], round: usize) -> Result<f64> {
-    let (name, node) = (format!("new{round}"), round % observers.len());
+    let name = format!("new{round}");
+    let node = round % observers.len();
     let mut manager = overlay.side.manager()?;
     let mut spec = overlay.spec(&name, node, 0, json!({ "Mode": "vip" }));
     spec["TaskTemplate"]["ContainerSpec"]["Command"] = json!(["httpd", "-f", "-h", "/etc"]);

@@ -67,7 +67,8 @@ fn between_tasks(side: &Side) -> Result<Path> {
 fn bare_vxlan(side: &Side) -> Path {
     [0_u8, 1].map(|index| {
         let [host, other] = [index, 1 - index].map(|index| side.engine(index.into()).host());
-        let (address, remote) = (Ipv4Addr::new(192, 168, 77, index + 1), other.address());
+        let address = Ipv4Addr::new(192, 168, 77, index + 1);
+        let remote = other.address();
         for command in [
             format!("link add bare up type vxlan id 1 remote {remote} dstport 4790 dev eth0"),
             format!("address add {address}/24 dev bare"),
@@ -91,14 +92,17 @@ fn megabits_per_second([from, to]: &Path) -> Result<f64> {
         let received = scope.spawn(|| receive(receiver, &block));
         (send(sender, &block), received.join().expect("the receiver's result"))
     });
-    let (seconds, received, sent) = (start.elapsed().as_secs_f64(), received?, sent?);
+    let seconds = start.elapsed().as_secs_f64();
+    let received = received?;
+    let sent = sent?;
     ensure!(sent == received, "{received} of {sent} bytes arrived");
     Ok(received as f64 * 8.0 / 1e6 / seconds)
 }
 
 fn send(mut stream: TcpStream, block: &[u8]) -> Result<usize> {
     stream.set_write_timeout(Some(TIMEOUT))?;
-    let (start, mut sent) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut sent = 0;
     while start.elapsed() < ROUND {
         stream.write_all(block)?;
         sent += block.len();
@@ -110,7 +114,8 @@ fn send(mut stream: TcpStream, block: &[u8]) -> Result<usize> {
 /// Checks only both ends of each read. Comparing every byte would hide a part of the difference between paths.
 fn receive(mut stream: TcpStream, block: &[u8]) -> Result<usize> {
     stream.set_read_timeout(Some(TIMEOUT))?;
-    let (mut buffer, mut received) = (vec![0; BLOCK_BYTES], 0);
+    let mut buffer = vec![0; BLOCK_BYTES];
+    let mut received = 0;
     while let length @ 1.. = stream.read(&mut buffer)? {
         let is_right = |at: usize| buffer[at] == block[(received + at) % BLOCK_BYTES];
         ensure!(is_right(0) && is_right(length - 1), "wrong data after {received} bytes");

@@ -197,7 +197,8 @@ impl AttachmentController {
         let has_ended =
             task.status.as_ref().is_some_and(|status| status.state() > TaskState::Running);
         attachments.set(&task.id, lease.clone().filter(|_| !has_ended));
-        let (task_id, container_id) = (task.id.clone(), container_id.to_owned());
+        let task_id = task.id.clone();
+        let container_id = container_id.to_owned();
         Self { engine, attachments, task_id, container_id, lease, names: Mutex::default() }
     }
 
@@ -245,7 +246,8 @@ impl Controller for AttachmentController {
 
     async fn remove(&self) -> Result<(), ControllerError> {
         // A start that has just been given this attachment's ID must still find out that it has ended.
-        let (attachments, task_id) = (self.attachments.clone(), self.task_id.clone());
+        let attachments = self.attachments.clone();
+        let task_id = self.task_id.clone();
         tokio::spawn(async move {
             sleep(ATTACH_MAX).await;
             attachments.leases.send_modify(|leases| drop(leases.remove(&task_id)));

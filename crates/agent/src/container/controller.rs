@@ -157,7 +157,8 @@ impl Controller for ContainerController {
         self.fetch(body.image.as_deref().unwrap_or_default()).await?;
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
-        let (engine, task_id) = (self.engine.clone(), self.task.id.clone());
+        let engine = self.engine.clone();
+        let task_id = self.task.id.clone();
         self.run_to_completion(create(engine, task_id.into(), self.name.clone(), body)).await?;
         self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
     }
@@ -193,7 +194,8 @@ impl Controller for ContainerController {
 
     async fn shutdown(&self) -> Result<(), ControllerError> {
         self.set_ready(false).await?;
-        let (engine, name) = (self.engine.clone(), self.name.clone());
+        let engine = self.engine.clone();
+        let name = self.name.clone();
         self.run_to_completion(async move {
             match engine.stop(&name, &StopOptions::default()).await {
                 Ok(()) => Ok(()),
@@ -205,7 +207,8 @@ impl Controller for ContainerController {
     }
 
     async fn remove(&self) -> Result<(), ControllerError> {
-        let (engine, name) = (self.engine.clone(), self.name.clone());
+        let engine = self.engine.clone();
+        let name = self.name.clone();
         self.run_to_completion(async move {
             match engine.remove(&name, true, true).await {
                 Ok(()) => Ok(()),
@@ -231,7 +234,8 @@ impl Controller for ContainerController {
     }
 
     async fn usage(&self, counts_connections: bool) -> Option<swarm_engine::Usage> {
-        let (engine, name) = (self.engine.clone(), self.name.clone());
+        let engine = self.engine.clone();
+        let name = self.name.clone();
         let usage = tokio::task::spawn_blocking(move || engine.usage(&name, counts_connections));
         match usage.await.ok()? {
             Err(error) if error.class() != ErrorClass::NotFound => {

@@ -236,7 +236,8 @@ impl Executor for ContainerExecutor {
         if let Some(Runtime::Attachment(spec)) =
             task.spec.as_ref().and_then(|spec| spec.runtime.as_ref())
         {
-            let (engine, all) = (self.engine.clone(), self.attachments.clone());
+            let engine = self.engine.clone();
+            let all = self.attachments.clone();
             return Arc::new(AttachmentController::new(engine, all, task, &spec.container_id));
         }
         let controller = ContainerController::new(

@@ -42,7 +42,8 @@ fn mount(mount: &v1::Mount) -> Result<Mount, String> {
 
 /// Checks that the paths fit the mount's type, and returns the type.
 fn check(mount: &v1::Mount) -> Result<MountType, String> {
-    let (source, target) = (&mount.source, &mount.target);
+    let source = &mount.source;
+    let target = &mount.target;
     if !target.starts_with('/') {
         return Err(format!("invalid mount target, must be an absolute path: {target}"));
     }

@@ -42,7 +42,8 @@ pub(super) fn endpoints(task: &Task) -> Option<NetworkingConfig> {
         ["", "tasks.", "peers."].map(|prefix| format!("{prefix}{}", service.name))
     });
     let endpoints = attached(task).map(|(network, attachment)| {
-        let (options, lease) = (&attachment.driver_attachment_opts, lease(network, attachment));
+        let options = &attachment.driver_attachment_opts;
+        let lease = lease(network, attachment);
         let settings = EndpointSettings {
             network_id: lease.as_ref().map(|lease| lease.network_id.clone()),
             ipam_config: lease.as_ref().map(|lease| EndpointIpamConfig {

@@ -102,11 +102,13 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_tasks_share_a_pull() {
-        let (running, started, go) =
-            (Running::default(), Arc::new(AtomicUsize::new(0)), Notify::new());
+        let running = Running::default();
+        let started = Arc::new(AtomicUsize::new(0));
+        let go = Notify::new();
         let go = Arc::new(go);
         let pull = |reference: &str, auth: &str| {
-            let (started, go) = (started.clone(), go.clone());
+            let started = started.clone();
+            let go = go.clone();
             let pull = async move {
                 started.fetch_add(1, Ordering::Relaxed);
                 go.notified().await;

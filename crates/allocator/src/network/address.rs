@@ -39,8 +39,8 @@ pub fn choose_address(
         Some(own) if taken.contains(&own) => Err(AddressError::Taken(own)),
         Some(own) => Ok(own),
         None => {
-            let (usable, next) =
-                (layout.usable(), last.map_or(0, |it| it.to_bits().wrapping_add(1)));
+            let usable = layout.usable();
+            let next = last.map_or(0, |it| it.to_bits().wrapping_add(1));
             let mut in_turn =
                 usable.starting_at(next).chain(usable.starting_at(0)).map(Ipv4Addr::from);
             let free = in_turn.find(|address| !taken.contains(address));

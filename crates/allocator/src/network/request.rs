@@ -189,7 +189,8 @@ fn read<T: std::str::FromStr>(what: &'static str, text: &str) -> Result<T, Netwo
 
 /// Zero means the default, as in Docker.
 fn check_mtu(value: &str, has_ipv6: bool) -> Result<(), NetworkError> {
-    let (least, most) = (if has_ipv6 { IPV6_MTU_MIN } else { *MTUS.start() }, *MTUS.end());
+    let least = if has_ipv6 { IPV6_MTU_MIN } else { *MTUS.start() };
+    let most = *MTUS.end();
     match value.parse() {
         Ok(mtu) if mtu == 0 || (least..=most).contains(&mtu) => Ok(()),
         _ => Err(NetworkError::InvalidOption {

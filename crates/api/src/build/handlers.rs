@@ -95,7 +95,8 @@ pub(super) async fn session(
     State(state): State<ApiState>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (builder, headers) = (builder(&state)?, request.headers().clone());
+    let builder = builder(&state)?;
+    let headers = request.headers().clone();
     upgrade(request, move |connection| builder.serve_session(headers, connection))
 }
 

@@ -78,7 +78,8 @@ pub(super) async fn stats(
         return Ok(Json(Shaped::new(STATS, &after(&first, next))?).into_response());
     }
     let samples = stream::unfold(Some((None, first)), move |samples| {
-        let (state, id) = (state.clone(), id.clone());
+        let state = state.clone();
+        let id = id.clone();
         async move {
             let (before, current) = samples?;
             let shown = match &before {
@@ -100,6 +101,7 @@ fn after(
     before: &ContainerStatsResponse,
     current: ContainerStatsResponse,
 ) -> ContainerStatsResponse {
-    let (preread, precpu_stats) = (before.read.clone(), before.cpu_stats.clone());
+    let preread = before.read.clone();
+    let precpu_stats = before.cpu_stats.clone();
     ContainerStatsResponse { preread, precpu_stats, ..current }
 }

@@ -37,7 +37,8 @@ pub(crate) fn availability(name: &str) -> Result<Availability, ApiError> {
 pub(crate) fn node_json(node: v1::Node) -> wire::Node {
     let meta = meta(node.meta.as_ref());
     let spec = node.spec.unwrap_or_default();
-    let (role, availability) = (spec.desired_role(), spec.availability());
+    let role = spec.desired_role();
+    let availability = spec.availability();
     let annotations = spec.annotations.unwrap_or_default();
     wire::Node {
         id: node.id,

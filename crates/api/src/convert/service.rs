@@ -126,8 +126,8 @@ fn shown_update_status(service: &v1::Service) -> Option<wire::UpdateStatus> {
     });
     if let Some(scaled) = &service.scale_status {
         let message = &mut status.get_or_insert_default().message;
-        let (separator, at) =
-            (if message.is_empty() { "" } else { "; " }, scaled.scaled_at.as_ref());
+        let separator = if message.is_empty() { "" } else { "; " };
+        let at = scaled.scaled_at.as_ref();
         *message = format!("{message}{separator}{} ({})", scaled.message, time_json(at));
     }
     status

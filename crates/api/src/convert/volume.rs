@@ -48,7 +48,8 @@ pub(crate) fn volume_spec(json: wire::VolumeCreate) -> Result<v1::VolumeSpec, Ap
         access_mode: cluster.access_mode.map(access_mode).transpose()?,
         secrets: cluster.secrets.into_iter().map(secret).collect(),
         accessibility_requirements: cluster.accessibility_requirements.map(|it| {
-            let (requisite, preferred) = (topologies(it.requisite), topologies(it.preferred));
+            let requisite = topologies(it.requisite);
+            let preferred = topologies(it.preferred);
             v1::TopologyRequirement { requisite, preferred }
         }),
         capacity_range: cluster.capacity_range.map(|it| v1::CapacityRange {
@@ -100,7 +101,8 @@ fn name_of<T: PartialEq>(names: &[(&str, T)], value: T) -> String {
 }
 
 pub(crate) fn volume_json(volume: v1::Volume) -> wire::Volume {
-    let (meta, status) = (meta(volume.meta.as_ref()), status_json(&volume));
+    let meta = meta(volume.meta.as_ref());
+    let status = status_json(&volume);
     let mut spec = volume.spec.unwrap_or_default();
     let annotations = spec.annotations.take().unwrap_or_default();
     let driver = spec.driver.take().unwrap_or_default();
@@ -154,8 +156,8 @@ fn spec_json(spec: v1::VolumeSpec) -> wire::ClusterVolumeSpec {
         group: spec.group,
         access_mode: spec.access_mode.map(access_mode_json),
         accessibility_requirements: spec.accessibility_requirements.map(|it| {
-            let (requisite, preferred) =
-                (topologies_json(it.requisite), topologies_json(it.preferred));
+            let requisite = topologies_json(it.requisite);
+            let preferred = topologies_json(it.preferred);
             wire::TopologyRequirement { requisite, preferred }
         }),
         capacity_range: spec.capacity_range.map(|it| wire::CapacityRange {
@@ -167,7 +169,8 @@ fn spec_json(spec: v1::VolumeSpec) -> wire::ClusterVolumeSpec {
 }
 
 fn access_mode_json(mode: v1::VolumeAccessMode) -> wire::AccessMode {
-    let (scope, sharing) = (name_of(&SCOPES, mode.scope()), name_of(&SHARINGS, mode.sharing()));
+    let scope = name_of(&SCOPES, mode.scope());
+    let sharing = name_of(&SHARINGS, mode.sharing());
     let (mount_volume, block_volume) = match mode.access_type {
         Some(AccessType::Mount(it)) => {
             (Some(wire::MountVolume { fs_type: it.fs_type, mount_flags: it.mount_flags }), None)

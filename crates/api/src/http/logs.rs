@@ -32,7 +32,8 @@ impl Layout {
 
 /// Parses which lines a client asks for.
 pub(crate) fn read_logs(params: &Params) -> Result<ReadLogs, ApiError> {
-    let (stdout, stderr) = (params.flag("stdout"), params.flag("stderr"));
+    let stdout = params.flag("stdout");
+    let stderr = params.flag("stderr");
     if !stdout && !stderr {
         return Err(ApiError::invalid("Bad parameters: you must choose at least one stream"));
     }

@@ -116,7 +116,8 @@ mod tests {
             let shaped = Shaped::new(self::image(version), &inspected(version, image));
             serde_json::to_value(shaped.expect("an object")).expect("JSON")
         };
-        let (old, new) = (written(ApiVersion(1, 41)), written(ApiVersion(1, 51)));
+        let old = written(ApiVersion(1, 41));
+        let new = written(ApiVersion(1, 51));
         assert_eq!(old["VirtualSize"], json!(5));
         assert_eq!(old["ContainerConfig"]["User"], json!(""));
         assert_eq!((&new["VirtualSize"], &new["ContainerConfig"]), (&Value::Null, &Value::Null));

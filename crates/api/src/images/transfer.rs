@@ -61,7 +61,8 @@ pub(super) async fn push(
     params: &Params,
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (reference, auth) = (retagged(name, params.get("tag")), registry_auth::encoded(headers));
+    let reference = retagged(name, params.get("tag"));
+    let auth = registry_auth::encoded(headers);
     state.engine.push_image(&reference, platform::of(params)?, &auth).await.map(json_lines)
 }
 
@@ -70,7 +71,8 @@ pub(super) async fn search(
     params: Params,
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
-    let (limit, filters) = (params.number("limit")?.unwrap_or(0), params.filters(&SEARCH_FILTERS)?);
+    let limit = params.number("limit")?.unwrap_or(0);
+    let filters = params.filters(&SEARCH_FILTERS)?;
     let auth = registry_auth::encoded(&headers);
     state.engine.search_images(params.get("term"), limit, filters, &auth).await.map(Json)
 }

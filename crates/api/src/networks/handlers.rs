@@ -296,7 +296,8 @@ pub(super) async fn disconnect(
     let mut result = state.engine.disconnect_network(&id, body.container.clone()).await;
     let Some(global) = state.global.as_ref().filter(|_| is_unknown(&result)) else { return result };
     let Some(network) = find_global(&state, &id).await? else { return result };
-    let (name, id) = (network.name.unwrap_or_default(), network.id.unwrap_or_default());
+    let name = network.name.unwrap_or_default();
+    let id = network.id.unwrap_or_default();
     // A container that has not started yet has the network under the name or the ID that it was given.
     for reference in [&name, &id] {
         if is_unknown(&result) {

@@ -109,7 +109,8 @@ async fn pull_request(
 ) -> Result<PullPlugin, ApiError> {
     let auth = registry_auth::encoded(request.headers());
     let JsonBody(granted) = JsonBody::<Option<Vec<Value>>>::from_request(request, &()).await?;
-    let (remote, name) = (params.get("remote").to_owned(), name.to_owned());
+    let remote = params.get("remote").to_owned();
+    let name = name.to_owned();
     Ok(PullPlugin { remote, name, auth, granted: granted.unwrap_or_default() })
 }
 

@@ -96,7 +96,8 @@ pub(super) async fn forward(
         }
     }
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let (execs, exec) = (state.lost_execs.clone(), target.clone());
+        let execs = state.lost_execs.clone();
+        let exec = target.clone();
         tokio::spawn(splice(client, hyper::upgrade::on(&mut answer), move || {
             if exec.kind == Kind::Exec && loss.has_happened() {
                 execs.add(exec.id);

@@ -25,7 +25,8 @@ struct Waiting {
 
 impl TimeOrder {
     pub(super) fn new(bytes_max: usize) -> Self {
-        let (waiting, last) = (BinaryHeap::new(), HashMap::new());
+        let waiting = BinaryHeap::new();
+        let last = HashMap::new();
         Self { waiting, bytes: 0, bytes_max, last, arrived: 0 }
     }
 

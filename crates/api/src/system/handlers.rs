@@ -140,7 +140,8 @@ pub(super) async fn events(
     version: ApiVersion,
 ) -> Result<Response, ApiError> {
     let filters = params.filters(&filter::ACCEPTED)?;
-    let (since, until) = (time_param(&params, "since")?, time_param(&params, "until")?);
+    let since = time_param(&params, "since")?;
+    let until = time_param(&params, "until")?;
     if let (Some(since), Some(until)) = (since, until)
         && since > until
     {

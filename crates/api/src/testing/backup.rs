@@ -20,9 +20,11 @@ async fn send(api: &Api, uri: &str, key: Option<&str>, body: &'static str) -> (u
 
 #[tokio::test]
 async fn creates_and_restores_backups() {
-    let (alone, manager) = (Api::alone(), Api::manager(FakeControl::default()));
+    let alone = Api::alone();
+    let manager = Api::manager(FakeControl::default());
     let restore = "/v1.40/swarm/restore?advertiseAddr=10.0.0.1:99";
-    let (force, unclear) = (&*format!("{restore}&force=true"), &*format!("{restore}&force=yes"));
+    let force = &*format!("{restore}&force=true");
+    let unclear = &*format!("{restore}&force=yes");
     for (api, uri, key, body, status, part) in [
         (&manager, "/swarm/backup", None, "", 200, "backup with None"),
         (&manager, "/swarm/backup", Some("aG9yc2U="), "", 200, r#"backup with Some("horse")"#),

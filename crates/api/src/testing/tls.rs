@@ -85,7 +85,8 @@ async fn ping(port: u16, authority: &Authority, identity: Option<(String, String
 
 #[tokio::test]
 async fn client_certificates_decide_access() {
-    let (ours, foreign) = (Authority::new(), Authority::new());
+    let ours = Authority::new();
+    let foreign = Authority::new();
     let folder = tempfile::tempdir().expect("folder");
     let files = files(folder.path(), &ours);
     // Whether these clients may connect: without a certificate, with a foreign one, with one of ours, and with our CA's

@@ -30,7 +30,8 @@ pub(super) fn apply_to_file(member: &Member, place: &Place, file: &File) -> io::
 /// capabilities; then mode, extended attributes and times.
 pub fn apply(member: &Member, place: &Place) -> io::Result<()> {
     let name = place.name();
-    let (uid, gid) = (Uid::from_raw(member.uid), Gid::from_raw(member.gid));
+    let uid = Uid::from_raw(member.uid);
+    let gid = Gid::from_raw(member.gid);
     fchownat(place.folder(), name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
     if member.kind != EntryType::Symlink {
         place.set_mode(Mode::from_bits_truncate(member.mode))?;
@@ -49,6 +50,7 @@ pub fn apply(member: &Member, place: &Place) -> io::Result<()> {
         }
     }
     // Set the access time as well.
-    let (path, time) = (place.through_proc(), member.modified);
+    let path = place.through_proc();
+    let time = member.modified;
     Ok(utimensat(AT_FDCWD, &path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
 }

@@ -21,7 +21,8 @@ pub fn merge(layer: &Path, root: &Path) -> io::Result<()> {
         lchown(&to, Some(status.uid()), Some(status.gid()))?;
         fs::set_permissions(&to, status.permissions())?;
         for entry in fs::read_dir(&from)?.collect::<io::Result<Vec<_>>>()? {
-            let (status, target) = (entry.metadata()?, to.join(entry.file_name()));
+            let status = entry.metadata()?;
+            let target = to.join(entry.file_name());
             if status.is_dir() {
                 folders.push((entry.path(), target));
                 continue;

@@ -211,7 +211,8 @@ mod tests {
         std::fs::write(folder.path().join("a"), "content").expect("a file");
         let mut split = GzEncoder::new(Vec::new(), Compression::fast());
         split.write_all(lines.as_bytes()).expect("in memory");
-        let (split, mut output) = (split.finish().expect("in memory"), Vec::new());
+        let split = split.finish().expect("in memory");
+        let mut output = Vec::new();
         join(&*split, folder.path(), &mut output).map_err(|error| error.to_string())?;
         assert_eq!(length(&*split).expect("a length"), output.len() as u64);
         Ok(String::from_utf8(output).expect("text"))

@@ -53,7 +53,8 @@ pub fn unpack(source: impl Read, folder: &Path, split: impl Write) -> io::Result
 /// Like [`unpack`], for an archive of files that exist already.
 pub fn describe(source: impl Read, split: impl Write) -> io::Result<Unpacked> {
     let mut splitter = Splitter::new(source, split);
-    let (mut tarball, mut done) = (Tarball::new(&mut splitter), Unpacked::default());
+    let mut tarball = Tarball::new(&mut splitter);
+    let mut done = Unpacked::default();
     while let Some(member) = tarball.next()? {
         done.size_bytes += note_content(&mut tarball, &member)?;
     }

@@ -32,7 +32,8 @@ fn the_marks_of_overlayfs_become_those_of_images() {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");
-    let (upper, merged) = (folder.path().join("upper"), folder.path().join("merged"));
+    let upper = folder.path().join("upper");
+    let merged = folder.path().join("merged");
     for path in [upper.join("emptied"), upper.join("renamed"), merged.join("renamed")] {
         fs::create_dir_all(path).expect("a folder");
     }
@@ -83,8 +84,10 @@ fn a_file_that_looks_like_a_deletion_gets_into_no_layer() {
     fs::create_dir(folder.path().join("etc")).expect("a folder");
     fs::write(folder.path().join("etc/.wh.passwd"), "").expect("a file");
     assert_eq!(packed(folder.path(), Source::Files), ["etc/", "etc/.wh.passwd"]);
-    let (upper, merged) = (File::open(folder.path()), Root::open(folder.path()));
-    let (upper, merged) = (upper.expect("a folder"), merged.expect("a folder"));
+    let upper = File::open(folder.path());
+    let merged = Root::open(folder.path());
+    let upper = upper.expect("a folder");
+    let merged = merged.expect("a folder");
     let error = pack_folder(&upper, Source::Upper(&merged), io::sink()).expect_err("refused");
     assert!(error.to_string().contains("can't hold /etc/.wh.passwd"), "{error}");
 }

@@ -90,7 +90,8 @@ fn record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let length = usize::try_from(decimal(&text[..space]).ok()?).ok()?;
     let line = text.get(space + 1..length)?.strip_suffix(b"\n")?;
     let equals = line.iter().position(|byte| *byte == b'=').filter(|at| *at > 0)?;
-    let (key, value) = (&line[..equals], &line[equals + 1..]);
+    let key = &line[..equals];
+    let value = &line[equals + 1..];
     (!key.contains(&0)).then_some((key, value, &text[length..]))
 }
 

@@ -33,7 +33,8 @@ impl Cache {
         let boot = boot.trim().to_owned();
         let pinned = engine.images().pinned_layers();
         let mut unneeded = pinned.clone();
-        let (mut records, mut has_newer) = (Vec::new(), false);
+        let mut records = Vec::new();
+        let mut has_newer = false;
         for entry in fs::read_dir(&folder).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             let text = fs::read(path.join(FILE)).unwrap_or_default();
@@ -61,7 +62,8 @@ impl Cache {
         records.sort_by_key(|(_, record): &(_, Record)| record.created);
         records.into_iter().for_each(|(id, record)| state.add(id, record));
         let (moving, exporting, maintaining, is_maintenance_due) = Default::default();
-        let (runtime, state) = (tokio::runtime::Handle::current(), Mutex::new(state));
+        let runtime = tokio::runtime::Handle::current();
+        let state = Mutex::new(state);
         Ok(Self(Arc::new(Inner {
             engine,
             folder,
@@ -96,7 +98,9 @@ pub(super) fn measure(
     files: &Path,
     on_socket: impl Fn(&Path) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let (mut bytes, mut linked, mut folders) = (0, HashSet::new(), vec![files.to_owned()]);
+    let mut bytes = 0;
+    let mut linked = HashSet::new();
+    let mut folders = vec![files.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;

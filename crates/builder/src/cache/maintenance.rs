@@ -109,7 +109,8 @@ impl Cache {
     /// Updates the sizes of the folders that builds have changed.
     fn measure(&self) {
         for id in self.ids(|entry| entry.is_unmeasured && entry.users == 0) {
-            let (folder, id) = (self.0.folder.join(&id).join(FILES), [id]);
+            let folder = self.0.folder.join(&id).join(FILES);
+            let id = [id];
             let uses = |entry: &Entry| entry.record.use_count;
             let before = self.state().entries.get(&id[0]).map(uses);
             // This fails if a build changes the folder meanwhile. That build asks for another measurement.
@@ -126,7 +127,8 @@ impl Cache {
     fn remove(&self, mut ids: Vec<String>) -> Vec<String> {
         let mut layers = Vec::new();
         ids.retain(|id| {
-            let (folder, maintaining) = (self.0.folder.join(id), self.maintaining());
+            let folder = self.0.folder.join(id);
+            let maintaining = self.maintaining();
             let mut state = self.state();
             if state.entries.get(id).is_none_or(|entry| entry.users > 0) {
                 return false;

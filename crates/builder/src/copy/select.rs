@@ -40,7 +40,8 @@ pub(super) fn select<'a>(
     let dropped = dropped.split('/').filter(|part| !part.is_empty()).count();
 
     let has_wildcards = parts.iter().any(|part| is_pattern(part));
-    let (mut items, mut is_found) = (Vec::new(), false);
+    let mut items = Vec::new();
+    let mut is_found = false;
     for path in expand(root, &parts, &is_pattern, keeps_parents).map_err(failed)? {
         let name = PathBuf::from(path.file_name().unwrap_or_default());
         let folder = resolve(root, path.parent().unwrap_or(&path)).map_err(failed)?;

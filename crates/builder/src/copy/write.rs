@@ -51,7 +51,8 @@ impl<'a> Writer<'a> {
         mode: Option<Mode>,
         cancel: &CancellationToken,
     ) -> Self {
-        let (links, attributes) = (HashMap::new(), Attributes::new());
+        let links = HashMap::new();
+        let attributes = Attributes::new();
         Self { root, owner, mode, links, attributes, cancel: cancel.clone() }
     }
 
@@ -222,7 +223,8 @@ impl<'a> Writer<'a> {
     }
 
     fn create_file(&mut self, source: &Path, status: &Metadata, path: &Path) -> io::Result<()> {
-        let (mut copy, source_file) = (File::create_new(path)?, File::open(source)?);
+        let mut copy = File::create_new(path)?;
+        let source_file = File::open(source)?;
         if status.blocks() * 512 < status.len() {
             copy_content(&source_file, &copy)?;
         } else {

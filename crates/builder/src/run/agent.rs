@@ -32,12 +32,14 @@ impl Agent {
         let failed = |error| io_error("creating the socket of the SSH agent")(error);
         let folder = File::open(folder).map_err(failed)?;
         let short_path = format!("/proc/{}/fd/{}/{name}", std::process::id(), folder.as_raw_fd());
-        let (socket, id) = (UnixListener::bind(&short_path).map_err(failed)?, id.to_owned());
+        let socket = UnixListener::bind(&short_path).map_err(failed)?;
+        let id = id.to_owned();
         let mut listener = JoinSet::new();
         listener.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((connection, _)) = socket.accept().await {
-                let (client, id) = (client.clone(), id.clone());
+                let client = client.clone();
+                let id = id.clone();
                 connections.spawn(async move { client.forward_agent(&id, connection).await });
                 if connections.len() >= CONNECTIONS_MAX {
                     connections.join_next().await;

@@ -56,7 +56,8 @@ impl Mounts {
         run: &Run,
         views: Vec<DirectoryView>,
     ) -> Result<Self> {
-        let (mut mounts, mut views) = (Self::default(), views.into_iter());
+        let mut mounts = Self::default();
+        let mut views = views.into_iter();
         let mut caches: BTreeMap<Digest, CacheMount<'_>> = BTreeMap::new();
         for mount in &run.mounts {
             let source = mount.source().and_then(|source| Some((source.clone(), views.next()?)));
@@ -136,7 +137,8 @@ impl Mounts {
         target: &str,
         is_writable: bool,
     ) -> Result<()> {
-        let (engine, path) = (job.engine.clone(), source.path.clone());
+        let engine = job.engine.clone();
+        let path = source.path.clone();
         let (path, view) = blocking(move || {
             let failed = |error| io_error(format!("mounting {path}"))(error);
             let real = resolve(view.path(), Path::new(&path)).map_err(failed)?;
@@ -191,7 +193,8 @@ impl Mounts {
     }
 
     fn add_agent(&mut self, job: &Job, id: &str, target: &str, access: Access) -> Result<()> {
-        let (folder, name) = (self.secret_folder(job)?, self.points.len().to_string());
+        let folder = self.secret_folder(job)?;
+        let name = self.points.len().to_string();
         self.owners.push(Arc::new(Agent::listen(job.client.clone(), id, &folder, &name)?));
         grant(&folder.join(&name), access).map_err(io_error(format!("creating {target}")))?;
         self.points.push(point("bind", &folder.join(name), target, false));

@@ -16,7 +16,8 @@ pub(super) struct SecretFolder(Scratch);
 
 impl SecretFolder {
     pub(super) fn mount(engine: &Engine) -> Result<Self> {
-        let (scratch, flags) = (engine.scratch()?, MsFlags::MS_NOSUID | MsFlags::MS_NODEV);
+        let scratch = engine.scratch()?;
+        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("tmpfs"), scratch.path(), Some("tmpfs"), flags, Some("mode=700"))
             .map_err(|error| io_error("mounting a tmpfs for secrets")(error.into()))?;
         Ok(Self(scratch))

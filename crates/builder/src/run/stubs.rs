@@ -64,8 +64,10 @@ fn remove(root: &Path, stub: &Path) -> io::Result<()> {
     if resolve(root, stub)? != stub {
         return Ok(());
     }
-    let (path, folder) = (root.join(stub), root.join(stub.parent().unwrap_or(stub)));
-    let (status, time) = (fs::symlink_metadata(&path)?, fs::metadata(&folder)?.modified()?);
+    let path = root.join(stub);
+    let folder = root.join(stub.parent().unwrap_or(stub));
+    let status = fs::symlink_metadata(&path)?;
+    let time = fs::metadata(&folder)?.modified()?;
     if status.is_dir() {
         fs::remove_dir(path)?;
     } else if status.len() == 0 {

@@ -76,7 +76,8 @@ impl Job {
         what: &str,
         reporter: &Reporter,
     ) -> Result<()> {
-        let (name, total) = (format!("transferring {what}:"), AtomicU64::new(0));
+        let name = format!("transferring {what}:");
+        let total = AtomicU64::new(0);
         let received = |bytes| {
             total.store(bytes, Ordering::Relaxed);
             reporter.advance(&name, bytes, 0);

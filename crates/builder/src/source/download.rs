@@ -31,10 +31,11 @@ impl Job {
         if let Some(known) = expected.and_then(|key| self.cache.find(&key)) {
             return Ok(known.into());
         }
-        let (draft, shown) = (self.cache.draft()?, web::without_password(&file.url));
+        let draft = self.cache.draft()?;
+        let shown = web::without_password(&file.url);
         copy::create_root(&draft.files())?;
-        let (download, path) =
-            (web::get(&file.url).await?, draft.files().join(single_name(&file.name)));
+        let download = web::get(&file.url).await?;
+        let path = draft.files().join(single_name(&file.name));
         let digest = save(download, &path, reporter)
             .await
             .map_err(io_error(format!("downloading {shown}")))?;
@@ -56,7 +57,9 @@ async fn save(
     reporter: &Reporter,
 ) -> std::io::Result<Digest> {
     let mut file = tokio::fs::File::from_std(File::create_new(path)?);
-    let (mut buffer, mut hash, mut bytes) = (vec![0; PIECE_BYTES], Hasher::default(), 0);
+    let mut buffer = vec![0; PIECE_BYTES];
+    let mut hash = Hasher::default();
+    let mut bytes = 0;
     loop {
         let count = download.body.read(&mut buffer).await?;
         if count == 0 {
@@ -68,7 +71,8 @@ async fn save(
         reporter.advance(TRANSFER, bytes, download.length.unwrap_or(0));
     }
     file.flush().await?;
-    let (file, time) = (file.into_std().await, download.modified.unwrap_or(UNIX_EPOCH));
+    let file = file.into_std().await;
+    let time = download.modified.unwrap_or(UNIX_EPOCH);
     file.set_permissions(Permissions::from_mode(MODE))?;
     file.set_times(FileTimes::new().set_modified(time).set_accessed(time))?;
     reporter.complete(TRANSFER, bytes).await;

@@ -105,7 +105,9 @@ impl Job {
         if git.checksum.as_deref().is_some_and(|expected| !commit.starts_with(expected)) {
             repository.verify(&object, &commit).await?;
         }
-        let (checkout, git_owned, target) = (repository.folder, git.clone(), draft.files());
+        let checkout = repository.folder;
+        let git_owned = git.clone();
+        let target = draft.files();
         blocking(move || keep(&checkout, &git_owned, &target).map(|()| drop(work))).await?;
         let description = format!("git snapshot for {}#{reference}", without_password(&git.remote));
         Ok(self.cache.insert(draft, Record::new(Kind::Checkout, key, &description)).await?.into())

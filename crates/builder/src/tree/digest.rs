@@ -123,8 +123,9 @@ impl TreeHasher {
     }
 
     fn read(&mut self, path: &Path) -> io::Result<[u8; 32]> {
-        let (mut file, mut hash, buffer) =
-            (File::open(path)?, Sha256::new(), &mut self.attributes.0);
+        let mut file = File::open(path)?;
+        let mut hash = Sha256::new();
+        let buffer = &mut self.attributes.0;
         loop {
             check(&self.cancel)?;
             match file.read(buffer)? {

@@ -43,7 +43,8 @@ pub(crate) fn walk(
                 continue;
             };
             path.push(name);
-            let (full, is_visited) = (folder.join(&path), !exclude.matches(&path));
+            let full = folder.join(&path);
+            let is_visited = !exclude.matches(&path);
             let status = fs::symlink_metadata(&full)?;
             if is_visited {
                 visit_parents(&mut levels, &path, &mut visit)?;

@@ -205,7 +205,8 @@ impl Mirror {
     }
 
     fn link(&self, stat: &Stat) -> io::Result<()> {
-        let (path, target) = (self.resolve(&stat.path), self.resolve(&stat.link));
+        let path = self.resolve(&stat.path);
+        let target = self.resolve(&stat.link);
         let is_inside =
             is_clean(&stat.link) && target.canonicalize().is_ok_and(|real| real == target);
         let found = is_inside.then(|| target.symlink_metadata()).transpose()?;

@@ -33,8 +33,10 @@ fn write(path: impl AsRef<Path>, content: &str, millis: u64) {
 
 #[test]
 fn a_copy_follows_its_folder_and_keeps_unchanged_files() {
-    let (from, to) = (tempdir().unwrap(), tempdir().unwrap());
-    let (from, to) = (from.path(), to.path());
+    let from = tempdir().unwrap();
+    let to = tempdir().unwrap();
+    let from = from.path();
+    let to = to.path();
     let odd = OsStr::from_bytes(b"a-\xff");
     fs::create_dir_all(from.join("a/gone")).unwrap();
     write(from.join("a/file"), "one", 1500);
@@ -80,7 +82,8 @@ fn a_copy_follows_its_folder_and_keeps_unchanged_files() {
 
 #[test]
 fn more_files_than_requests_arrive() {
-    let (from, to) = (tempdir().unwrap(), tempdir().unwrap());
+    let from = tempdir().unwrap();
+    let to = tempdir().unwrap();
     (0..1200).for_each(|number| write(from.path().join(number.to_string()), "x", 1500));
     assert_eq!(sync(from.path(), to.path()), 1200);
     assert_eq!(sync(from.path(), to.path()), 1200);
@@ -97,8 +100,10 @@ fn more_files_than_requests_arrive() {
 
 #[test]
 fn new_content_with_the_old_size_and_time_is_noticed() {
-    let (from, to) = (tempdir().unwrap(), tempdir().unwrap());
-    let (from, to) = (from.path(), to.path());
+    let from = tempdir().unwrap();
+    let to = tempdir().unwrap();
+    let from = from.path();
+    let to = to.path();
     let mut content = "0".repeat(3_000_000);
     write(from.join("file"), &content, 1500);
     fs::hard_link(from.join("file"), from.join("link")).unwrap();
@@ -146,7 +151,8 @@ fn a_bad_list_is_refused_and_changes_nothing_outside() {
     ];
     for (list, expect) in lists {
         let folder = tempdir().unwrap();
-        let (copy, outside) = (folder.path().join("copy"), folder.path().join("outside"));
+        let copy = folder.path().join("copy");
+        let outside = folder.path().join("outside");
         fs::create_dir(&copy).unwrap();
         write(&outside, "kept", 1500);
         let (uid, gid) = outside.metadata().map(|it| (it.uid(), it.gid())).unwrap();
@@ -163,7 +169,8 @@ fn a_bad_list_is_refused_and_changes_nothing_outside() {
 
 #[test]
 fn the_attributes_of_a_link_do_not_reach_its_target() {
-    let (copy, outside) = (tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let copy = tempdir().unwrap();
+    let outside = tempfile::NamedTempFile::new().unwrap();
     let before = outside.as_file().metadata().unwrap();
     let link = Stat {
         path: "a".into(),

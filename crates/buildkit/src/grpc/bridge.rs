@@ -82,7 +82,8 @@ pub(super) async fn solve(
             job.fetched.lock().insert(id.clone(), fetched.map_err(refusal)?);
             return Ok(HashMap::new());
         }
-        let (options, inputs) = (&request.frontend_opt, &request.frontend_inputs);
+        let options = &request.frontend_opt;
+        let inputs = &request.frontend_inputs;
         let built = job.build(shared, &request.frontend, options, inputs).await?;
         let config = serde_json::to_vec(built.config()).unwrap_or_default();
         job.results.lock().push(shared.results.add(&id, built).map_err(refusal)?);

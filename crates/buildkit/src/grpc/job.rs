@@ -98,7 +98,8 @@ async fn run(
         "" if request.definition.is_some() => None,
         "" => result.recv().await.unwrap_or(Ok(None))?,
         frontend => {
-            let (attributes, inputs) = (&request.frontend_attrs, &request.frontend_inputs);
+            let attributes = &request.frontend_attrs;
+            let inputs = &request.frontend_inputs;
             Some(job.build(shared, frontend, attributes, inputs).await?)
         }
     };

@@ -55,7 +55,8 @@ pub(super) async fn usage(
     shared: &Shared,
     request: DiskUsageRequest,
 ) -> Result<DiskUsageResponse, Status> {
-    let (filters, age) = (given(request.filter), duration(request.age_limit));
+    let filters = given(request.filter);
+    let age = duration(request.age_limit);
     let mut records = Vec::new();
     for usage in shared.builder.usage().await.map_err(refusal)? {
         let is_old = age.is_none_or(|age| usage.last_used.elapsed().is_ok_and(|it| it >= age));

@@ -25,7 +25,8 @@ pub(super) fn join(
     }
     let all = async {
         let mut lines = std::pin::pin!(lines);
-        let (mut kept, mut kept_bytes) = (VecDeque::new(), 0);
+        let mut kept = VecDeque::new();
+        let mut kept_bytes = 0;
         while let Some(line) = lines.next().await {
             let bytes = line.to_string().len();
             kept_bytes += bytes;

@@ -56,7 +56,8 @@ impl Session {
         });
         let cancelled = CancellationToken::new();
         let _cancels = cancelled.clone().drop_guard();
-        let (copy, runtime) = (copy.to_owned(), tokio::runtime::Handle::current());
+        let copy = copy.to_owned();
+        let runtime = tokio::runtime::Handle::current();
         let mut work = spawn_blocking(move || {
             let next = || runtime.block_on(cancelled.run_until_cancelled(packets.next())).flatten();
             receive::receive(&copy, std::iter::from_fn(next), |reply| drop(replies.send(reply)))

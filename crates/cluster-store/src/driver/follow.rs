@@ -37,7 +37,8 @@ impl ClusterStore {
     }
 
     pub(super) async fn apply(&self) {
-        let (mut worlds, mut frames) = (self.world.subscribe(), Frames::default());
+        let mut worlds = self.world.subscribe();
+        let mut frames = Frames::default();
         loop {
             let world = worlds.borrow_and_update().clone();
             if let Some(frame) = frames.next(&world, &self.engine_id)

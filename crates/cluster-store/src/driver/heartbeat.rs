@@ -18,7 +18,9 @@ const RENEWALS_PER_TTL_MIN: u32 = 3;
 impl ClusterStore {
     pub(super) async fn heartbeat(&self) {
         let Some(address) = self.config.advertise else { return };
-        let (store, ttl, id) = (&self.config.store, self.config.ttl, &self.engine_id);
+        let store = &self.config.store;
+        let ttl = self.config.ttl;
+        let id = &self.engine_id;
         let alive = Claim { key: format!("{}/{id}", self.keys.alive), value: id.clone(), ttl };
         let key = format!("{}/{address}", self.config.nodes_path);
         let node = Claim { key, value: address.to_string(), ttl };
@@ -54,7 +56,8 @@ impl ClusterStore {
     }
 
     async fn judge(&self, alive: &watch::Sender<Option<BTreeSet<String>>>) {
-        let (mut absences, mut failures) = (Absences::default(), Failures::default());
+        let mut absences = Absences::default();
+        let mut failures = Failures::default();
         loop {
             sleep(RETRY_DELAY).await;
             let world = self.world.borrow().clone();

@@ -31,7 +31,8 @@ enum Usage {
 
 impl ClusterStore {
     pub(super) async fn repair(&self) {
-        let (mut worlds, mut leases) = (self.world.subscribe(), self.engine.lease_changes());
+        let mut worlds = self.world.subscribe();
+        let mut leases = self.engine.lease_changes();
         let mut failures = Failures::default();
         // The sender is a field of `self`.
         let _ = worlds.wait_for(|world| world.is_known).await;
@@ -91,7 +92,8 @@ impl ClusterStore {
         let usages =
             join_all(own.iter().map(|(address, it)| self.usage(id, **address, &it.container)))
                 .await;
-        let (mut is_complete, mut corrections) = (true, Vec::new());
+        let mut is_complete = true;
+        let mut corrections = Vec::new();
         for ((address, endpoint), usage) in own.iter().zip(usages) {
             match usage {
                 Usage::Busy => is_complete = false,

@@ -24,7 +24,8 @@ pub(super) struct Client {
 impl Client {
     pub(super) async fn connect(location: Location) -> Result<Self, Error> {
         let plugin = Plugin::connect(location).await?;
-        let (mut identity, mut controller) = (plugin.identity(), plugin.controller());
+        let mut identity = plugin.identity();
+        let mut controller = plugin.controller();
         let services = call("GetPluginCapabilities", QUESTION_TIMEOUT, Empty {}, |it| {
             identity.get_plugin_capabilities(it)
         })
@@ -106,7 +107,8 @@ impl Client {
             return Err(Error::NoTopologies(self.plugin.location.name.clone()));
         }
         if !self.creates {
-            let (volume_id, volume_context) = (request.name, request.parameters);
+            let volume_id = request.name;
+            let volume_context = request.parameters;
             return Ok(VolumeInfo { volume_id, volume_context, ..VolumeInfo::default() });
         }
         let mut controller = self.plugin.controller();

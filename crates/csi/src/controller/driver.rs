@@ -36,7 +36,8 @@ pub async fn run_controller(store: Store, plugins: Plugins) {
     let (tables, mut watch) = store.view_and_watch(&[Kind::Volume]);
     let mut pending = Pending::of(&tables);
     drop(tables);
-    let (mut retries, mut busy) = (Retries::new(), BTreeSet::new());
+    let mut retries = Retries::new();
+    let mut busy = BTreeSet::new();
     let mut attempts = FuturesUnordered::new();
     loop {
         let now = Instant::now();

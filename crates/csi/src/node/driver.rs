@@ -19,7 +19,8 @@ use crate::retries::Retries;
 /// Runs until the future is dropped.
 pub(super) async fn run(shared: &SharedVolumes) {
     let mut changes = shared.state.subscribe();
-    let (mut retries, mut busy) = (Retries::new(), BTreeSet::new());
+    let mut retries = Retries::new();
+    let mut busy = BTreeSet::new();
     let mut attempts = FuturesUnordered::new();
     loop {
         let now = Instant::now();
@@ -87,7 +88,8 @@ async fn attempt(
 async fn perform(shared: &SharedVolumes, step: &Step) -> Result<Option<PathBuf>, Error> {
     match step {
         Step::Save(record) => {
-            let (records, copy) = (shared.records.clone(), record.clone());
+            let records = shared.records.clone();
+            let copy = record.clone();
             let saved = tokio::task::spawn_blocking(move || records.save(&copy)).await;
             match saved.map_err(|error| Error::of_file(&shared.records.0, &error.into()))? {
                 Err(error) if !record.is_leaving => Err(error),

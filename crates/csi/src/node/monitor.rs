@@ -40,7 +40,8 @@ struct Inquiry {
 pub(super) async fn run(plugins: &Plugins, infos: &watch::Sender<Vec<NodeCsiInfo>>) {
     let mut inquiries: BTreeMap<Instance, Inquiry> = BTreeMap::new();
     let mut known: BTreeMap<String, NodeCsiInfo> = BTreeMap::new();
-    let (mut retries, mut questions) = (Retries::new(), FuturesUnordered::new());
+    let mut retries = Retries::new();
+    let mut questions = FuturesUnordered::new();
     loop {
         let present: BTreeMap<_, _> = plugins.all().into_iter().filter_map(identify).collect();
         inquiries.retain(|instance, _| present.contains_key(instance));

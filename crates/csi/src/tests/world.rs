@@ -57,7 +57,8 @@ impl World {
             tables.create(node).expect("new");
         }
         for (name, _, scope, sharing) in VOLUMES {
-            let (scope, sharing) = (scope.into(), sharing.into());
+            let scope = scope.into();
+            let sharing = sharing.into();
             let spec = Some(VolumeSpec {
                 annotations: Some(Annotations { name: name.into(), ..Default::default() }),
                 driver: Some(Driver { name: "p".into(), ..Default::default() }),
@@ -66,7 +67,10 @@ impl World {
             });
             tables.create(Volume { id: name.into(), spec, ..Default::default() }).expect("new");
         }
-        let (now, loops, calls, storage) = (SystemTime::UNIX_EPOCH, vec![], [].into(), [].into());
+        let now = SystemTime::UNIX_EPOCH;
+        let loops = vec![];
+        let calls = [].into();
+        let storage = [].into();
         let mut world =
             Self { seed, random, now, tables, loops, calls, storage, machines, fenced: 0 };
         world.change_leader();
@@ -187,11 +191,11 @@ impl World {
     /// The node's containers keep running. The orchestrator gives up most of its tasks, and holds the others.
     pub(super) fn cut_off(&mut self, node: usize) {
         self.machines[node].is_cut_off = true;
-        let (state, down_since) =
-            (node_status::State::Down.into(), Some(from_system_time(self.now)));
+        let state = node_status::State::Down.into();
+        let down_since = Some(from_system_time(self.now));
         self.set_status(node, &NodeStatus { state, down_since, ..Default::default() });
-        let (id, held) =
-            (self.machines[node].id.clone(), self.random.random_range(0..10).to_string());
+        let id = self.machines[node].id.clone();
+        let held = self.random.random_range(0..10).to_string();
         self.stop_tasks(|task| task.node_id == id && !task.id.ends_with(&held));
     }
 
@@ -246,7 +250,8 @@ impl World {
 
     /// What the storage provider does.
     fn provide(&mut self, volume: &Volume, call: &Call) -> Answer {
-        let (seed, id) = (self.seed, volume.name());
+        let seed = self.seed;
+        let id = volume.name();
         let is_called = |node: &str| {
             volume
                 .publish_status

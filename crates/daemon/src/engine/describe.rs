@@ -216,7 +216,8 @@ fn registry_config(config: &RegistryConfig) -> RegistryServiceConfig {
         }
     }
     let hosts = config.insecure.iter().filter(|host| !host.contains('/')).map(|host| {
-        let (name, mirrors) = (Some(host.clone()), Some(Vec::new()));
+        let name = Some(host.clone());
+        let mirrors = Some(Vec::new());
         (host.clone(), IndexInfo { name, mirrors, secure: Some(false), official: Some(false) })
     });
     RegistryServiceConfig {

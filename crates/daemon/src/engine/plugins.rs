@@ -29,7 +29,8 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn privileges(&self, remote: &str, auth: &str) -> EngineResult<Value> {
-        let (remote, auth) = (reference(remote)?, credentials(auth));
+        let remote = reference(remote)?;
+        let auth = credentials(auth);
         let privileges = Engine::plugin_privileges(&self.registry, &remote, &auth).await;
         Ok(json!(privileges.map_err(refused)?))
     }
@@ -37,7 +38,9 @@ impl PluginBackend for EmbeddedEngine {
     async fn install(&self, pull: PullPlugin) -> EngineResult<(String, ProgressStream)> {
         let request = install_request(&pull)?;
         let name = Engine::plugin_name(&request.remote, &pull.name).map_err(refused)?;
-        let (engine, registry, own) = (self.engine.clone(), self.registry.clone(), name.clone());
+        let engine = self.engine.clone();
+        let registry = self.registry.clone();
+        let own = name.clone();
         let progress = progress::run(|progress| async move {
             engine.install_plugin(&registry, own, request, &progress).await.map(|()| None)
         });
@@ -46,7 +49,8 @@ impl PluginBackend for EmbeddedEngine {
 
     async fn upgrade(&self, pull: PullPlugin) -> EngineResult<ProgressStream> {
         let request = install_request(&pull)?;
-        let (engine, registry) = (self.engine.clone(), self.registry.clone());
+        let engine = self.engine.clone();
+        let registry = self.registry.clone();
         progress::run(|progress| async move {
             engine.upgrade_plugin(&registry, &pull.name, request, &progress).await.map(|()| None)
         })
@@ -54,8 +58,10 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn push(&self, name: &str, auth: &str) -> EngineResult<ProgressStream> {
-        let (engine, registry) = (self.engine.clone(), self.registry.clone());
-        let (name, auth) = (name.to_owned(), credentials(auth));
+        let engine = self.engine.clone();
+        let registry = self.registry.clone();
+        let name = name.to_owned();
+        let auth = credentials(auth);
         progress::run(|progress| async move {
             engine.push_plugin(&registry, &name, &auth, &progress).await.map(|()| None)
         })

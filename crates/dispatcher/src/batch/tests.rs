@@ -220,7 +220,8 @@ async fn a_node_releases_only_its_own_volume_and_only_when_asked() {
         volume.publish_status[0].set_state(old);
         store.update(|tx| tx.create(volume)).await.expect("created");
         let mut batch = Batch::default();
-        let (unpublished, error) = (error.is_empty(), error.to_owned());
+        let unpublished = error.is_empty();
+        let error = error.to_owned();
         batch.report_volume(node.into(), VolumeStatusUpdate { id: "v".into(), unpublished, error });
         store.update(|tx| batch.apply(tx, "m")).await.expect("applied");
         let tables = store.view();

@@ -64,7 +64,8 @@ mod tests {
             status: Some(NodeStatus { state: state.into(), swift, ..Default::default() }),
             ..Node::default()
         };
-        let (ready, down) = (node_status::State::Ready, node_status::State::Down);
+        let ready = node_status::State::Ready;
+        let down = node_status::State::Down;
         let no_vxlan = DataPath { overlay_error: "no VXLAN".into(), ..DataPath::default() };
         let no_tun = DataPath { encryption_error: "no TUN".into(), ..DataPath::default() };
         for (node, error, warnings) in [

@@ -8,7 +8,8 @@ fn trace(script: &str) -> Vec<String> {
     let timing = Timing { heartbeat_epsilon: Duration::ZERO, ..Timing::default() };
     let mut core = Core::new(timing, "own", 1);
     let start = Instant::now();
-    let (mut stream, mut trace) = (0, Vec::new());
+    let mut stream = 0;
+    let mut trace = Vec::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let second: f64 = words[0].parse().expect("a time");

@@ -74,7 +74,8 @@ async fn a_stop_is_sent_after_the_acknowledgement_or_the_timeout() {
         let early = tokio::time::timeout(Duration::from_millis(50), assignments.message()).await;
         assert!(early.is_err(), "{early:?}");
         if acknowledges {
-            let (session_id, sequence) = (session_id.clone(), frame.sequence);
+            let session_id = session_id.clone();
+            let sequence = frame.sequence;
             follower.acknowledge(AcknowledgeRequest { session_id, sequence }).await.expect("taken");
         }
         assert!(show(&message(&mut assignments).await).ends_with(&format!("+{id}")));

@@ -74,7 +74,9 @@ fn no_value(name: &str) -> Error {
 
 /// The first word without its quotes and escapes, and the text after it.
 fn unquote(text: &str, escape: char) -> (String, &str) {
-    let (mut word, mut quote, mut rest) = (String::new(), None, text.chars());
+    let mut word = String::new();
+    let mut quote = None;
+    let mut rest = text.chars();
     while let Some(c) = rest.next() {
         match quote {
             None if c.is_whitespace() => break,

@@ -73,7 +73,8 @@ fn mount(text: &str) -> Result<MountFields> {
 
 /// The name of a device, and whether it is required.
 fn device(text: &str) -> Result<(String, bool)> {
-    let (mut name, mut is_required) = (None, false);
+    let mut name = None;
+    let mut is_required = false;
     for field in words::fields(text)? {
         match field.split_once('=') {
             None if field == "required" => is_required = true,

@@ -44,7 +44,8 @@ impl StagePlanner<'_> {
             return refuse(format!("RUN has more than {MOUNTS_MAX} mounts"));
         }
         let fields = Fields::parse(written, self.expander())?;
-        let (from, is_required) = (written.from.as_deref(), fields.is_required == Some(true));
+        let from = written.from.as_deref();
+        let is_required = fields.is_required == Some(true);
         let path = path::absolute("/", &fields.source);
         Ok(match fields.kind.as_str() {
             "bind" => Mount::Bind {

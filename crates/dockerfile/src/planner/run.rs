@@ -15,7 +15,8 @@ const SCRIPT_FOLDER: &str = "/dev/pipes";
 impl StagePlanner<'_> {
     /// Adds the node, and returns its entry in the history.
     pub(super) fn run(&mut self, command: &RunCommand, step: &Step) -> Result<String> {
-        let (mut mounts, mut text) = (Vec::new(), step.text.clone());
+        let mut mounts = Vec::new();
+        let mut text = step.text.clone();
         let line = match (&command.line, &command.heredocs[..]) {
             (CommandLine::Shell(line), [heredoc]) if shell_words(line).len() == 1 => {
                 text += &format!(" ({})", summary(&heredoc.body));
@@ -29,7 +30,8 @@ impl StagePlanner<'_> {
         for fields in &command.mounts {
             mounts.push(self.mount(fields, &mounts, step)?);
         }
-        let (settings, budget) = (&self.state.settings, self.inputs.budget);
+        let settings = &self.state.settings;
+        let budget = self.inputs.budget;
         let run = Run {
             arguments: settings.arguments(&line, budget)?,
             environment: settings.visible.entries().to_vec(),

@@ -138,7 +138,8 @@ impl StagePlanner<'_> {
     }
 
     pub(super) fn expander(&self) -> Expander<'_> {
-        let (escape, budget) = (self.inputs.file.escape, self.inputs.budget);
+        let escape = self.inputs.file.escape;
+        let budget = self.inputs.budget;
         Expander { variables: &self.state.settings.visible, escape, budget }
     }
 
@@ -189,7 +190,9 @@ impl StagePlanner<'_> {
 
     fn next_prefix(&mut self) -> String {
         self.number += 1;
-        let (number, total, width) = (self.number, self.total, self.total.to_string().len());
+        let number = self.number;
+        let total = self.total;
+        let width = self.total.to_string().len();
         let name = if self.is_alone { String::new() } else { format!("{} ", self.name) };
         format!("[{name}{number:width$}/{total}] ")
     }

@@ -101,7 +101,8 @@ impl<'a> Survey<'a> {
 
     /// Whether the stage `start` needs the stage `goal`, or is that stage.
     pub(super) fn leads(&self, start: usize, goal: usize) -> bool {
-        let (mut waiting, mut seen) = (vec![start], BTreeSet::new());
+        let mut waiting = vec![start];
+        let mut seen = BTreeSet::new();
         while let Some(index) = waiting.pop() {
             if seen.insert(index) {
                 waiting.extend(self.reads.get(&index).into_iter().flatten());

@@ -37,7 +37,8 @@ impl Engine {
     /// Describes a path in a container.
     pub async fn stat_path(&self, reference: &str, path: &str) -> Result<PathStat> {
         let container = self.container(reference)?;
-        let (failed, path) = (lookup_error(reference, path), path.to_owned());
+        let failed = lookup_error(reference, path);
+let path = path.to_owned();
         let work = move |view: &MountView| Ok(stat::find(view.root(), &path).map_err(failed)?.1);
         self.in_view(&container, Scope::WithMounts, work).await
     }
@@ -45,7 +46,8 @@ impl Engine {
     /// Describes and packs a path in a container.
     pub async fn archive_path(&self, reference: &str, path: &str) -> Result<(PathStat, Archive)> {
         let container = self.container(reference)?;
-        let (failed, path) = (lookup_error(reference, path), path.to_owned());
+        let failed = lookup_error(reference, path);
+let path = path.to_owned();
         let find = move |view: &MountView| stat::find(view.root(), &path).map_err(failed);
         let found = self.pack(&container, Scope::WithMounts, find).await?;
         container.publish(&self.inner.events, "archive-path", &[]);
@@ -70,7 +72,8 @@ impl Engine {
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<()> {
         let container = self.container(reference)?;
-        let (failed, path) = (lookup_error(reference, path), path.to_owned());
+        let failed = lookup_error(reference, path);
+let path = path.to_owned();
         let user = container.read(|record| record.config.user.clone().unwrap_or_default());
         let transfer = Transfer::new(container.copies.removal.clone());
         let work = move |view: &MountView| {
@@ -130,7 +133,8 @@ impl Engine {
         T: Send + 'static,
         W: FnOnce(&MountView) -> Result<T> + Send + 'static,
     {
-        let (engine, container) = (self.clone(), container.clone());
+        let engine = self.clone();
+let container = container.clone();
         let task = tokio::spawn(async move {
             let result = engine.mount_and_run(&container, scope, work).await;
             let _operation = container.operation.lock().await;
@@ -174,7 +178,8 @@ impl Engine {
 }
 
 fn lookup_error(container: &str, path: &str) -> impl FnOnce(io::Error) -> Error + use<> {
-    let (container, path) = (container.to_owned(), path.to_owned());
+    let container = container.to_owned();
+let path = path.to_owned();
     move |error| match error.kind() {
         io::ErrorKind::NotFound => {
             Error::not_found(format!("Could not find the file {path} in container {container}"))

@@ -167,7 +167,9 @@ impl Engine {
             }
         };
         let mut ended = exec.state.subscribe();
-        let (engine, exec, container) = (self.clone(), exec.clone(), container.clone());
+        let engine = self.clone();
+let exec = exec.clone();
+let container = container.clone();
         tokio::spawn(async move { engine.watch_exec(&exec, &container, end).await });
         Ok(streams.map(|connection| {
             let (output, input) = Output::split(connection);
@@ -209,7 +211,9 @@ impl Engine {
             exec.state.send_replace(ExecState::Running { pid: 0 });
             exec.set_shim(client.clone());
             self.with_execs(|execs| execs.insert(exec.id.clone(), exec.clone()));
-            let (engine, container, watched) = (self.clone(), container.clone(), exec.clone());
+            let engine = self.clone();
+let container = container.clone();
+let watched = exec.clone();
             tokio::spawn(async move { engine.watch_exec(&watched, &container, end).await });
             if let Some(client) = client
                 && let Ok(pid) = client.status().await

@@ -71,7 +71,8 @@ async fn read_all(
     out: &Entries,
 ) -> Result<()> {
     let shown = container.log_path().display().to_string();
-    let (wanted, reader) = (options.clone(), out.clone());
+    let wanted = options.clone();
+let reader = out.clone();
     let opened = blocking(move || {
         if let Some(since) = wanted.since_nanos {
             files.skip_to_time(since)?;

@@ -87,7 +87,8 @@ impl Engine {
 
     /// Whether a specification has the CDI device of this name.
     pub fn has_device(&self, name: &str) -> bool {
-        let (driver, device_ids) = (Some("cdi".to_owned()), Some(vec![name.to_owned()]));
+        let driver = Some("cdi".to_owned());
+let device_ids = Some(vec![name.to_owned()]);
         let request = DeviceRequest { driver, device_ids, ..DeviceRequest::default() };
         swarm_oci::cdi::resolve(&self.inner.config.cdi_spec_dirs, &[request]).is_ok()
     }
@@ -140,7 +141,8 @@ impl Engine {
         let (pieces, input) = Output::split(connect(bundle, streams).await.map_err(failed)?);
         // The shim kills the command when this connection closes.
         let forward = async move {
-            let (_input, mut pieces) = (input, pin!(pieces.pieces()));
+            let _input = input;
+let mut pieces = pin!(pieces.pieces());
             while let Some(Ok(piece)) = pieces.next().await {
                 let _ = output.send(piece).await;
             }

@@ -31,7 +31,8 @@ impl StoredNetworks {
             let state: serde_json::Value = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
             state["subnet"].as_str()?.parse().ok()
         };
-        let (states, folder) = (data_root.join("network"), data_root.join("network/definitions"));
+        let states = data_root.join("network");
+let folder = data_root.join("network/definitions");
         let definitions = files(&folder).filter_map(|path| record_file::read(&path, VERSION).ok());
         Self {
             definitions: definitions.collect(),

@@ -15,7 +15,8 @@ pub(super) fn source(request: &NetworkCreateRequest) -> Option<&str> {
 
 /// Refuses the fields that belong to the other of the two networks.
 pub(super) fn check(request: &NetworkCreateRequest) -> Result<()> {
-    let (is_config, has_source) = (request.config_only == Some(true), source(request).is_some());
+    let is_config = request.config_only == Some(true);
+let has_source = source(request).is_some();
     let is_operated = [request.ingress, request.internal, request.attachable].contains(&Some(true))
         || request.scope.as_deref() == Some("swarm");
     let has_addresses = request.enable_ipv6 == Some(true)

@@ -38,10 +38,8 @@ impl Definition {
                 format!("requested macvlan mode '{mode}' is not valid, 'bridge' mode is the macvlan driver default")
             })
         } else {
-            let (mode, flag) = (
-                self.option("ipvlan_mode").unwrap_or("l2"),
-                self.option("ipvlan_flag").unwrap_or("bridge"),
-            );
+            let mode = self.option("ipvlan_mode").unwrap_or("l2");
+let flag = self.option("ipvlan_flag").unwrap_or("bridge");
             LanKind::ipvlan(mode, flag).ok_or_else(|| {
                 format!("requested ipvlan mode '{mode}' with flag '{flag}' is not valid: the modes are l2, l3 and l3s, the flags bridge, private and vepa")
             })

@@ -110,7 +110,8 @@ impl Endpoint {
             decode(method, is_success, &body)
         };
         tokio::time::timeout(self.call_max, exchange).await.unwrap_or_else(|_| {
-            let (name, seconds) = (&self.name, self.call_max.as_secs());
+            let name = &self.name;
+let seconds = self.call_max.as_secs();
             Err(Failure::Unanswered(format!(
                 "{method}: plugin {name} did not answer in {seconds} s"
             )))

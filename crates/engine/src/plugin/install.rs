@@ -59,7 +59,8 @@ impl Engine {
     ) -> Result<()> {
         let name = local_name(name)?;
         self.plugins().check_free(&name)?;
-        let (engine, archive) = (self.clone(), SyncIoBridge::new(archive));
+        let engine = self.clone();
+let archive = SyncIoBridge::new(archive);
         blocking(move || {
             let draft = from_archive(engine.plugin_scratch()?, archive)?;
             let plugin = engine.plugins().add(draft.scratch.path(), draft.record(&name, &name))?;
@@ -123,7 +124,8 @@ impl Engine {
         }
         stop(&mut supervisor).await;
         let draft = self.download_plugin(registry, &request, progress).await?;
-        let (upgraded, reference) = (plugin.clone(), request.remote.to_string());
+        let upgraded = plugin.clone();
+let reference = request.remote.to_string();
         blocking(move || {
             let replaced = replace_content(&upgraded, draft, reference);
             upgraded.remove_other_content();
@@ -232,7 +234,8 @@ fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Dra
         },
     )?;
     // Either may be a link that leads to the host's files.
-    let (config, rootfs) = (context.path().join("config.json"), context.path().join("rootfs"));
+    let config = context.path().join("config.json");
+let rootfs = context.path().join("rootfs");
     if !fs::symlink_metadata(&config).is_ok_and(|file| file.is_file()) {
         return Err(Error::invalid("config not found"));
     }
@@ -262,7 +265,8 @@ fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Dra
 
 /// Unpacks the layers in a folder of content into its root.
 fn unpack_layers(content: &Path, layers: &[Digest]) -> std::io::Result<()> {
-    let (root, unpacked) = (content.join("rootfs"), content.join("layer"));
+    let root = content.join("rootfs");
+let unpacked = content.join("layer");
     for digest in layers {
         fs::create_dir(&unpacked)?;
         fs::set_permissions(&unpacked, fs::Permissions::from_mode(0o755))?;

@@ -24,7 +24,8 @@ const LOOKUP_MAX: Duration = Duration::from_secs(5);
 impl Engine {
     /// Starts the task that looks at the sockets. It sleeps while no container logs to one.
     pub(crate) fn watch_log_sockets(&self) {
-        let (inner, started) = (Arc::downgrade(&self.inner), self.plugins().log_started.clone());
+        let inner = Arc::downgrade(&self.inner);
+let started = self.plugins().log_started.clone();
         tokio::spawn(async move {
             while let Some(engine) = inner.upgrade().map(|inner| Self { inner }) {
                 let records = engine.socket_loggers();

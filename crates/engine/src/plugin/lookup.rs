@@ -108,7 +108,8 @@ impl Plugins {
         struct Manifest {
             implements: Vec<String>,
         }
-        let (name, address) = (name.to_owned(), file.address.clone());
+        let name = name.to_owned();
+let address = file.address.clone();
         let endpoint =
             Endpoint { name, address, socket_root: None, folders: Vec::new(), call_max: CALL_MAX };
         if let Some(known) = self.activations.lock().get(&endpoint.name)

@@ -18,7 +18,8 @@ pub struct Privilege {
 pub(super) fn required(config: &Config) -> Vec<Privilege> {
     let mut all = Vec::new();
     let mut add = |name: &str, description: &str, value: &[String]| {
-        let (name, description) = (name.to_owned(), description.to_owned());
+        let name = name.to_owned();
+let description = description.to_owned();
         all.extend((!value.is_empty()).then(|| Privilege {
             name,
             description,

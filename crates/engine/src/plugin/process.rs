@@ -120,7 +120,8 @@ impl Managed {
             0 => CALL_MAX,
             seconds => Duration::from_secs(seconds),
         };
-        let (address, socket_root) = (Address::Unix(self.socket()), Some(self.socket_root()));
+        let address = Address::Unix(self.socket());
+let socket_root = Some(self.socket_root());
         Endpoint { name: record.name, address, socket_root, folders, call_max }
     }
 

@@ -84,7 +84,9 @@ pub(super) fn aside<T>(work: impl FnOnce() -> T) -> T {
 
 fn attach(options: &MountOptions, data: &Path) -> Result<()> {
     let options = options.resolved(super::mount_options::look_up)?;
-    let (device, flags, text) = (options.device.as_str(), options.flags, options.data.join(","));
+    let device = options.device.as_str();
+let flags = options.flags;
+let text = options.data.join(",");
     let kind = (!flags.contains(MsFlags::MS_BIND)).then_some(options.kind.as_str());
     mount(Some(device), data, kind, flags, Some(text.as_str())).map_err(|errno| {
         let what = options.describe(data);
@@ -134,7 +136,8 @@ mod tests {
         for name in ["slow", "other"] {
             store.create(CreateVolume { name: name.into(), ..Default::default() }).expect("create");
         }
-        let ((begin, begun), (end, ended)) = (tokio::sync::oneshot::channel(), mpsc::channel());
+        let (begin, begun) = tokio::sync::oneshot::channel();
+let (end, ended) = mpsc::channel();
         let hang = move || {
             begin.send(()).expect("the test waits");
             ended.recv().expect("the other task runs");

@@ -114,7 +114,8 @@ impl VolumeStore {
                 }
             }
         }
-        let (root, volumes) = (root.to_owned(), Mutex::new(volumes));
+        let root = root.to_owned();
+let volumes = Mutex::new(volumes);
         Ok(Self { inner: Arc::new(Inner { root, volumes, events: Listener::new() }) })
     }
 

@@ -73,7 +73,8 @@ async fn a_daemon_starts_despite_damaged_records() {
         fixture.create(name, "true", HostConfig::default()).await;
     }
     let record = |name: &str| containers.join(id(&fixture.engine, name)).join("config.json");
-    let (empty, other) = (id(&fixture.engine, "empty"), id(&fixture.engine, "other"));
+    let empty = id(&fixture.engine, "empty");
+    let other = id(&fixture.engine, "other");
     fs::write(record("empty"), "").expect("damage");
     let text = fs::read_to_string(record("other")).expect("record");
     let text = text.replace(r#""name":"other""#, r#""name":"twin""#);
@@ -104,8 +105,8 @@ async fn cleans_up_after_an_interrupted_create_or_start() {
     fs::rename(&record, record.with_extension("tmp")).expect("rename");
     let merged = folder.join("data/overlay").join(&idle).join("merged");
     mount_tmpfs(&merged);
-    let (bundle, netns) =
-        (folder.join("exec/containers").join(&idle), folder.join("exec/netns").join(&idle));
+    let bundle = folder.join("exec/containers").join(&idle);
+    let netns = folder.join("exec/netns").join(&idle);
     fs::create_dir(&bundle).expect("a bundle");
     fs::write(&netns, "").expect("a place for a namespace");
 

@@ -27,7 +27,8 @@ pub struct Checked<'t> {
 /// [`Error`], if the text is not UTF-8, is nested too deeply or has too many entries.
 pub fn check(bytes: &[u8]) -> Result<Checked<'_>, Error> {
     let text = decode(bytes)?;
-    let (mut entries, mut depth) = (0, 0_usize);
+    let mut entries = 0;
+    let mut depth = 0_usize;
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
         rest = after;

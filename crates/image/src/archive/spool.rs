@@ -47,7 +47,8 @@ impl Spool {
         let json_bytes_left = AtomicU64::new(JSON_BYTES_MAX_IN_ALL);
         let mut spool = Self { folder, entries: HashMap::new(), json_bytes_left };
         let mut archive = Tarball::new(archive);
-        let (mut files, mut name_bytes) = (0, 0);
+        let mut files = 0;
+        let mut name_bytes = 0;
         while let Some(member) = archive.next().map_err(unreadable)? {
             let content = match member.kind {
                 EntryType::Regular | EntryType::Continuous => {

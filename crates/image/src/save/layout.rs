@@ -109,7 +109,8 @@ impl<W: Write> Layout<W> {
     }
 
     fn blob(&mut self, media_type: &str, content: &[u8]) -> Result<Value> {
-        let (digest, length) = (Digest::of(content), content.len() as u64);
+        let digest = Digest::of(content);
+        let length = content.len() as u64;
         if self.written.insert(digest.clone(), length).is_none() {
             self.file(&path(&digest), content)?;
         }

@@ -77,7 +77,8 @@ fn sections(text: &str) -> BTreeMap<String, String> {
     let mut current = String::new();
     for line in text.lines() {
         let mut words = line.split_whitespace();
-        let (word, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let word = words.next().unwrap_or_default();
+        let name = words.next().unwrap_or_default();
         if !line.starts_with(' ') && !word.is_empty() {
             current = if word == "backend" { name.to_owned() } else { String::new() };
         }

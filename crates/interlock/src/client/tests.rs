@@ -31,7 +31,8 @@ struct Files {
 
 impl Files {
     fn new() -> Self {
-        let (authority, folder) = (authority(), tempfile::tempdir().expect("a folder"));
+        let authority = authority();
+        let folder = tempfile::tempdir().expect("a folder");
         let files = Self { authority, folder };
         let (certificate, key) = files.sign();
         std::fs::write(files.path("ca.pem"), files.authority.pem()).expect("write");
@@ -114,7 +115,8 @@ const GOOD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]";
 
 #[tokio::test]
 async fn client_and_server_verify_each_other() {
-    let (ours, others) = (Files::new(), Files::new());
+    let ours = Files::new();
+    let others = Files::new();
     let url = serve(GOOD, Some(ours.server())).await;
     let with =
         |ca: Option<PathBuf>, pair, is_verified| Some(Certificates { ca, pair, is_verified });

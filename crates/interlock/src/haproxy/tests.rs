@@ -161,7 +161,8 @@ async fn twenty_reloads_lose_no_request() {
     let mut case = Case::new();
     case.haproxy.apply(&case.text(0, &[])).await.expect("started");
     let is_over = Arc::new(AtomicBool::new(false));
-    let (address, over) = (case.address(), is_over.clone());
+    let address = case.address();
+    let over = is_over.clone();
     let load = std::thread::spawn(move || load(address, 8, &over));
     let mut workers = BTreeSet::new();
     for number in 1..=20 {

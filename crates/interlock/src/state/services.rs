@@ -125,7 +125,8 @@ fn candidates(services: &[Service], tasks: &[Task], nodes: &[Node]) -> Vec<Candi
         if node.status.state == "down" {
             return None;
         }
-        let (ports, address) = (ports(service, task), address(node));
+        let ports = ports(service, task);
+        let address = address(node);
         let ports: BTreeSet<Published> = ports
             .filter(|port| port.published_port > 0 && ["", "tcp"].contains(&&*port.protocol))
             .map(|port| Published {

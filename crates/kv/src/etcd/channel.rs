@@ -24,7 +24,8 @@ pub(super) fn to(addr: &str, tls: Option<Tls>) -> Channel {
         .keep_alive_timeout(KEEPALIVE_TIMEOUT);
     let addr = addr.to_owned();
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-        let (addr, tls) = (addr.clone(), tls.clone());
+        let addr = addr.clone();
+        let tls = tls.clone();
         async move { connect(&addr, tls).await.map(TokioIo::new) }
     }))
 }

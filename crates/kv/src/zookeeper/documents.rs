@@ -12,7 +12,8 @@ use crate::{Document, DocumentStore, StoreError, TellDocuments};
 #[async_trait]
 impl DocumentStore for ZooKeeper {
     async fn document(&self, key: &str) -> Result<Option<Document>, StoreError> {
-        let (client, path) = (self.common().await?, absolute(key));
+        let client = self.common().await?;
+        let path = absolute(key);
         let read = async {
             // A server answers from its own copy, which may be behind.
             client.sync("/").await?;
@@ -29,7 +30,8 @@ impl DocumentStore for ZooKeeper {
     }
 
     async fn swap(&self, key: &str, version: Option<u64>, text: &str) -> Result<bool, StoreError> {
-        let (client, path) = (self.common().await?, absolute(key));
+        let client = self.common().await?;
+        let path = absolute(key);
         let write = async {
             let written = match version.map(u32::try_from) {
                 Some(Ok(version)) => {

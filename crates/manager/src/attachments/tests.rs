@@ -67,7 +67,8 @@ fn client(store: &Store, node: &str) -> ResourceAllocatorClient<Channel> {
 /// Attaches by a line with the node, the container, the network and any addresses.
 async fn attach(store: &Store, line: &str) -> Result<String, Status> {
     let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    let (target, addresses) = (words[2].clone(), words[3..].to_vec());
+    let target = words[2].clone();
+    let addresses = words[3..].to_vec();
     let config = Some(NetworkAttachmentConfig { target, addresses, ..Default::default() });
     let request = AttachNetworkRequest { config, container_id: words[1].clone() };
     Ok(client(store, &words[0]).attach_network(request).await?.into_inner().attachment_id)

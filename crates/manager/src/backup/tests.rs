@@ -54,8 +54,10 @@ fn with_checksum(mut file: Vec<u8>) -> Vec<u8> {
 #[test]
 fn a_file_decodes_only_with_its_key() {
     let made = backup(7, 40);
-    let (plain, sealed) = (made.to_file(None), made.to_file(Some("horse battery")));
-    let (plain, sealed) = (plain.expect("made"), sealed.expect("made"));
+    let plain = made.to_file(None);
+    let sealed = made.to_file(Some("horse battery"));
+    let plain = plain.expect("made");
+    let sealed = sealed.expect("made");
     assert_eq!(Backup::from_file(&plain, None).expect("reads"), made);
     assert_eq!(Backup::from_file(&plain, Some("any")).expect("needs no key"), made);
     assert_eq!(Backup::from_file(&sealed, Some("horse battery")).expect("reads"), made);

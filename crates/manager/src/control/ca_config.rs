@@ -168,7 +168,8 @@ impl Change<'_> {
     /// Starts a rotation to this root. Replaces a running one.
     async fn rotation(&self, root: &RootCa) -> Result<RootCaObject, Status> {
         let cross_signed = if !self.current.ca_key.is_empty() {
-            let (cert, key) = (&self.current.ca_cert, &self.current.ca_key);
+            let cert = &self.current.ca_cert;
+            let key = &self.current.ca_key;
             // The old root signs even while another rotation is running.
             RootCa::with_signer(cert, cert, key, &[])
                 .and_then(|old| old.cross_sign(root.certificates_pem()))
@@ -250,9 +251,12 @@ mod tests {
 
     #[tokio::test]
     async fn settings_determine_the_root() {
-        let (old, new) = (RootCa::create().expect("a root"), RootCa::create().expect("a root"));
-        let (old_cert, new_cert) = (old.certificates_pem(), new.certificates_pem());
-        let (old_key, new_key) = (old.key_pem().expect("a key"), new.key_pem().expect("a key"));
+        let old = RootCa::create().expect("a root");
+        let new = RootCa::create().expect("a root");
+        let old_cert = old.certificates_pem();
+        let new_cert = new.certificates_pem();
+        let old_key = old.key_pem().expect("a key");
+        let new_key = new.key_pem().expect("a key");
         let cluster = cluster(&old);
         let two = [old_cert, new_cert].concat();
         for (config, expect) in [
@@ -292,7 +296,8 @@ mod tests {
             let external = v1::ExternalCa { ca_cert: ca_cert.to_vec(), ..Default::default() };
             CaConfig { external_cas: vec![external], ..CaConfig::default() }
         };
-        let (own, with_authority) = (config(ED25519, b"", 1), authority(ED25519));
+        let own = config(ED25519, b"", 1);
+        let with_authority = authority(ED25519);
         let root_ca = Some(RootCaObject { ca_cert: ED25519.to_vec(), ..Default::default() });
         let spec = ClusterSpec { ca_config: Some(with_authority.clone()), ..Default::default() };
         for (config, current, is_accepted) in [
@@ -310,7 +315,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_rotation_can_continue_be_replaced_or_cancelled() {
-        let (old, new) = (RootCa::create().expect("a root"), RootCa::create().expect("a root"));
+        let old = RootCa::create().expect("a root");
+        let new = RootCa::create().expect("a root");
         let new_key = new.key_pem().expect("a key");
         let mut cluster = cluster(&old);
         let started = config(new.certificates_pem(), new_key, 1);

@@ -61,7 +61,8 @@ pub(super) fn check_port_conflicts(
         let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         ports.filter(|port| port.publish_mode() == mode).filter_map(published).collect()
     };
-    let (ingress, host) = (requested_in(PublishMode::Ingress), requested_in(PublishMode::Host));
+    let ingress = requested_in(PublishMode::Ingress);
+    let host = requested_in(PublishMode::Host);
     if ingress.is_empty() && host.is_empty() {
         return Ok(());
     }
@@ -122,7 +123,8 @@ pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(
     }
     let tables = control.store.view();
     let managers = control.membership.as_ref().map(|group| group.members()).unwrap_or_default();
-    let (tcp, udp) = (Protocol::Tcp as i32, Protocol::Udp as i32);
+    let tcp = Protocol::Tcp as i32;
+    let udp = Protocol::Udp as i32;
     let managers = managers.iter().filter_map(|it| it.status.addr.rsplit_once(':')?.1.parse().ok());
     let vxlan = tables.cluster().map(|cluster| cluster.vxlan_port());
     let tunnels = vxlan.into_iter().flat_map(|port| [(udp, port), (udp, port + 1)]);

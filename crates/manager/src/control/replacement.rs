@@ -16,7 +16,8 @@ pub(super) fn check_newest(kind: &str, stored: &impl Object) -> Result<(), Statu
     if !is_hidden(stored.name()) {
         return Ok(());
     }
-    let (id, name) = (stored.id(), public_name(stored.name()));
+    let id = stored.id();
+    let name = public_name(stored.name());
     Err(Status::failed_precondition(format!(
         "{kind} {id} is an old version of {name}: update it by its name"
     )))

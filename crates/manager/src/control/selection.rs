@@ -39,7 +39,8 @@ impl Selection<'_> {
 
     /// Whether an object passes the label filter and any of the others. Used for secrets and configs.
     pub(super) fn admits_any<T: Labelled>(&self, object: &T) -> bool {
-        let (name, id) = (object.name(), object.id());
+        let name = object.name();
+        let id = object.id();
         let is_unfiltered =
             [self.names, self.name_prefixes, self.id_prefixes].iter().all(|f| f.is_empty());
         let is_match = self.names.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))

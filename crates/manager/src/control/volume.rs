@@ -104,7 +104,8 @@ pub(super) fn check_secret_unused(tables: &Tables, secret: &Secret) -> Result<()
         volume.spec.iter().flat_map(|spec| &spec.secrets).any(|it| it.secret == secret.id)
     });
     user.map_or(Ok(()), |volume| {
-        let (secret, volume) = (secret.name(), volume.name());
+        let secret = secret.name();
+        let volume = volume.name();
         Err(Status::invalid_argument(format!("secret '{secret}' is in use by the volume {volume}")))
     })
 }

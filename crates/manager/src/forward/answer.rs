@@ -97,7 +97,8 @@ mod tests {
     async fn a_single_response_outlasts_a_change_of_leader_and_a_stream_does_not() {
         let demotion = "/docker.swarmkit.v1.Control/UpdateNode";
         let session = "/docker.swarmkit.v1.Dispatcher/Session";
-        let (soon, never) = (Duration::from_millis(200), Duration::from_secs(3600));
+        let soon = Duration::from_millis(200);
+        let never = Duration::from_secs(3600);
         let cut = (Bytes::new(), Some(Code::Unavailable));
         assert_eq!(received(demotion, soon).await, (Bytes::from_static(b"done"), None));
         assert_eq!(received(demotion, never).await, cut);

@@ -41,7 +41,8 @@ fn split_append(mut message: Message, joins_entries: bool) -> Vec<Vec<Message>> 
     let entries = std::mem::take(&mut message.entries);
     let mut head = message;
     let mut messages = Vec::new();
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for entry in entries {
         if !batch.is_empty() && bytes + size(&entry) > CHUNK_BYTES_MAX {
             messages.push(append(&mut head, std::mem::take(&mut batch), joins_entries));

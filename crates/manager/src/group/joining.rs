@@ -71,7 +71,8 @@ pub(crate) async fn join(
     claim: Claim,
 ) -> Result<JoinResponse, Status> {
     let mut refused = Status::unavailable("no manager is known to join through");
-    let (mut recognized, mut removed) = (None, None);
+    let mut recognized = None;
+    let mut removed = None;
     for remote in remotes {
         let mut client = client(materials, remote)?;
         let mut request = Request::new(JoinRequest { addr: addr.to_owned() });

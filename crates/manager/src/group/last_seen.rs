@@ -31,7 +31,8 @@ impl LastSeen {
         let mut seen = self.seen();
         let known = seen.get(&raft_id).filter(|known| now.duration_since(known.last) <= GAP_MAX);
         let since = known.map_or(now, |known| known.since);
-        let (node_id, addr) = (node_id.to_owned(), addr.to_owned());
+        let node_id = node_id.to_owned();
+        let addr = addr.to_owned();
         seen.insert(raft_id, Sighting { node_id, addr, since, last: now });
         self.changed.notify_one();
     }
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_long_gap_restarts_the_period() {
-        let (sightings, start) = (LastSeen::default(), Instant::now());
+        let sightings = LastSeen::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for (seen_at, since) in [(0, 0), (9, 0), (19, 0), (30, 30)] {
             sightings.note(1, "n", "a", at(seen_at));

@@ -76,7 +76,9 @@ mod tests {
     use super::*;
 
     fn of(kind: MessageType, index: u64) -> Message {
-        let (kind, index, log_term) = (Some(kind as i32), Some(index), Some(2));
+        let kind = Some(kind as i32);
+        let index = Some(index);
+        let log_term = Some(2);
         Message { r#type: kind, index, log_term, term: Some(3), ..Message::default() }
     }
 
@@ -99,7 +101,8 @@ mod tests {
             |commit| Message { commit: Some(commit), ..of(MessageType::MsgHeartbeat, 0) };
         let asking = |commit| Message { context: Some(vec![1]), ..heartbeat(commit) };
         let later = |message| Message { term: Some(4), ..message };
-        let (a, large) = (append(4, &[10, 10], 3), append(6, &[700 << 10], 4));
+        let a = append(4, &[10, 10], 3);
+        let large = append(6, &[700 << 10], 4);
         let cases = [
             (vec![], vec![]),
             (vec![a.clone(), append(6, &[5], 4)], vec![append(4, &[10, 10, 5], 4)]),

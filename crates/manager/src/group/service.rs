@@ -129,7 +129,8 @@ impl RaftService {
     /// The reason for refusing a removed member. If the members that this manager has dropped still have a leader, they
     /// must not learn that they were removed. Older versions of our managers and SwarmKit's would give up.
     fn refuse_removed_member(&self, source: &Source, message: &Message) -> Refusal {
-        let (from, now) = (message.from(), Instant::now());
+        let from = message.from();
+        let now = Instant::now();
         let former_leaders = &self.group.former_leaders;
         if is_from_leader(message) {
             let addr = source.addr.clone().or_else(|| source.remote.clone());

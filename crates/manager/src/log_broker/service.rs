@@ -141,7 +141,8 @@ impl log_broker_server::LogBroker for LogBroker {
         request: Request<Streaming<PublishLogsMessage>>,
     ) -> Result<Response<PublishLogsResponse>, Status> {
         let node_id = self.caller(&request, &[Role::Worker, Role::Manager])?;
-        let (store, node) = (self.shared.store.clone(), node_id.clone());
+        let store = self.shared.store.clone();
+        let node = node_id.clone();
         let is_member = move || standing(&store.view(), &node) != Admission::Removed;
         Publisher::new(self.term()?, node_id.into())
             .receive(request.into_inner(), is_member)

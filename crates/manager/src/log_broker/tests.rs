@@ -55,7 +55,9 @@ impl Bench {
 
     async fn put_task(&self, id: &str, node_id: &str) {
         let status = Some(TaskStatus { state: TaskState::Running as i32, ..TaskStatus::default() });
-        let (id, node_id, service_id) = (id.to_owned(), node_id.to_owned(), "s".to_owned());
+        let id = id.to_owned();
+        let node_id = node_id.to_owned();
+        let service_id = "s".to_owned();
         let task = Task { id, node_id, service_id, status, ..Task::default() };
         self.store.update::<_, Error>(|tx| tx.create(task)).await.expect("created");
     }

@@ -175,7 +175,8 @@ fn external_ca(cluster: &Cluster, materials: &TlsMaterials) -> Option<ExternalCa
     }
     let root = cluster.root_ca.as_ref()?;
     let wanted = root.root_rotation.as_ref().map_or(&root.ca_cert, |rotation| &rotation.ca_cert);
-    let (current, wanted) = (normalize_pem(&root.ca_cert).ok()?, normalize_pem(wanted).ok()?);
+    let current = normalize_pem(&root.ca_cert).ok()?;
+    let wanted = normalize_pem(wanted).ok()?;
     let urls = external_urls(config, &current, &wanted);
     Some(ExternalCa::new(urls, RootCa::from_pem(&wanted).ok()?, materials.clone()))
 }

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn accepts_a_burst_and_then_one_request_per_interval() {
-        let (mut throttle, start) = (Throttle::default(), Instant::now());
+        let mut throttle = Throttle::default();
+        let start = Instant::now();
         let mut passed = |node: &str, after: Duration, tries: usize| {
             (0..tries).filter(|_| throttle.admits(node, start + after)).count()
         };

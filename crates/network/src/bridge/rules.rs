@@ -40,7 +40,8 @@ impl Bridge {
                     Err(error) => Err(error),
                 };
             }
-            let (inner, table) = (self.inner.clone(), nft::table(self.name()));
+            let inner = self.inner.clone();
+            let table = nft::table(self.name());
             let mut tables = vec![(Family::Ip, table.as_str())];
             tables.extend(inner.config.ipv6.map(|_| (Family::Ip6, table.as_str())));
             let restore = Box::new(move || inner.restore_rules());

@@ -94,8 +94,8 @@ impl Ruleset {
         names: &[(u16, &str)],
     ) -> Result<Vec<Vec<u8>>> {
         let Some(socket) = &self.0 else { return Ok(Vec::new()) };
-        let (request, mut objects) =
-            (nfnetlink::request(kind, flags, &payload(family, names)), Vec::new());
+        let request = nfnetlink::request(kind, flags, &payload(family, names));
+        let mut objects = Vec::new();
         let answered = nfnetlink::exchange(socket, &request, |object| {
             objects.push(nfnetlink::attributes_of(object).to_vec());
             Ok(())

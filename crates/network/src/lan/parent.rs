@@ -38,7 +38,8 @@ pub(super) fn remove(netlink: &mut Netlink, network_id: &str, name: Option<&str>
 }
 
 fn ensure_dead_end(netlink: &mut Netlink, network_id: &str) -> Result<u32> {
-    let (name, peer) = (dead_end(network_id), format!("dp-{network_id:.12}"));
+    let name = dead_end(network_id);
+    let peer = format!("dp-{network_id:.12}");
     if netlink.link_by_name(&name)?.is_none() {
         netlink.add_dead_end(&name, &peer)?;
     }

@@ -225,7 +225,9 @@ impl Route {
         if header.protocol != RouteProtocol::Static || header.flags.contains(RouteFlags::Cloned) {
             return None;
         }
-        let (mut destination, mut link, mut gateway) = (None, None, None);
+        let mut destination = None;
+        let mut link = None;
+        let mut gateway = None;
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => destination = ip(address),
@@ -259,7 +261,8 @@ impl Neighbour {
     }
 
     fn parse(message: &NeighbourMessage) -> Option<Self> {
-        let (mut address, mut mac) = (None, None);
+        let mut address = None;
+        let mut mac = None;
         for attribute in &message.attributes {
             match attribute {
                 NeighbourAttribute::Destination(destination) => address = ip_of(destination),

@@ -139,7 +139,9 @@ impl Netlink {
 /// only after it has freed the link's memory, which takes longer than the rest of a container's removal. So another
 /// thread waits for that answer.
 pub fn delete_link_promptly(name: &str) -> Result<()> {
-    let (mut netlink, mut own, link) = (Netlink::open()?, Netlink::open()?, name.to_owned());
+    let mut netlink = Netlink::open()?;
+    let mut own = Netlink::open()?;
+    let link = name.to_owned();
     let deleting = thread::Builder::new().spawn(move || own.delete_link(&link));
     while deleting.as_ref().is_ok_and(|thread| !thread.is_finished()) {
         thread::sleep(DELETE_POLL_INTERVAL);

@@ -23,7 +23,8 @@ pub struct Realtime {
 impl Realtime {
     /// What a container asks for, if anything.
     pub fn of(host: &HostConfig) -> Option<Self> {
-        let (period, runtime) = (host.cpu_realtime_period, host.cpu_realtime_runtime);
+        let period = host.cpu_realtime_period;
+        let runtime = host.cpu_realtime_runtime;
         Some(Self { period: period.unwrap_or(0), runtime: runtime.unwrap_or(0) })
             .filter(|own| *own != Self::default())
     }

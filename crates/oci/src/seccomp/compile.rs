@@ -292,8 +292,8 @@ mod tests {
     #[test]
     fn ranges_allow_exactly_the_calls_of_the_profile() {
         let profile = default_profile(CapabilitySet(0)).expect("the default profile");
-        let (compiled, table) =
-            (program(&profile).expect("a program"), Table::of(NATIVE).expect("a table"));
+        let compiled = program(&profile).expect("a program");
+        let table = Table::of(NATIVE).expect("a table");
         let mut allowed = BTreeMap::new();
         for rule in profile.syscalls().iter().flatten() {
             let is_plain = rule.args().iter().flatten().next().is_none();

@@ -37,7 +37,8 @@ impl Instruction {
 
     /// Encodes it in 8 bytes.
     pub(super) fn to_bytes(self) -> [u8; 8] {
-        let ([c0, c1], [v0, v1, v2, v3]) = (self.code.to_ne_bytes(), self.value.to_ne_bytes());
+        let [c0, c1] = self.code.to_ne_bytes();
+        let [v0, v1, v2, v3] = self.value.to_ne_bytes();
         [c0, c1, self.if_true, self.if_false, v0, v1, v2, v3]
     }
 }
@@ -189,7 +190,8 @@ pub(super) fn run(
     let mut data = [number.to_ne_bytes(), architecture.to_ne_bytes()].concat();
     data.extend([0; 8]);
     data.extend(arguments.iter().flat_map(|argument| argument.to_ne_bytes()));
-    let (mut at, mut accumulator) = (0usize, 0u32);
+    let mut at = 0usize;
+    let mut accumulator = 0u32;
     loop {
         let Instruction { code, if_true, if_false, value } = program[at];
         at += 1;

@@ -42,7 +42,8 @@ pub fn resolve(host: &HostConfig) -> Result<Vec<ResolvedDevice>> {
         let source = device.path_on_host.as_deref().unwrap_or_default();
         let destination = device.path_in_container.as_deref().unwrap_or(source);
         let access = device.cgroup_permissions.as_deref().filter(|p| !p.is_empty());
-        let (source, destination) = (Path::new(source), Path::new(destination));
+        let source = Path::new(source);
+        let destination = Path::new(destination);
         let before = all.len();
         if source.is_dir() {
             collect(source, destination, access.unwrap_or("rwm"), &[], &mut all);
@@ -72,7 +73,8 @@ fn collect(
         if skipped.iter().any(|skipped| entry.file_name() == *skipped) {
             continue;
         }
-        let (source, destination) = (entry.path(), destination.join(entry.file_name()));
+        let source = entry.path();
+        let destination = destination.join(entry.file_name());
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => collect(&source, &destination, access, skipped, all),
             // The container gets its own links, such as /dev/stdin.

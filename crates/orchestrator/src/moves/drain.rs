@@ -64,7 +64,8 @@ pub(super) fn step(
         _ => usize::MAX,
     };
     let free = parallelism.saturating_sub(survey.busy(plan.now, delay));
-    let (total, mut begun) = (leaving.len(), 0);
+    let total = leaving.len();
+    let mut begun = 0;
     for task in leaving.into_iter().take(free) {
         if plan.len() >= PORTION {
             return Some(plan.now);

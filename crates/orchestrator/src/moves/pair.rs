@@ -32,7 +32,8 @@ impl Pair {
     /// The move in progress among the tasks of a slot; `None` if an update has also added a task.
     pub(crate) fn among<'a>(tasks: impl IntoIterator<Item = &'a Arc<Task>>) -> Option<Self> {
         let mut runnable = tasks.into_iter().filter(|task| is_runnable(task));
-        let (one, other) = (runnable.next()?, runnable.next()?);
+        let one = runnable.next()?;
+        let other = runnable.next()?;
         let takes_place_of = |new: &Task, old: &Task| {
             new.moved.as_ref().is_some_and(|moved| moved.task_id == old.id)
         };

@@ -98,7 +98,8 @@ pub(super) fn trial(service: &Service) -> Duration {
 
 /// When a running task will have passed its trial period; `None` if it already has.
 pub(super) fn trial_until(service: &Service, task: &Task, now: SystemTime) -> Option<SystemTime> {
-    let (at, trial) = (up_at(task, now), trial(service));
+    let at = up_at(task, now);
+    let trial = trial(service);
     failures::is_within(at, now, trial).then(|| at + trial)
 }
 

@@ -85,7 +85,8 @@ fn slots(
     for task in plan.tables.tasks_by_service(&service.id) {
         all.entry(task.slot).or_default().push(task.clone());
     }
-    let (mut running, mut dead) = (BTreeMap::new(), BTreeMap::new());
+    let mut running = BTreeMap::new();
+    let mut dead = BTreeMap::new();
     for (number, tasks) in all {
         let updatable = restarts.updatable(&tasks, service);
         if updatable.is_empty() {

@@ -48,7 +48,8 @@ pub(crate) fn next_backoff(
     let left = before.into_iter().flat_map(|before| &before.node_ids);
     let leaves = failures > failures_before(task) && failures.is_multiple_of(FAILURES_MAX as u64);
     let nodes = left.chain(leaves.then_some(&task.node_id)).map(String::as_str);
-    let (until, node_ids) = (Some(from_system_time(until)), avoided(nodes));
+    let until = Some(from_system_time(until));
+    let node_ids = avoided(nodes);
     (failures > 0).then(|| Box::new(RestartBackoff { failures, until, node_ids }))
 }
 

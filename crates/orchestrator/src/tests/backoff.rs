@@ -44,7 +44,8 @@ fn image_is(task: &Task, expect: &str) -> bool {
 fn delay_of(task: &Task) -> u64 {
     let created = task.meta.as_ref().and_then(|meta| meta.created_at.as_ref());
     let until = task.restart_backoff.as_ref().and_then(|backoff| backoff.until.as_ref());
-    let (created, until) = (created.expect("set"), until.expect("set"));
+    let created = created.expect("set");
+    let until = until.expect("set");
     to_system_time(until).duration_since(to_system_time(created)).expect("later").as_secs()
 }
 
@@ -59,7 +60,8 @@ fn restart_delays_grow_even_if_leaders_change() {
         let mut delays = Vec::new();
         while delays.len() < 6 {
             let task = waiting(&world).expect("one waits");
-            let (id, delay) = (task.id.clone(), delay_of(&task));
+            let id = task.id.clone();
+            let delay = delay_of(&task);
             delays.push(delay);
             let created = task.meta.as_ref().and_then(|meta| meta.created_at);
             let began = to_system_time(&created.expect("set"));

@@ -33,7 +33,8 @@ fn tasks_are_replaced_once_when_the_update_arrives() {
         let mut world = deploying();
         world.pass(9);
         assert_eq!(images(&world), ["old"]);
-        let (tables, now) = (world.tables.clone(), world.now);
+        let tables = world.tables.clone();
+        let now = world.now;
         world.change::<Service>("s", |service| {
             let mut spec = service.spec.clone().expect("a spec");
             set_image(&mut spec, wanted);

@@ -134,7 +134,8 @@ fn replaced_and_outdated_tasks_end_when_their_node_returns() {
         let state = |id: &String| world.tables.get::<Task>(id).map(|task| state(task));
         ids.iter().all(|id| state(id).is_none_or(|state| state > TaskState::Running as i32))
     };
-    let (replaced, changed) = (on_first(&world, "s"), on_first(&world, "changed"));
+    let replaced = on_first(&world, "s");
+    let changed = on_first(&world, "changed");
     world.down("swarm1");
     world.settle();
     assert_eq!(world.running(), BTreeMap::from([("swarm2", 4)]));

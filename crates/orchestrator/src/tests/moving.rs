@@ -465,7 +465,8 @@ fn if_all_nodes_fail_they_are_tried_in_turn_with_growing_delays() {
         world.pass(60);
         let home = world.running().into_keys().next().expect("one runs").to_owned();
         world.availability(&home, Availability::Drain);
-        let (mut tried, mut at) = (Vec::new(), Vec::new());
+        let mut tried = Vec::new();
+        let mut at = Vec::new();
         let start = world.now;
         for _ in 0..400 {
             watch(&mut world, 1, |_| {});

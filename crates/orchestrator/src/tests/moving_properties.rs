@@ -202,7 +202,8 @@ proptest! {
         }
         recover(&mut world);
         let spread = spread(&world);
-        let (least, most) = (spread.iter().min(), spread.iter().max());
+        let least = spread.iter().min();
+let most = spread.iter().max();
         prop_assert!(most <= least.map(|least| least + 1).as_ref(), "{spread:?}");
         prop_assert_eq!(up(&world).count() as u64, replicas);
     }
@@ -238,7 +239,8 @@ proptest! {
         world.failing_node = None;
         recover(&mut world);
         let spread = spread(&world);
-        let (least, most) = (spread.iter().min(), spread.iter().max());
+        let least = spread.iter().min();
+let most = spread.iter().max();
         prop_assert!(most <= least.map(|least| least + 1).as_ref(), "{spread:?}");
         prop_assert_eq!(up(&world).count() as u64, replicas);
     }
@@ -266,7 +268,8 @@ proptest! {
         prop_assert_eq!(up(&world).count() as u64, wanted);
         prop_assert!(slots(&world).values().all(|tasks| *tasks == 1));
         let spread = spread(&world);
-        let (least, most) = (spread.iter().min(), spread.iter().max());
+        let least = spread.iter().min();
+let most = spread.iter().max();
         prop_assert!(most <= least.map(|least| least + 1).as_ref(), "{spread:?}");
         // A settled cluster doesn't change, not even under a new leader.
         let before = world.tables.to_snapshot();

@@ -133,7 +133,8 @@ proptest! {
         let mut world = world(replicas, config(parallelism, order));
         for event in &events {
             apply_event(&mut world, event);
-            let (up, wanted) = (up(&world).count() as u64, replicas);
+            let up = up(&world).count() as u64;
+let wanted = replicas;
             let runnable = world.tables.iter::<Task>();
             let runnable = runnable.filter(|task| task.desired_state <= TaskState::Running as i32);
             let runnable = runnable.count() as u64;

@@ -79,7 +79,8 @@ fn steps(mut replicas: Vec<u64>) -> Vec<u64> {
 
 /// Updates the service as a client does.
 fn update(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
-    let (tables, now) = (world.tables.clone(), world.now);
+    let tables = world.tables.clone();
+    let now = world.now;
     let mut spec = service(world).spec.expect("a spec");
     change(&mut spec);
     world.change::<Service>("s", |service| revise::update(&tables, service, spec, now));
@@ -89,7 +90,8 @@ fn update(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
 #[test]
 fn scales_out_within_seconds_and_in_after_minutes() {
     let mut world = scaled(2);
-    let (before, tasks) = (service(&world), running(&world));
+    let before = service(&world);
+    let tasks = running(&world);
     // A node needs up to 4 s more for a report that has only the new load.
     assert_eq!(steps(run(&mut world, 8, |_| 4.5)), [2, 5]);
     let after = service(&world);

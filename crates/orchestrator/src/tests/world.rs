@@ -394,7 +394,8 @@ pub(crate) fn is_running(task: &Task) -> bool {
 
 /// The next state that an agent reports, if any.
 fn next_state(task: &Task, broken: bool) -> Option<TaskState> {
-    let (state, desired) = (state(task), task.desired_state);
+    let state = state(task);
+    let desired = task.desired_state;
     if state < TaskState::Assigned as i32 || state > TaskState::Running as i32 {
         None
     } else if desired > TaskState::Complete as i32 {

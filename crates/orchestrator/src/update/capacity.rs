@@ -64,7 +64,8 @@ fn suits_node(tables: &Tables, service: &Service, task: &Task) -> bool {
 
 /// Whether `new` needs devices, and `old` holds everything that it reserves.
 fn has_devices_for(old: &Task, new: &Task) -> bool {
-    let (held, wanted) = (reservations(old), reservations(new));
+    let held = reservations(old);
+    let wanted = reservations(new);
     let devices = Pool::new(&old.assigned_generic_resources);
     let is_held = |resource: &GenericResource| match &resource.resource {
         Some(Resource::DiscreteResourceSpec(wanted)) => devices.has(&wanted.kind, wanted.value),

@@ -197,7 +197,8 @@ impl Rollout {
 
     /// Counts early failures of new tasks, and decides how to proceed.
     pub(super) fn judge(&mut self, plan: &Plan, changed: Changed<'_>) -> Verdict {
-        let (period, ratio_max) = (monitor(&self.config), self.config.max_failure_ratio);
+        let period = monitor(&self.config);
+        let ratio_max = self.config.max_failure_ratio;
         match self.failures.judge(plan, changed, period, ratio_max) {
             Some(failed_task) => verdict(self.config.failure_action(), self.rollback, &failed_task),
             None => Verdict::Continue,

@@ -70,7 +70,8 @@ pub(crate) fn connect(
     attachment: &Attachment,
     answering_ports: &[(u8, RangeInclusive<u16>)],
 ) -> Result<Vec<IpNet>> {
-    let (outer, inner) = (netns::open(&router.netns)?, netns::open(&request.netns)?);
+    let outer = netns::open(&router.netns)?;
+    let inner = netns::open(&request.netns)?;
     Netlink::open()?.add_veth_between(
         NewLink { name: &attachment.host_interface, mac: GATEWAY_MAC, netns: outer.as_raw_fd() },
         NewLink { name: &attachment.interface, mac: attachment.mac, netns: inner.as_raw_fd() },
@@ -188,7 +189,8 @@ fn add_routes(
         let address = gateway(own, subnet.addr().is_ipv6());
         netlink
             .set_neighbour(NeighbourTable::Ip, &Neighbour { link, address, mac: GATEWAY_MAC })?;
-        let (destination, gateway) = (subnet.trunc(), Some(address));
+        let destination = subnet.trunc();
+        let gateway = Some(address);
         netlink.set_route(&Route { destination, link, gateway, table: MAIN_TABLE })?;
         // The kernel accepts another container as a gateway only if a route says that it is on the link.
         if address.is_ipv4() {

@@ -100,7 +100,8 @@ fn compare_counts(table: &str, found: &BTreeMap<String, usize>, script: &str) ->
     let chains: BTreeSet<&str> =
         found.keys().map(String::as_str).chain(wanted.keys().copied()).collect();
     let difference = |chain: &str| {
-        let (found, wanted) = (found.get(chain).unwrap_or(&0), wanted.get(chain).unwrap_or(&0));
+        let found = found.get(chain).unwrap_or(&0);
+        let wanted = wanted.get(chain).unwrap_or(&0);
         (found != wanted).then(|| {
             format!(
                 "the number of rules in the chain {table} {chain} is {found} and should be {wanted}"

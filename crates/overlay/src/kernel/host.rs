@@ -131,7 +131,8 @@ impl Rules {
     fn write(&mut self, old: &Entries, new: &Entries) -> Result<()> {
         let Difference { removed, added } = Difference::between(old, new);
         self.elements.change(&elements(&removed), &elements(&added))?;
-        let (old, new) = (udp_numbers(old), udp_numbers(new));
+        let old = udp_numbers(old);
+        let new = udp_numbers(new);
         Ok(conntrack::forget_udp(&(&old ^ &new), self.has_ipv6)?)
     }
 }

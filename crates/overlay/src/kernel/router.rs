@@ -39,7 +39,8 @@ impl Router {
     pub(crate) fn open(netns: PathBuf, definition: Definition, tunnel: Tunnel) -> Result<Self> {
         set_up(&netns, &definition, &tunnel)?;
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
-        let (netlink, elements) = (netlink?, elements?);
+        let netlink = netlink?;
+        let elements = elements?;
         let (links, entries) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
         Ok(Self { netns, inode, definition, tunnel, netlink, elements, links, entries })
@@ -183,7 +184,8 @@ impl Router {
         if lost.is_empty() {
             return;
         }
-        let (has_ipv6, is_ingress) = (self.definition.has_ipv6(), self.definition.is_ingress);
+        let has_ipv6 = self.definition.has_ipv6();
+        let is_ingress = self.definition.is_ingress;
         let forget = || {
             conntrack::forget_udp_where(has_ipv6, lost.only_ipv4(), |flow| {
                 lost.contains(flow, is_ingress)

@@ -63,7 +63,8 @@ impl Tunnel {
         let mtu =
             underlay.payload_bytes(definition.mtu).saturating_sub(encryption_bytes + VXLAN_BYTES);
         let mtu = mtu.max(if definition.has_ipv6() { MTU_MIN_V6 } else { MTU_MIN });
-        let (port, interface) = (view.vxlan_port, underlay.interface);
+        let port = view.vxlan_port;
+        let interface = underlay.interface;
         Ok(Self { own: view.own, vni: definition.vni, port, local, interface, netns, mtu })
     }
 

@@ -45,7 +45,8 @@ impl VxlanFilter {
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
         plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.needed_end(*node)));
-        let (vnis, interface) = (self.vnis.values().copied().collect(), tunnel.interface.clone());
+        let vnis = self.vnis.values().copied().collect();
+        let interface = tunnel.interface.clone();
         rules.scope = Some(Scope { port: tunnel.port, vnis, local: tunnel.local, interface });
         rules.load()?;
         drop(rules);
@@ -73,7 +74,8 @@ impl VxlanFilter {
         if added.is_empty() && removed.is_empty() {
             return Ok(());
         }
-        let (old, new) = (entries(removed), entries(added));
+        let old = entries(removed);
+        let new = entries(added);
         let Difference { removed, added } = Difference::between(&old, &new);
         Ok(Elements::open()?.change(&elements(&removed), &elements(&added))?)
     }
@@ -102,7 +104,8 @@ impl VxlanFilter {
         if !differences.is_empty() {
             return Ok(differences);
         }
-        let (set, mut found) = (SENDERS.of(scope.local.is_ipv6()), BTreeSet::new());
+        let set = SENDERS.of(scope.local.is_ipv6());
+        let mut found = BTreeSet::new();
         Elements::open()?
             .list(set.name(), |element| _ = found.insert(set.show_key(element.key)))?;
         let ends = plan.peers.keys().filter_map(|node| plan.needed_end(*node));

@@ -142,7 +142,8 @@ pub(super) fn entry_node(number: NodeNumber) -> [PlanEntry; 3] {
 
 /// The entries for one address of a task on this node.
 pub(super) fn task(ip: IpAddr, local: &Local, record: Option<&EndpointRecord>) -> Vec<PlanEntry> {
-    let (task, is_ipv6) = (Field::Address(ip), ip.is_ipv6());
+    let task = Field::Address(ip);
+    let is_ipv6 = ip.is_ipv6();
     let targets: BTreeSet<Port> = record
         .into_iter()
         .flat_map(|record| Port::published(&record.ports))

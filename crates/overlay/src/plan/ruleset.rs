@@ -110,7 +110,8 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
 /// The rule that sends an answer to the node where its connection came in. It refers to links by their indexes, so this
 /// script replaces the table with its elements.
 pub(crate) fn return_path() -> String {
-    let (table, link) = (format!("netdev {TABLE}"), RETURN_LINK[1]);
+    let table = format!("netdev {TABLE}");
+    let link = RETURN_LINK[1];
     // The mark must not reach the host's routing rules with the outer packet.
     format!(
         "add table {table}\ndelete table {table}\nadd table {table}\n{}\
@@ -152,7 +153,8 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     // The kernel can't forward packets for these addresses. A client that is refused on ::1 tries 127.0.0.1.
     script.rule("publish", "ip6 daddr { ::1, fe80::/10 } return");
     for is_ipv6 in std::iter::once(false).chain(has_ipv6.then_some(true)) {
-        let ((ip, _), router) = (family(is_ipv6), HostLink::of(is_ipv6).router.addr());
+        let (ip, _) = family(is_ipv6);
+        let router = HostLink::of(is_ipv6).router.addr();
         script.rule("publish", &format!("dnat {ip} to {router}"));
         script.rule("postrouting", &format!("{ip} saddr {router} masquerade"));
     }
@@ -164,7 +166,8 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     let Scope { port, vnis, local, interface } = scope;
     let set = SENDERS.of(local.is_ipv6());
     let mut script = Script::new(VXLAN_TABLE, [SENDERS.of(false), SENDERS.of(true)]);
-    let ((ip, _), name) = (family(local.is_ipv6()), set.name().name);
+    let (ip, _) = family(local.is_ipv6());
+    let name = set.name().name;
     let _ = writeln!(script.text, "flush set inet {VXLAN_TABLE} {name}");
     for sender in senders {
         script.add("element", &format!("{name} {{ {sender} }}"));
@@ -245,7 +248,8 @@ impl Script {
 
     fn virtual_ips(&mut self, definition: &Definition) {
         for is_ipv6 in definition.families() {
-            let ((ip, n), gateway) = (family(is_ipv6), definition.gateway(is_ipv6));
+            let (ip, n) = family(is_ipv6);
+            let gateway = definition.gateway(is_ipv6);
             self.rule("balance", &format!("ct mark set {ip} daddr map @sizes{n} goto choose"));
             self.rule("backend", &format!("dnat {ip} to {ip} daddr . ct mark map @backends{n}"));
             self.rule(
@@ -256,7 +260,8 @@ impl Script {
     }
 
     fn ingress(&mut self, definition: &Definition) {
-        let (host, tunnel) = (HostLink::ROUTER_NAME, format!("iifname \"{TUNNEL}\""));
+        let host = HostLink::ROUTER_NAME;
+        let tunnel = format!("iifname \"{TUNNEL}\"");
         self.hook("zone", "filter hook prerouting priority -300", "accept");
         self.hook("answers", "filter hook prerouting priority -150", "accept");
         self.rule("zone", &format!("{tunnel} ct original zone set ether saddr map @zones"));
@@ -273,7 +278,8 @@ impl Script {
         );
         self.rule("source", &format!("oifname \"{host}\" masquerade"));
         for is_ipv6 in definition.families() {
-            let ((ip, n), gateway) = (family(is_ipv6), definition.gateway(is_ipv6));
+            let (ip, n) = family(is_ipv6);
+            let gateway = definition.gateway(is_ipv6);
             // With `meta l4proto` in an interval, nft 1.0.6 writes an instruction that new kernels refuse.
             let protocol = if is_ipv6 { "ip6 nexthdr" } else { "ip protocol" };
             let only = format!("meta nfproto ipv{n} {TRANSPORT}");

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn a_node_may_send_while_any_network_has_a_tunnel_to_it() {
-        let (node, mut senders) = (NodeNumber::of(2), Senders::default());
+        let node = NodeNumber::of(2);
+        let mut senders = Senders::default();
         let [old, new] = [[10, 0, 0, 2], [10, 0, 0, 3]].map(IpAddr::from);
         senders.set("a", node, Some(old));
         senders.set("b", node, Some(old));

@@ -128,8 +128,8 @@ impl Set {
         let types = |types: &[Type]| {
             types.iter().map(|kind| kind.name(self.is_ipv6)).collect::<Vec<_>>().join(" . ")
         };
-        let (key, flags) =
-            (types(self.shape.key), if self.shape.is_interval { " flags interval;" } else { "" });
+        let key = types(self.shape.key);
+        let flags = if self.shape.is_interval { " flags interval;" } else { "" };
         let (kind, types) = match self.shape.value {
             [] => ("set", format!("type {key}")),
             // This type has no name.

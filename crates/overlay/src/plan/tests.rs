@@ -106,7 +106,9 @@ pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
 
 /// The first frame of node 1, with service 1.
 fn snapshot(definition: Network, endpoints: Vec<EndpointRecord>) -> Frame {
-    let (id, definition, services) = (ID.into(), Some(definition), vec![service(1)]);
+    let id = ID.into();
+    let definition = Some(definition);
+    let services = vec![service(1)];
     Frame {
         is_snapshot: true,
         own_number: 1,
@@ -279,7 +281,8 @@ proptest! {
         let path = folder.path().join("journal");
         let (mut journal, mut view) = Journal::open(path.clone());
         let locals = [local(2, None), local(3, Some(true))].into();
-        let (mut entries, mut zone) = (BTreeMap::new(), swarm_dns::Zone::new());
+        let mut entries = BTreeMap::new();
+let mut zone = swarm_dns::Zone::new();
         for frame in [snapshot(network(is_ingress, has_ipv6), Vec::new())].into_iter().chain(frames) {
             let outdated = journal.apply(&mut view, frame).0.remove(ID).expect("a change");
             with_plan(&view, &locals, |plan| {

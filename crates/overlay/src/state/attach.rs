@@ -66,7 +66,8 @@ impl OverlayState {
         let attachment = container::attachment(&router.definition, request, address)?;
         let connected = container::connect(router, request, &attachment, &ports);
         let local = connected.and_then(|addresses| {
-            let (container_id, attachment) = (request.container_id.clone(), attachment.clone());
+            let container_id = request.container_id.clone();
+            let attachment = attachment.clone();
             let local = Local {
                 version: VERSION,
                 container_id,

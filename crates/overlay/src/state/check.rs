@@ -65,7 +65,8 @@ impl OverlayState {
     }
 
     fn check_network(&mut self, view: &OverlayView, checked: &mut Checked) -> Result<()> {
-        let (id, locals) = (&checked.id, self.shared.locals(&checked.id));
+        let id = &checked.id;
+        let locals = self.shared.locals(&checked.id);
         let Some(network) = view.networks.get(id) else { return Ok(()) };
         let definition = Definition::of(&network.definition)?;
         let Some(plan) = plan(view, &self.suspensions, id, &definition, &locals) else {

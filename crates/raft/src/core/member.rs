@@ -106,8 +106,8 @@ struct Timeouts {
 
 impl Timeouts {
     fn of(options: &MemberOptions) -> Option<Self> {
-        let (ticks_min, ticks_max) =
-            (options.election_ticks as u64, options.election_ticks_max as u64);
+        let ticks_min = options.election_ticks as u64;
+        let ticks_max = options.election_ticks_max as u64;
         options.election_seed.map(|seed| Self { seed, ticks_min, ticks_max })
     }
 
@@ -381,7 +381,8 @@ impl Member {
 
     fn collect(&mut self, commands: &mut Vec<Command>) {
         let mut ready = self.raw.ready();
-        let (messages, after) = (ready.take_messages(), ready.take_persisted_messages());
+        let messages = ready.take_messages();
+        let after = ready.take_persisted_messages();
         let committed = ready.take_committed_entries();
         let reads = ready.take_read_states();
         let snapshot = (!ready.snapshot().is_empty()).then(|| Box::new(ready.snapshot().clone()));

@@ -335,7 +335,8 @@ fn an_isolated_leader_steps_down_and_its_proposals_are_dropped() {
 fn a_returning_member_does_not_disrupt_the_group() {
     let mut group = Group::of(3);
     let leader = group.elect();
-    let (term, other) = (group.member(leader).term(), leader % 3 + 1);
+    let term = group.member(leader).term();
+    let other = leader % 3 + 1;
     group.cut.insert(other);
     group.tick(200);
     group.cut.clear();
@@ -468,7 +469,8 @@ fn a_member_notices_that_its_log_was_rolled_back() {
     group.propose(leader, 1).expect("leads");
     group.settle();
     let follower = group.member(leader % 3 + 1);
-    let (last, term) = (follower.last().index, follower.term());
+    let last = follower.last().index;
+    let term = follower.term();
     for (kind, term, commit, expect) in [
         (MessageType::MsgHeartbeat, term, last, true),
         (MessageType::MsgHeartbeat, term, last + 1, false),

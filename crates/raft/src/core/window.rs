@@ -144,7 +144,8 @@ impl Storage for Window {
         bytes_max: impl Into<Option<u64>>,
         _context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        let (from, to) = (self.offset(low)?, self.offset(high)?);
+        let from = self.offset(low)?;
+        let to = self.offset(high)?;
         if to > self.entries.len() {
             return Err(StorageError::Unavailable.into());
         }

@@ -107,7 +107,8 @@ impl RaftNode {
         let inbox = Arc::new(inbox);
         let (status, watcher) = watch::channel(Status::of(&member, false));
         let gauges = Arc::new(Gauges::default());
-        let (index, bytes) = (position(&recovered.snapshot).index, member.window_bytes());
+        let index = position(&recovered.snapshot).index;
+        let bytes = member.window_bytes();
         let snapshots = Snapshots::new(Arc::downgrade(&inbox), index, bytes);
         let driver =
             Driver::new(config, member, snapshots, log, machine, transport, status, gauges.clone());

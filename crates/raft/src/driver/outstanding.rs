@@ -116,7 +116,8 @@ mod tests {
                 Box::new(move |index| answered.store(index.unwrap_or(99), Ordering::Relaxed)),
             )
         };
-        let (mut before, mut other) = (Reads::new(1), Reads::new(2));
+        let mut before = Reads::new(1);
+        let mut other = Reads::new(2);
         let late = [ask(&mut before), ask(&mut other)];
         let mut reads = Reads::new(1);
         let context = ask(&mut reads);

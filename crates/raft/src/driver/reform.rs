@@ -37,7 +37,8 @@ pub(super) fn plan(recovered: &Recovered, id: u64, context: Vec<u8>) -> Result<R
     }
     let state = recovered.snapshot.get_metadata().get_conf_state();
     let mut members: BTreeSet<u64> = state.voters.iter().chain(&state.learners).copied().collect();
-    let (mut last, mut term) = (recovered.compacted.index, recovered.hard_state.term);
+    let mut last = recovered.compacted.index;
+    let mut term = recovered.hard_state.term;
     for entry in &recovered.entries {
         if entry.index > snapshot.index
             && let Some(change) = MemberChange::of(entry)

@@ -63,7 +63,8 @@ pub(super) fn back_up(dir: &Path) -> io::Result<PathBuf> {
         }
     };
     for name in &names {
-        let (from, to) = (dir.join(name), backup.join(name));
+        let from = dir.join(name);
+        let to = backup.join(name);
         // Some file systems do not support hard links.
         fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))?;
     }

@@ -215,7 +215,8 @@ impl LogStore for DiskLog {
     }
 
     fn snapshot_writer(&self) -> SnapshotWriter {
-        let (dir, sealer) = (self.dir.clone(), self.sealer.clone());
+        let dir = self.dir.clone();
+        let sealer = self.sealer.clone();
         let unreferenced = self.unreferenced.clone();
         Box::new(move |snapshot| {
             let written = snapshot_file::write(&dir, sealer.as_ref(), snapshot)?;

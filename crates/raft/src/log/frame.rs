@@ -137,7 +137,8 @@ fn read(bytes: &[u8], salt: u64) -> Read {
     let word = |at: usize| {
         u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
     };
-    let (header, own) = (Header { length: word(0), previous: word(4), body: word(8) }, word(12));
+    let header = Header { length: word(0), previous: word(4), body: word(8) };
+    let own = word(12);
     let length = header.length as usize;
     if length == 0 || frame_bytes(length) > bytes.len() || own != header.checksum(salt) {
         return Read::Header;

@@ -21,7 +21,8 @@ pub(crate) fn segment(bytes: &[u8]) -> Result<Recovered, LogError> {
 pub(crate) fn records<'a>(
     records: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<Recovered, LogError> {
-    let (salt, mut previous) = (0, 0);
+    let salt = 0;
+    let mut previous = 0;
     let header = Header { number: 1, size: 0, salt, previous, checksum: previous };
     let mut bytes = vec![0; HEADER_BYTES];
     for record in records.into_iter().filter(|record| !record.is_empty()) {

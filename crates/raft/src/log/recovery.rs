@@ -110,7 +110,8 @@ impl Reader<'_> {
         header: Header,
         is_last: bool,
     ) -> Result<Read, LogError> {
-        let (mut at, mut previous) = (HEADER_BYTES, header.checksum);
+        let mut at = HEADER_BYTES;
+        let mut previous = header.checksum;
         loop {
             match frame::inspect(bytes, at, header.salt, previous) {
                 Found::Frame(found) => {
@@ -173,8 +174,8 @@ impl Reader<'_> {
     /// Checks that the remaining log is complete.
     fn finish(&mut self, dir: &Path, end: &Read) -> Result<Recovered, LogError> {
         let wrong = |why| Err(corrupt(&end.path, end.at, why));
-        let (compacted, commit) =
-            (self.segment_index.compacted, self.segment_index.hard_state.commit);
+        let compacted = self.segment_index.compacted;
+        let commit = self.segment_index.hard_state.commit;
         // Remove compacted entries from the beginning of the first segment.
         self.entries.retain(|entry| entry.index > compacted.index);
         if let Some(first) = self.entries.front()

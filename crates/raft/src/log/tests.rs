@@ -95,16 +95,18 @@ fn check(batches: &[LogBatch<'_>], indexes: &[u64]) {
 
 #[test]
 fn a_log_returns_what_was_written() {
-    let (first, second) = (entries(1..6, 1), entries(4..8, 2));
-    let (early, late) = (state(1, 3), state(2, 7));
+    let first = entries(1..6, 1);
+    let second = entries(4..8, 2);
+    let early = state(1, 3);
+    let late = state(2, 7);
     let append = LogBatch { entries: &first, hard_state: Some(&early), ..LogBatch::default() };
     let overwrite = LogBatch { entries: &second, hard_state: Some(&late), ..LogBatch::default() };
     let own = snapshot(6, 2);
     let compact = Some(Compact { to: Position { index: 5, term: 2 }, all: false });
     let compaction = LogBatch { snapshot: Some(&own), compact, ..LogBatch::default() };
     let leaders = snapshot(100, 9);
-    let (after, all) =
-        (state(9, 100), Some(Compact { to: Position { index: 100, term: 9 }, all: true }));
+    let after = state(9, 100);
+    let all = Some(Compact { to: Position { index: 100, term: 9 }, all: true });
     let replaced = LogBatch {
         snapshot: Some(&leaders),
         hard_state: Some(&after),
@@ -134,7 +136,9 @@ fn a_log_returns_what_was_written() {
 fn a_backup_is_a_separate_log() {
     let base = tempfile::tempdir().expect("a directory");
     let dir = base.path().join("raft");
-    let (all, taken, begun) = (entries(1..9, 1), snapshot(4, 1), state(2, 0));
+    let all = entries(1..9, 1);
+    let taken = snapshot(4, 1);
+    let begun = state(2, 0);
     let batch = LogBatch { entries: &all, snapshot: Some(&taken), ..LogBatch::default() };
     let acknowledged = Position { index: 3, term: 1 };
     let mut log = open(&dir).expect("opens");
@@ -177,7 +181,8 @@ fn files_are_private_and_the_directory_is_locked() {
     let base = tempfile::tempdir().expect("a directory");
     let dir = base.path().join("raft");
     let mut log = open(&dir).expect("opens");
-    let (all, taken) = (entries(1..4, 1), snapshot(2, 1));
+    let all = entries(1..4, 1);
+    let taken = snapshot(2, 1);
     let batch = LogBatch { entries: &all, snapshot: Some(&taken), ..LogBatch::default() };
     log.write(batch).expect("writes");
     let mode = |path: &Path| fs::metadata(path).expect("is there").permissions().mode() & 0o777;
@@ -211,7 +216,8 @@ impl Sealer for Shift {
 fn all_data_is_encrypted() {
     let dir = tempfile::tempdir().expect("a directory");
     let sealed = |key| DiskLog::open(dir.path(), Arc::new(Shift(key))).expect("opens");
-    let (all, taken) = (entries(1..4, 1), snapshot(2, 1));
+    let all = entries(1..4, 1);
+    let taken = snapshot(2, 1);
     let batch = LogBatch { entries: &all, snapshot: Some(&taken), ..LogBatch::default() };
     sealed(3).write(batch).expect("writes");
     for path in files(dir.path(), "") {
@@ -242,7 +248,8 @@ impl Sealer for Shifts {
 #[test]
 fn a_complete_batch_replaces_everything_written_before() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (all, taken) = (entries(1..9, 1), snapshot(4, 1));
+    let all = entries(1..9, 1);
+    let taken = snapshot(4, 1);
     let state = HardState { term: 1, commit: 6, ..HardState::default() };
     let batch = LogBatch {
         entries: &all,

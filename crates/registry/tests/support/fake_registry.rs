@@ -38,10 +38,12 @@ impl FakeRegistry {
     pub(crate) fn start(content: Content) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address").to_string();
-        let (content, own) = (Arc::new(content), address.clone());
+        let content = Arc::new(content);
+        let own = address.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (content, own) = (content.clone(), own.clone());
+                let content = content.clone();
+                let own = own.clone();
                 std::thread::spawn(move || serve(stream, &content, &own));
             }
         });
@@ -57,7 +59,8 @@ fn serve(mut stream: TcpStream, content: &Content, address: &str) -> Option<()> 
     let mut request = String::new();
     reader.read_line(&mut request).ok()?;
     let path = request.split(' ').nth(1)?.to_owned();
-    let (mut authorization, mut length) = (None, 0);
+    let mut authorization = None;
+    let mut length = 0;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line).ok()?;

@@ -71,11 +71,13 @@ impl ScriptedRegistry {
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address").to_string();
-        let (script, requests) = (Arc::new(script), Arc::new(Mutex::new(Vec::new())));
+        let script = Arc::new(script);
+        let requests = Arc::new(Mutex::new(Vec::new()));
         let log = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (script, log) = (script.clone(), log.clone());
+                let script = script.clone();
+                let log = log.clone();
                 std::thread::spawn(move || {
                     let request = receive(&stream)?;
                     log.lock().push(request.clone());
@@ -109,7 +111,8 @@ fn receive(stream: &TcpStream) -> Option<Request> {
     reader.fill_buf().ok()?.first().filter(|first| **first != 0x16)?;
     let first = line(&mut reader)?;
     let mut words = first.split(' ').map(str::to_owned);
-    let (method, target) = (words.next()?, words.next()?);
+    let method = words.next()?;
+    let target = words.next()?;
     let mut request = Request { method, target, headers: HashMap::new(), body: Vec::new() };
     while let Some((name, value)) = line(&mut reader)?.split_once(": ") {
         request.headers.insert(name.to_lowercase(), value.to_owned());

@@ -24,8 +24,8 @@ fn challenge(request: &Request) -> Reply {
 #[tokio::test]
 async fn a_password_is_exchanged_for_an_identity_token() {
     let registry = ScriptedRegistry::start(|request| {
-        let (sent, form) =
-            (request.header("authorization"), String::from_utf8_lossy(&request.body));
+        let sent = request.header("authorization");
+        let form = String::from_utf8_lossy(&request.body);
         Some(match request.target.as_str() {
             "/v2/" if sent == "Bearer access" => Reply::new(200),
             "/v2/" => challenge(request),

@@ -58,12 +58,14 @@ async fn a_blob_is_sent_again_after_a_failure_and_in_chunks_if_it_is_too_large()
         "PATCH" if request.body.len() > 9 << 20 => Some(Reply::new(413)),
         _ => None,
     });
-    let (name, mut content) = (format!("{}/app:1", registry.address), vec![0; 1 << 16]);
+    let name = format!("{}/app:1", registry.address);
+    let mut content = vec![0; 1 << 16];
     rand::rng().fill_bytes(&mut content);
     let host = Host::with(&[Layer::new().file("large", &content.repeat(160))], &[&name]).await;
     let lines = host.push(&name, NOBODY).await.expect("pushed");
     assert_eq!(lines.matches("Retrying in 1 second\n").count(), 1, "{lines}");
-    let (mut chunks, mut blob) = (registry.requests("PATCH"), Vec::new());
+    let mut chunks = registry.requests("PATCH");
+    let mut blob = Vec::new();
     chunks.retain(|request| !request.header("content-range").is_empty());
     assert_eq!(chunks.len(), 2);
     for chunk in chunks {

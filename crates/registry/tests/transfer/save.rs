@@ -21,7 +21,8 @@ async fn save(host: &Host, names: &[&str]) -> Result<Vec<u8>> {
 fn files(archive: &[u8]) -> BTreeMap<String, Vec<u8>> {
     let mut archive = tar::Archive::new(archive);
     let files = archive.entries().expect("an archive").map(|entry| {
-        let (mut entry, mut content) = (entry.expect("an entry"), Vec::new());
+        let mut entry = entry.expect("an entry");
+        let mut content = Vec::new();
         entry.read_to_end(&mut content).expect("content");
         (String::from_utf8_lossy(&entry.path_bytes()).into_owned(), content)
     });
@@ -78,7 +79,8 @@ async fn sparse_files_leave_as_they_came() {
     if !require_root() {
         return;
     }
-    let (host, folder) = (Host::new(), TempDir::new().expect("a folder"));
+    let host = Host::new();
+    let folder = TempDir::new().expect("a folder");
     let file = fs::File::create(folder.path().join("holes")).expect("a file");
     for offset in [1 << 20, 5 << 20] {
         file.write_all_at(b"data", offset).expect("written");
@@ -104,7 +106,8 @@ async fn layers_without_split_data_are_packed_again() {
     for layer in &host.layers("app:1")[1..] {
         fs::remove_file(layer.join("tar-split.json.gz")).expect("split data");
     }
-    let (saved, other) = (save(&host, &["app:1"]).await.expect("saved"), Host::new());
+    let saved = save(&host, &["app:1"]).await.expect("saved");
+    let other = Host::new();
     assert!(saved == save(&host, &["app:1"]).await.expect("saved"), "the same each time");
     other.load(saved).await.expect("a valid image");
     assert_ne!(other.id("app:1"), host.id("app:1"));

@@ -213,7 +213,8 @@ fn overcommitted(world: &World, old: &dyn Fn(&Task) -> bool) -> Option<String> {
                 }
             }
         }
-        let (named, published) = (gpus.len(), ports.len());
+        let named = gpus.len();
+        let published = ports.len();
         gpus.sort_unstable();
         gpus.dedup();
         ports.sort_unstable();
@@ -249,7 +250,8 @@ proptest! {
                     let number: usize = task.node_id[1..].parse().expect("a node");
                     counts[number] += 1;
                 }
-                let (least, most) = (counts.iter().min(), counts.iter().max());
+                let least = counts.iter().min();
+let most = counts.iter().max();
                 prop_assert!(most <= least.map(|least| least + 1).as_ref(), "{counts:?}");
             }
         }

@@ -30,7 +30,8 @@ pub(crate) struct Request {
 
 impl From<&Mount> for Request {
     fn from(mount: &Mount) -> Self {
-        let (source, target) = (mount.source.clone(), mount.target.clone());
+        let source = mount.source.clone();
+        let target = mount.target.clone();
         Self { source, target, is_read_only: mount.readonly }
     }
 }
@@ -119,7 +120,8 @@ impl<'a> Choice<'a> {
     /// Prefers a volume that is on the node already. If none fits, the obstacle is that of the one that came closest.
     fn in_group(&self, group: &str, request: &Request) -> Result<&'a Volume, Obstacle> {
         let is_member = |volume: &&Volume| volume.spec.as_ref().is_some_and(|it| it.group == group);
-        let (mut closest, mut elsewhere) = (Obstacle::Missing, Vec::new());
+        let mut closest = Obstacle::Missing;
+        let mut elsewhere = Vec::new();
         for volume in self.tables.iter::<Volume>().map(|volume| &**volume).filter(is_member) {
             match self.check(volume, request) {
                 Ok(_) if self.is_chosen(volume) => closest = closest.max(Obstacle::InUse),

@@ -105,7 +105,8 @@ impl Publications {
         tables: &Tables,
         volumes: &BTreeSet<String>,
     ) -> Vec<Task> {
-        let (mut ended, mut lost) = (BTreeMap::new(), BTreeSet::new());
+        let mut ended = BTreeMap::new();
+        let mut lost = BTreeSet::new();
         for id in volumes {
             let eviction = eviction(tables.get::<Volume>(id).map(|volume| &**volume));
             for node_id in self.uses.nodes(id) {
@@ -157,7 +158,8 @@ impl Publications {
                 false => publication(volume, node_id).is_none(),
             };
             if is_free && !volume.pending_delete {
-                let (node_id, serial) = (node_id.clone(), tables.version() + 1);
+                let node_id = node_id.clone();
+                let serial = tables.version() + 1;
                 statuses.push(VolumePublishStatus { node_id, serial, ..Default::default() });
             }
         }

@@ -181,7 +181,8 @@ fn has_host_port(service: &Service) -> bool {
 
 /// The difference between two managers' states.
 pub(crate) fn difference(one: &Tables, other: &Tables) -> Option<String> {
-    let (one, other) = (one.to_snapshot(), other.to_snapshot());
+    let one = one.to_snapshot();
+    let other = other.to_snapshot();
     if one == other {
         return None;
     }

@@ -34,7 +34,8 @@ fn iteration(service: &Service) -> u64 {
 }
 
 fn step(old: &Service, new: &Service) -> Result<(), String> {
-    let (was, is) = (status(old), status(new));
+    let was = status(old);
+    let is = status(new);
     let runs = iteration(new) - iteration(old) + u64::from(was.awaits_first && !is.awaits_first);
     let is_tick = is.last_tick.is_some() && is.last_tick != was.last_tick;
     let id = &new.id;

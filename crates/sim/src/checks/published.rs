@@ -34,7 +34,8 @@ impl Published {
                 let address = (update.id.clone(), record.address);
                 let endpoint = (address, record.node, record.service_id.clone(), record.state());
                 if !self.committed.contains(&endpoint) {
-                    let (address, state) = (show(&endpoint.0), record.state());
+                    let address = show(&endpoint.0);
+                    let state = record.state();
                     return Err(format!("no follower is ahead of the log: {address} is {state:?}"));
                 }
             }

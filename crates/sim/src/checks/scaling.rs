@@ -28,7 +28,9 @@ pub(crate) fn check(now: Duration, commit: &Commit) -> Result<usize, String> {
 }
 
 fn step(now: Duration, old: &Service, new: &Service) -> Result<(), String> {
-    let (from, to, id) = (replicas(old), replicas(new), &new.id);
+    let from = replicas(old);
+    let to = replicas(new);
+    let id = &new.id;
     let rest = |service: &Service| {
         let spec = service.spec.clone().map(|spec| ServiceSpec { mode: None, ..spec });
         (spec, service.spec_version, service.previous_spec.clone())

@@ -13,7 +13,8 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
 /// Whether the orchestrator lets a task continue because its node came back and no replacement was placed meanwhile.
 /// This is the only allowed step back, and only for tasks that have not ended.
 fn is_resumed(old: &Task, new: &Task) -> bool {
-    let (running, shutdown) = (TaskState::Running as i32, TaskState::Shutdown as i32);
+    let running = TaskState::Running as i32;
+    let shutdown = TaskState::Shutdown as i32;
     let observed = new.status.as_ref().map_or(0, |status| status.state);
     (old.desired_state, new.desired_state) == (shutdown, running) && observed <= running
 }
@@ -22,15 +23,18 @@ fn step(old: &Task, new: &Task) -> Result<(), String> {
     let id = &new.id;
     let observed = |task: &Task| task.status.as_ref().map_or(0, |status| status.state);
     if observed(new) < observed(old) {
-        let (from, to) = (observed(old), observed(new));
+        let from = observed(old);
+        let to = observed(new);
         return Err(format!("task states move forward: task {id} goes from {from} to {to}"));
     }
     if new.desired_state < old.desired_state && !is_resumed(old, new) {
-        let (from, to) = (old.desired_state, new.desired_state);
+        let from = old.desired_state;
+        let to = new.desired_state;
         return Err(format!("desired states move forward: task {id} goes from {from} to {to}"));
     }
     if !old.node_id.is_empty() && old.node_id != new.node_id {
-        let (from, to) = (&old.node_id, &new.node_id);
+        let from = &old.node_id;
+        let to = &new.node_id;
         return Err(format!("a task stays on its node: task {id} goes from {from} to {to}"));
     }
     Ok(())

@@ -43,7 +43,9 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
         for address in addresses(task).filter(|(network, _)| networks.contains(network.as_str())) {
             let status = task.status.as_ref().filter(|_| address.0 != INGRESS);
             let names = status.map(|status| status.dns_names.as_slice()).unwrap_or_default();
-            let (address, service, node) = (show(&address), &task.service_id, node.number);
+            let address = show(&address);
+            let service = &task.service_id;
+            let node = node.number;
             facts.insert(format!("{address} of {service} at {node}, {state:?}, {names:?}"));
         }
     }
@@ -65,7 +67,9 @@ fn known(view: &FollowerView) -> BTreeSet<String> {
         facts.extend([format!("network {network}"), format!("number {}", view.own_number)]);
         let show = |address| show(&(network.clone(), address));
         for it in records.endpoints.values() {
-            let (address, service, node) = (show(it.address), &it.service_id, it.node);
+            let address = show(it.address);
+            let service = &it.service_id;
+            let node = it.node;
             facts.insert(format!(
                 "{address} of {service} at {node}, {:?}, {:?}",
                 it.state(),

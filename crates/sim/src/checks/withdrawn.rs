@@ -119,7 +119,8 @@ impl Withdrawn {
                 view.sequence >= *since && record.is_some_and(|it| it.state() == State::Serving)
             };
             if let Some((node, _)) = drain.views(&address.0, views).find(serves) {
-                let (task, address) = (&task.id, show(&address));
+                let task = &task.id;
+                let address = show(&address);
                 return Err(format!("no backend after its drain: {node} uses {task}, {address}"));
             }
         }

@@ -36,7 +36,8 @@ pub(super) fn refer(transaction: &Transaction<'_>, spec: &mut ServiceSpec) {
         && let Some(Runtime::Container(container)) =
             spec.task.as_mut().and_then(|it| it.runtime.as_mut())
     {
-        let (config_id, config_name) = (config.id.clone(), name.clone());
+        let config_id = config.id.clone();
+        let config_name = name.clone();
         container.configs = vec![ConfigReference { config_id, config_name, target: None }];
     }
 }

@@ -36,7 +36,8 @@ pub(super) fn add(
         _ => None,
     };
     let kept = before.into_iter().flat_map(targets).find(|id| id.starts_with(OWN));
-    let (high, low) = (revision / 16 % 256, revision % 16 * 16);
+    let high = revision / 16 % 256;
+    let low = revision % 16 * 16;
     let new = prefix_length.map(|length| format!("{OWN}172.{}.{high}.{low}/{length}", 16 + client));
     let own = kept.map(str::to_owned).or(new);
     if let Some(task) = spec.task.as_mut().filter(|task| task.networks.is_empty()) {

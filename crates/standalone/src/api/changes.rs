@@ -127,8 +127,10 @@ pub(super) async fn pass(
 ) -> Reply {
     let missing = format!("No such container: {name}");
     let _lock = lock(manager, name, &missing).await?;
-    let (cluster, found) = (&manager.cluster, find(manager, name, missing)?);
-    let (id, earlier) = (&found.record.container.id, cluster.intent(&found));
+    let cluster = &manager.cluster;
+    let found = find(manager, name, missing)?;
+    let id = &found.record.container.id;
+    let earlier = cluster.intent(&found);
     let is_start = ["start", "restart"].contains(&verb);
     if is_start {
         cluster.finish_stop(&found).await?;

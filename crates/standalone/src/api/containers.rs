@@ -49,7 +49,8 @@ pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
         let found = called(manager, name, format!("No such container {name}"))?;
         Ok(Some(found.record.created.clone()))
     };
-    let (made_before, made_since) = (created_of("before")?, created_of("since")?);
+    let made_before = created_of("before")?;
+    let made_since = created_of("since")?;
     let patterns = Patterns::of(&filters);
     let is_shown = |found: &Found| {
         let created = &found.record.created;
@@ -114,7 +115,8 @@ impl<'a> Patterns<'a> {
 }
 
 fn admits(filters: &FilterArgs, patterns: &Patterns<'_>, found: &Found) -> bool {
-    let (container, record) = (&found.record.container, &found.record);
+    let container = &found.record.container;
+    let record = &found.record;
     let name = container.names.first().map_or("", |name| name.trim_start_matches('/'));
     let health = Some(record.state.health.as_str()).filter(|health| !health.is_empty());
     let health = health.unwrap_or("none");
@@ -480,7 +482,8 @@ mod tests {
                 let is_key = |pair: &&[&str]| pair[1].starts_with(':');
                 words.windows(2).filter(is_key).map(|pair| pair[0].to_owned()).collect::<Vec<_>>()
             };
-            let (told, expect) = (keys(&text), keys(&expect));
+            let told = keys(&text);
+            let expect = keys(&expect);
             let told: Vec<_> = told.into_iter().filter(|key| expect.contains(key)).collect();
             assert_eq!(told, expect, "{path}: {text}");
         }

@@ -248,8 +248,9 @@ mod tests {
     async fn all_get_the_whole_body_or_an_error() {
         let pieces = || (0..100_u8).map(|number| Bytes::from(vec![number; 10]));
         let whole = Body::from_stream(futures::stream::iter(pieces().map(Ok::<_, io::Error>)));
-        let ((first, one), (second, other), (third, dead)) =
-            (piecewise(), piecewise(), piecewise());
+        let (first, one) = piecewise();
+        let (second, other) = piecewise();
+        let (third, dead) = piecewise();
         drop(dead);
         tokio::spawn(fan_out(whole, vec![first, second, third]));
         let (one, other) = tokio::join!(one.collect(), other.collect());

@@ -13,8 +13,10 @@ const ABOUT: [&str; 8] =
 /// Whether an event, in the form that clients see, passes all filters.
 pub(super) fn is_wanted(filters: &FilterArgs, event: &Value) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (kind, action) = (text(&event["Type"]), text(&event["Action"]));
-    let (actor, attributes) = (text(&event["Actor"]["ID"]), &event["Actor"]["Attributes"]);
+    let kind = text(&event["Type"]);
+    let action = text(&event["Action"]);
+    let actor = text(&event["Actor"]["ID"]);
+    let attributes = &event["Actor"]["Attributes"];
     let name = text(&attributes["name"]);
     let is_about = |wanted: &str| actor.starts_with(wanted) || name.starts_with(wanted);
     // `exec_create: ls` and `health_status: healthy` also match without the part after the colon.

@@ -33,7 +33,8 @@ const ENGINES_ASKED: usize = 32;
 
 /// Streams the events of all engines from now on, or from the requested time.
 pub(super) async fn follow(manager: &Manager, query: &Query) -> Reply {
-    let (since, until) = (moment(query.text("since"))?, moment(query.text("until"))?);
+    let since = moment(query.text("since"))?;
+    let until = moment(query.text("until"))?;
     let filters = query.filters(accepted::EVENTS)?;
     let (recent, following) = manager.cluster.events.follow();
     let replayed = match since {

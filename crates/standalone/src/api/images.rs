@@ -53,7 +53,8 @@ pub(super) fn list(manager: &Manager, query: &Query) -> Reply {
         for record in images.iter() {
             let id = record.image.id.as_str();
             let mut names = record.image.tags.iter().chain(&record.image.digests);
-            let (has_name, is_parent) = (names.clone().next().is_some(), parents.contains(id));
+            let has_name = names.clone().next().is_some();
+            let is_parent = parents.contains(id);
             let is_listed = match dangling {
                 Some(true) => !is_parent && !tagged.contains(id),
                 Some(false) => has_name,

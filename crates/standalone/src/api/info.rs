@@ -148,7 +148,8 @@ struct Seen {
 impl Seen {
     fn at_once(engine: Arc<Engine>) -> Self {
         let picture = engine.picture();
-        let (counts, used) = (picture.count(), picture.used());
+        let counts = picture.count();
+        let used = picture.used();
         let specs = &picture.specs;
         let total = (engine.with_overcommit(specs.memory), engine.with_overcommit(specs.cpus));
         Self { engine, picture, counts, used, total }
@@ -217,7 +218,8 @@ fn containers(seen: &Seen) -> String {
     if seen.picture.health != Health::Healthy {
         return total.to_string();
     }
-    let (running, paused) = (seen.count(&["running", "restarting"]), seen.count(&["paused"]));
+    let running = seen.count(&["running", "restarting"]);
+    let paused = seen.count(&["paused"]);
     let stopped = total.saturating_sub(running + paused);
     format!("{total} ({running} Running, {paused} Paused, {stopped} Stopped)")
 }

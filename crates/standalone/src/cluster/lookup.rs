@@ -45,7 +45,8 @@ impl<'f> Twin<'f> {
 
 /// Ranks copies of one container: the greatest is shown.
 fn standing(found: &Found) -> (bool, bool, (bool, &str)) {
-    let (is_healthy, worth) = (found.engine.is_healthy(), found.record.worth());
+    let is_healthy = found.engine.is_healthy();
+    let worth = found.record.worth();
     (is_healthy && found.record.run.is_up(), !is_healthy, worth)
 }
 

@@ -43,7 +43,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// hosts of the manager's store, if it has one.
 pub(crate) async fn watch(cluster: Arc<Cluster>, leadership: Leadership, store: Vec<String>) {
     tracing::debug!("Watchdog enabled");
-    let (attempts, outlook) = (Attempts::default(), Outlook::new(store));
+    let attempts = Attempts::default();
+    let outlook = Outlook::new(store);
     let namesakes = NameConflicts::default();
     let mut watchdog = Watchdog { cluster, leadership, attempts, outlook, namesakes };
     loop {
@@ -255,7 +256,8 @@ async fn remove(surplus: &Found) {
 }
 
 async fn delete(surplus: &Found, with_volumes: bool) {
-    let (id, node) = (&surplus.record.container.id, surplus.engine.name());
+    let id = &surplus.record.container.id;
+    let node = surplus.engine.name();
     let force = if surplus.record.run.is_up() { "force=1&" } else { "" };
     let path = format!("/containers/{id}?{force}v={}", u8::from(with_volumes));
     let target = surplus.engine.target();

@@ -95,7 +95,8 @@ impl Remembered {
     /// The changes to write to the store. Nothing is known yet about `untried` engines, so their records stay.
     fn changes(&mut self, known: &[Known], untried: &BTreeSet<String>) -> Vec<Change> {
         let kept = self.kept.get_or_insert_default();
-        let (mut changes, mut keys) = (Vec::new(), BTreeSet::new());
+        let mut changes = Vec::new();
+        let mut keys = BTreeSet::new();
         for Known { engine, containers } in known {
             let addr = engine.addr();
             let note = || Note {
@@ -146,7 +147,8 @@ fn change(
         return None;
     }
     let note = note();
-    let (engine, text) = (note.engine.clone(), serde_json::to_string(&note).ok()?);
+    let engine = note.engine.clone();
+    let text = serde_json::to_string(&note).ok()?;
     let new = Kept { engine, fingerprint: note.fingerprint(), made_of: made_of.cloned() };
     match old {
         Some(old) if old.fingerprint == new.fingerprint => {
@@ -289,7 +291,8 @@ impl Cluster {
             let intents = records.store.values(&records.intents).await?;
             self.take_in_notes(read(&values));
             let kept = read(&values).into_iter().filter_map(|note| {
-                let (key, engine) = (key(&note)?, note.engine.clone());
+                let key = key(&note)?;
+                let engine = note.engine.clone();
                 Some((key, Kept { engine, fingerprint: note.fingerprint(), made_of: None }))
             });
             remembered.kept = Some(kept.collect());
@@ -333,7 +336,9 @@ impl Cluster {
             let all = state.engines.values().chain(state.departed.values());
             all.map(|watched| watched.engine.clone()).collect()
         };
-        let (mut known, mut untried, mut room) = (Vec::new(), BTreeSet::new(), CONTAINERS_MAX);
+        let mut known = Vec::new();
+        let mut untried = BTreeSet::new();
+        let mut room = CONTAINERS_MAX;
         for engine in engines {
             if !engine.is_healthy() && !engine.is_lost() {
                 untried.insert(engine.addr().to_owned());

@@ -93,7 +93,8 @@ mod tests {
     #[test]
     fn engines_stay_as_long_as_their_absence_may_mean_nothing() {
         let begin = Instant::now();
-        let (mut pool, mut unnamed) = (BTreeSet::new(), Unnamed::default());
+        let mut pool = BTreeSet::new();
+        let mut unnamed = Unnamed::default();
         let mut log = Vec::new();
         for (second, named, absence) in [
             (0, "a b c", Absence::Forgotten),

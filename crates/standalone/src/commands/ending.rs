@@ -73,7 +73,8 @@ mod tests {
     #[tokio::test]
     async fn only_requests_that_end_are_waited_for() {
         let ending = Ending::default();
-        let (one, other) = (Current::default(), Current::default());
+        let one = Current::default();
+        let other = Current::default();
         let counts = [(&one, true), (&other, false), (&other, true), (&one, false)].map(
             |(connection, is_counted)| {
                 ending.note(connection, is_counted);

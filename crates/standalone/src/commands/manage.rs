@@ -143,7 +143,8 @@ async fn manage(plan: Plan) -> Result<(), String> {
     };
     // A manager without replication needs no shared records.
     if let (Some(store), Some(_), Source::Store(url)) = (&store, &plan.claim, &plan.source) {
-        let (intents, engines) = (url.folder("intents"), url.folder("engines"));
+        let intents = url.folder("intents");
+        let engines = url.folder("engines");
         let records = Records { store: store.clone(), intents, engines };
         // This can't fail: nothing else sets the records.
         let _ = manager.cluster.records.set(records);
@@ -182,7 +183,8 @@ async fn discover(manager: Arc<Manager>, source: Source, store: Option<Arc<dyn S
     match source {
         Source::Fixed(entries) => manager.cluster.set_engines(&entries),
         Source::File(path) => {
-            let (mut edits, mut said) = (Edits::default(), String::new());
+            let mut edits = Edits::default();
+            let mut said = String::new();
             loop {
                 let problem = match read_file_aside(&path).await {
                     Ok(entries) => {

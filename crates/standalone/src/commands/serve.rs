@@ -171,7 +171,8 @@ async fn talk(
     manager: Arc<Manager>,
     ending: Ending,
 ) {
-    let (current, noting) = (Current::default(), ending.clone());
+    let current = Current::default();
+    let noting = ending.clone();
     let (stream, requests) = swarm_http::request_line::lenient(stream);
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         noting.note(&current, !may_last(&request));

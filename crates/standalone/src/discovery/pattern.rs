@@ -14,7 +14,8 @@ const NAMES_MAX: u64 = 65_536;
 pub(crate) fn engines<'a>(
     texts: impl IntoIterator<Item = &'a str>,
 ) -> Result<Vec<HostPort>, HostPortError> {
-    let (mut engines, mut left) = (Vec::new(), NAMES_MAX);
+    let mut engines = Vec::new();
+    let mut left = NAMES_MAX;
     for text in texts {
         let Some((before, numbers, after)) = ranged(text) else {
             engines.push(HostPort::parse(text)?);

@@ -161,7 +161,8 @@ impl World {
             self.store.expire(now);
         }
         for number in 0..self.candidates.len() {
-            let (out, back) = (self.delay(), self.delay());
+            let out = self.delay();
+            let back = self.delay();
             let holder = self.store.holder.map(|(holder, _)| holder);
             let candidate = &mut self.candidates[number];
             let reaches = !is_away && now >= candidate.cut_until;

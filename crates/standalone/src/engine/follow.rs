@@ -108,7 +108,8 @@ async fn stream(
     let body = body.map(|chunk| chunk.map_err(std::io::Error::other));
     let reader = tokio_util::io::StreamReader::new(body);
     let mut lines = FramedRead::new(reader, LinesCodec::new_with_max_length(EVENT_BYTES_MAX));
-    let (mut begin, mut taken) = (Instant::now(), 0);
+    let mut begin = Instant::now();
+    let mut taken = 0;
     while let Some(line) = lines.next().await {
         let line = line.map_err(|error| match error {
             tokio_util::codec::LinesCodecError::MaxLineLengthExceeded => {

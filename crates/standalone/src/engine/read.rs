@@ -216,7 +216,8 @@ async fn inspect(engine: &Engine, summary: Verbatim) -> Result<Option<Record>, E
 /// Whether a container ended because its engine did. An engine that shuts down stops listening before it stops its
 /// containers, and an engine that was killed has a new bridge when it reports them.
 async fn is_interrupted(engine: &Engine, record: &Record) -> bool {
-    let (id, picture) = (&record.container.id, engine.picture());
+    let id = &record.container.id;
+    let picture = engine.picture();
     let has_ended = !record.run.is_up() && record.run != Run::Created;
     if !has_ended || !record.wishes.is_rescheduled() || picture.bridge.is_empty() {
         return false;

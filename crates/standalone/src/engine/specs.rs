@@ -77,7 +77,8 @@ impl Specs {
     pub(crate) fn read(addr: &str, info: &Value) -> Result<Self, String> {
         let text = |name: &str| info.get(name).and_then(Value::as_str).unwrap_or_default();
         let number = |name: &str| info.get(name).and_then(Value::as_i64).unwrap_or_default();
-        let (cpus, memory) = (number("NCPU").min(AMOUNT_MAX), number("MemTotal").min(AMOUNT_MAX));
+        let cpus = number("NCPU").min(AMOUNT_MAX);
+        let memory = number("MemTotal").min(AMOUNT_MAX);
         if cpus <= 0 || memory <= 0 || text("ServerVersion").starts_with("swarm/") {
             return Err(format!(
                 "cannot get resources for this engine, make sure {addr} is a Docker Engine, not a Swarm manager"

@@ -134,7 +134,8 @@ impl Image {
 
 /// Whether `wanted`, with or without a tag, refers to the image named `own`.
 pub(crate) fn is_same_image(own: &str, wanted: &str) -> bool {
-    let ((repository, tag), (wanted, wanted_tag)) = (split_image(own), split_image(wanted));
+    let (repository, tag) = split_image(own);
+    let (wanted, wanted_tag) = split_image(wanted);
     repository == wanted && (wanted_tag.is_empty() || wanted_tag == tag)
 }
 

@@ -94,7 +94,8 @@ impl KeyStore for Consul {
         self.shared.state.lock().renew_all();
         let address = self.address();
         let listener = self.host.in_network(move || TcpListener::bind(address)).expect("listen");
-        let (shared, is_over) = (self.shared.clone(), self.is_over.clone());
+        let shared = self.shared.clone();
+        let is_over = self.is_over.clone();
         std::thread::spawn(move || server::run(&listener, &shared, &is_over));
     }
 }

@@ -114,7 +114,8 @@ impl KeyStore for ZooKeeper {
 impl Server {
     fn launch(&mut self, number: usize, ensemble: &str) {
         let folder = self.host.folder();
-        let (settings, data) = (folder.join("zoo.cfg"), folder.join("zookeeper"));
+        let settings = folder.join("zoo.cfg");
+        let data = folder.join("zookeeper");
         let text = format!(
             "tickTime={TICK_MILLISECONDS}\ninitLimit=20\nsyncLimit=4\ndataDir={}\n\
              clientPortAddress={}\nclientPort={PORT}\nadmin.enableServer=false\n\

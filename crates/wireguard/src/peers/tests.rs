@@ -57,7 +57,8 @@ impl Node {
 }
 
 fn pair() -> (Node, Node) {
-    let (mut a, mut b) = (Node::new(1), Node::new(2));
+    let mut a = Node::new(1);
+    let mut b = Node::new(2);
     a.know(&[b.peer()]);
     b.know(&[a.peer()]);
     (a, b)
@@ -69,9 +70,12 @@ fn packet(from: u8, to: u8) -> Vec<u8> {
 
 /// Carries datagrams until both are silent; returns them.
 fn exchange(a: &mut Node, b: &mut Node) -> Vec<Vec<u8>> {
-    let (from_a, from_b, mut wire) = (a.peer().endpoint, b.peer().endpoint, Vec::new());
+    let from_a = a.peer().endpoint;
+    let from_b = b.peer().endpoint;
+    let mut wire = Vec::new();
     while !a.output.sent.is_empty() || !b.output.sent.is_empty() {
-        let (to_b, to_a) = (std::mem::take(&mut a.output.sent), std::mem::take(&mut b.output.sent));
+        let to_b = std::mem::take(&mut a.output.sent);
+        let to_a = std::mem::take(&mut b.output.sent);
         to_b.iter().for_each(|datagram| b.receive(from_a, datagram));
         to_a.iter().for_each(|datagram| a.receive(from_b, datagram));
         wire.extend(to_b.into_iter().chain(to_a));
@@ -189,7 +193,8 @@ fn handshakes_from_unknown_addresses_are_spaced() {
     stranger.know(&[b.peer()]);
     stranger.send(&packet(9, 2));
     a.send(&packet(1, 2));
-    let (now, elsewhere) = (Instant::now(), stranger.peer().endpoint);
+    let now = Instant::now();
+    let elsewhere = stranger.peer().endpoint;
     b.peers.receive(now, elsewhere, &stranger.output.sent[0], &mut b.output);
     b.peers.receive(now, elsewhere, &a.output.sent[0], &mut b.output);
     assert!(b.output.sent.is_empty());

@@ -47,7 +47,8 @@ fn a_volume_is_never_attached_twice() {
     }
 
     // A restart of the daemon disturbs neither mounts nor containers.
-    let (before, published) = (processes(&cluster[3]), storage.count("NodePublishVolume db"));
+    let before = processes(&cluster[3]);
+    let published = storage.count("NodePublishVolume db");
     cluster[3].kill();
     cluster[3].restart();
     await_calls("NodePublishVolume db", published + 1);

@@ -251,7 +251,8 @@ impl Node for Service {
         request: Request<NodePublishVolumeRequest>,
     ) -> Answer<Empty> {
         let request = request.into_inner();
-        let (id, target) = (&request.volume_id, request.target_path.as_str());
+        let id = &request.volume_id;
+        let target = request.target_path.as_str();
         self.storage.enter("NodePublishVolume", id, &self.node).await?;
         let data = self.storage.data(id);
         if !self.is_disk && data.is_dir() {

@@ -119,7 +119,8 @@ fn describe(entry: &mut Entry<impl Read>) -> String {
     if mode != usual_mode {
         text += &format!(" {mode:o}");
     }
-    let (uid, gid) = (header.uid().expect("a user"), header.gid().expect("a group"));
+    let uid = header.uid().expect("a user");
+    let gid = header.gid().expect("a group");
     if (uid, gid) != (0, 0) {
         text += &format!(" {uid}:{gid}");
     }

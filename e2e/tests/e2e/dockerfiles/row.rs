@@ -17,7 +17,8 @@ pub(super) struct Row {
 }
 
 pub(super) fn parse(table: &str) -> Vec<Row> {
-    let (mut rows, mut is_result) = (Vec::<Row>::new(), false);
+    let mut rows = Vec::<Row>::new();
+    let mut is_result = false;
     for line in table.lines().filter(|line| !line.is_empty()) {
         if let Some((sign @ ("===" | "+++"), title)) = line.split_once(' ') {
             let continues = sign == "+++";

@@ -94,7 +94,8 @@ impl TwoNetworks {
             .ok();
         let daemon = Daemon::start(host, flags);
         daemon.docker_line("network create --ipv6 --subnet fd00:1::/64 dual").ok();
-        let (from, listener) = (Place::host(&neighbour), Listener::new(&Place::host(&behind), 9));
+        let from = Place::host(&neighbour);
+        let listener = Listener::new(&Place::host(&behind), 9);
         Some(Self { daemon, neighbour: from, behind: listener, _hosts: [neighbour, behind] })
     }
 
@@ -204,7 +205,8 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
         return;
     }
     let cluster = Cluster::start(1);
-    let (daemon, neighbour) = (&cluster[0], cluster.lab().host("neighbour"));
+    let daemon = &cluster[0];
+    let neighbour = cluster.lab().host("neighbour");
     cluster.load(&probe::image_tar());
     let ports = "-p 127.0.0.1:8001:80 -p 127.0.0.1:8001:80/udp -p 8002:80 -p 8002:80/udp";
     daemon.docker_line(&format!("run -d --name web {ports} {IMAGE} probe --tcp 80 --udp 80")).ok();
@@ -214,7 +216,8 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
             "ip addr flush dev lo; sysctl -qw net.ipv4.conf.all.route_localnet=1; {route}"
         ))
         .ok();
-    let (own, other) = (Place::host(daemon.host()), Place::host(&neighbour).with_timeout(SILENCE));
+    let own = Place::host(daemon.host());
+    let other = Place::host(&neighbour).with_timeout(SILENCE);
     for change in ["true", "nft flush ruleset"] {
         daemon.host().shell(change).ok();
         own.await_answer((Ipv4Addr::LOCALHOST, 8001));
@@ -228,7 +231,8 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
         }
     }
 
-    let (listener, container) = (Listener::new(&own, 9), Place::container(daemon, "web"));
+    let listener = Listener::new(&own, 9);
+    let container = Place::container(daemon, "web");
     let to = SocketAddr::from((daemon.host().address(), 9));
     listener.awaits("a container's datagram", || send(&container, None, to, b"x"));
     daemon
@@ -313,7 +317,9 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
         return;
     }
     let cluster = probe::swarm(1, 2);
-    let (target, peer, stranger) = (&cluster[0], &cluster[1], cluster.lab().host("stranger"));
+    let target = &cluster[0];
+    let peer = &cluster[1];
+    let stranger = cluster.lab().host("stranger");
     let (listener, packet) = overlay_with_listener(&cluster, "plain", "");
     let (encrypted, encrypted_packet) =
         overlay_with_listener(&cluster, "secret", "--opt encrypted");
@@ -326,9 +332,10 @@ fn only_the_nodes_of_a_network_may_send_vxlan() {
             &node.docker_line(&format!("run -d {flags} {IMAGE} probe --tcp 80")).ok(),
         )
     };
-    let (of_peer, node) =
-        (Some(peer.host().address().into()), SocketAddr::from((target.host().address(), 4789)));
-    let (beside_target, beside_peer) = (container(target, ""), container(peer, ""));
+    let of_peer = Some(peer.host().address().into());
+    let node = SocketAddr::from((target.host().address(), 4789));
+    let beside_target = container(target, "");
+    let beside_peer = container(peer, "");
     let attempts = [
         ("a neighbour", &Place::host(&stranger), None, node),
         (

@@ -49,7 +49,8 @@ pub(super) struct Outcome {
 
 impl Site {
     pub(super) fn new(page: &Path, hosts: &[String]) -> Self {
-        let (lab, data) = (Lab::new(), repository().join("e2e/tests/data/guide"));
+        let lab = Lab::new();
+        let data = repository().join("e2e/tests/data/guide");
         let start = |(number, host): (usize, &String)| {
             let usual = format!("192.168.99.{}", 100 + number);
             let (name, address) = host.split_once('=').unwrap_or((host, &usual));
@@ -131,7 +132,8 @@ impl Site {
 
     fn spawn(&mut self, host: usize, script: &str) -> Job {
         self.started += 1;
-        let (host, path) = (&self.hosts[host], self.lab.folder().join(self.started.to_string()));
+        let host = &self.hosts[host];
+        let path = self.lab.folder().join(self.started.to_string());
         fs::write(&path, format!(". /run/guide/shell.sh\n{script}\n")).expect("write a script");
         let output = path.with_extension("out");
         let file = File::create(&output).expect("create a file for the output");

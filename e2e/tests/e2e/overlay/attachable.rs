@@ -14,7 +14,8 @@ fn containers_attach_on_any_node() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     let flags =
         "--subnet 10.9.0.0/24 --gateway 10.9.0.254 --ip-range 10.9.0.0/28 --aux-address a=10.9.0.1";
     let id =
@@ -72,7 +73,8 @@ fn refuses_what_the_managers_do_not_allow() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay closed").ok();
     manager.docker_line("network create -d overlay --attachable --ipv6 --subnet 10.9.0.0/24 --subnet fd09::/64 open").ok();
     serve(manager, "web", 1, "--network closed --constraint node.role==manager");
@@ -171,7 +173,9 @@ fn the_name_of_an_overlay_network_wins_over_the_short_id_of_a_bridge() {
         let format = "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}} {{end}}";
         node.inspect(container, format)
     };
-    let (first, second, unused) = (&id[..4], &id[..5], &id[..6]);
+    let first = &id[..4];
+    let second = &id[..5];
+    let unused = &id[..6];
     for name in [first, second] {
         node.docker_line(&format!("network create -d overlay --attachable {name}")).ok();
     }

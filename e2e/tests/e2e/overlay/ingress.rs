@@ -22,16 +22,19 @@ fn the_server_sees_the_client_on_every_node() {
         return;
     }
     let cluster = probe::swarm(1, 2);
-    let (manager, server) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let server = &cluster[1];
     for node in cluster.daemons() {
         node.host().shell("sysctl -q net.ipv4.conf.all.rp_filter=1").ok();
     }
     manager.docker_line("network create -d overlay --subnet 10.9.0.0/24 net").ok();
     serve(manager, "web", 1, &format!("{PORTS} --network net --constraint node.hostname==node2"));
     let outside = cluster.lab().host("outside");
-    let (from, own) = (Place::host(&outside), IpAddr::from(outside.address()));
+    let own = IpAddr::from(outside.address());
+    let from = Place::host(&outside);
     for node in cluster.daemons() {
-        let (address, on_node) = (node.host().address(), Place::host(node.host()));
+        let address = node.host().address();
+        let on_node = Place::host(node.host());
         assert_eq!(seen_by(&from, address, 8080), [own; 2]);
         assert_eq!(seen_by(&on_node, address, 8080), [address; 2]);
         assert_eq!(seen_by(&on_node, Ipv4Addr::LOCALHOST, 8080), [HOST_LINK; 2]);
@@ -74,7 +77,8 @@ fn the_server_sees_the_client_on_every_node() {
 
 /// Makes a host use another source address for what it sends to a node.
 fn call_from(host: &Host, address: Ipv4Addr, node: &Host) {
-    let (own, other) = (host.address(), node.address());
+    let own = host.address();
+    let other = node.address();
     host.shell(&format!(
         "ip addr replace {address} dev eth0; ip route replace {other} dev eth0 src {address}"
     ))
@@ -112,8 +116,10 @@ fn ports_come_and_go() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
-    let (from, address) = (Place::host(manager.host()), worker.host().address());
+    let manager = &cluster[0];
+    let worker = &cluster[1];
+    let from = Place::host(manager.host());
+    let address = worker.host().address();
     // A client that sends before the port exists.
     let early = from.udp((address, 8080)).expect("a socket");
     assert!(early.ask(1).is_err());
@@ -165,7 +171,8 @@ fn thousands_of_ports_take_few_descriptors() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     let ports = "-p 10000-14999:10000-14999/udp -p 20000-24999:80-5079";
     serve(manager, "web", 1, &format!("{ports} --constraint node.role==manager"));
     Place::host(manager.host()).await_answer((worker.host().address(), 20000));

@@ -18,7 +18,8 @@ fn services_have_names_and_virtual_ips() {
         return;
     }
     let cluster = probe::swarm(1, 2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay --attachable --subnet 10.9.0.0/24 net").ok();
     serve(manager, "web", 3, "--network name=net,alias=www --hostname web-{{.Node.Hostname}}");
     serve(
@@ -97,7 +98,8 @@ fn a_task_has_names_only_while_it_is_healthy() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay --attachable net").ok();
     let caller = client(manager, "caller", "--network net");
     let create = "service create -d --no-resolve-image --name web --network net --constraint node.role==worker \
@@ -133,7 +135,8 @@ fn networks_are_kept_apart() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay --attachable front").ok();
     manager.docker_line("network create -d overlay --attachable --internal back").ok();
     let hasty = |place: Place| place.with_timeout(Duration::from_millis(500));

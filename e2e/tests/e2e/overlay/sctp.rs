@@ -22,9 +22,10 @@ fn a_handshake_passes_with_the_clients_address() {
     let cluster = probe::swarm(1, 1);
     serve(&cluster[0], "web", 1, "-p 8080:80 -p 9000:90/sctp --constraint node.role==worker");
     let outside = cluster.lab().host("outside");
-    let (from, task) =
-        (Place::host(&outside), Place::container(&cluster[1], &task_on(&cluster[1], "web")));
-    let (client, server) = (raw_socket(&from), raw_socket(&task));
+    let from = Place::host(&outside);
+    let task = Place::container(&cluster[1], &task_on(&cluster[1], "web"));
+    let client = raw_socket(&from);
+    let server = raw_socket(&task);
     let on_ingress = super::address_of(&cluster[1], &task_on(&cluster[1], "web"), "ingress");
     server.bind(&SocketAddr::from((on_ingress, 0)).into()).expect("an address");
     for (node, port) in cluster.daemons().iter().map(|node| node.host().address()).zip(5000..) {
@@ -64,7 +65,10 @@ fn receive(mut socket: &Socket, chunk: u8) -> (Ipv4Addr, [u16; 2]) {
 /// RFC 9260, sections 3.1 and 3.3.2.
 fn packet(ports: [u16; 2], tag: u32, chunk: u8, own_tag: u32) -> Vec<u8> {
     let ports = u32::from(ports[0]) << 16 | u32::from(ports[1]);
-    let (header, window, streams, sequence) = (u32::from(chunk) << 24 | 20, 65_536, 0x0001_0001, 1);
+    let header = u32::from(chunk) << 24 | 20;
+    let window = 65_536;
+    let streams = 0x0001_0001;
+    let sequence = 1;
     let words = [ports, tag, 0, header, own_tag, window, streams, sequence];
     with_checksum(words.into_iter().flat_map(u32::to_be_bytes).collect())
 }

@@ -21,7 +21,8 @@ fn prepare(cluster: &Cluster, host: &Host, mtu: u32) {
         ipv6_of(host)
     ))
     .ok();
-    let (switch, port) = (cluster.lab().folder().join("switch"), host.address().octets()[3]);
+    let switch = cluster.lab().folder().join("switch");
+    let port = host.address().octets()[3];
     let script = format!("nsenter --net={} ip link set port{port} mtu {mtu}", switch.display());
     Output::of(std::process::Command::new("sh").args(["-c", &script])).ok();
 }
@@ -53,7 +54,8 @@ fn dual_stack(underlay_mtu: u32, over_ipv6: bool, options: &str, expected_mtu: u
         return;
     }
     let cluster = Cluster::start(2);
-    let (manager, outside) = (&cluster[0], cluster.lab().host("outside"));
+    let manager = &cluster[0];
+    let outside = cluster.lab().host("outside");
     for host in [manager.host(), cluster[1].host(), &outside] {
         prepare(&cluster, host, underlay_mtu);
     }
@@ -119,7 +121,8 @@ fn tunnels_use_their_address_and_port() {
         return;
     }
     let cluster = Cluster::start(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     worker.host().shell("ip addr add 10.77.0.102/24 dev eth0").ok();
     form(&cluster, "--data-path-port 7789", "--data-path-addr 10.77.0.102");
     let drop = |node: &Daemon, packets: &str| {
@@ -131,10 +134,8 @@ fn tunnels_use_their_address_and_port() {
     let [plain, secret] = [("plain", ""), ("secret", "--opt encrypted")].map(|(name, flags)| {
         manager.docker_line(&format!("network create -d overlay --attachable {flags} {name}")).ok();
         client(worker, name, &format!("--network {name}"));
-        let (from, to) = (
-            client(manager, &format!("to-{name}"), &format!("--network {name}")),
-            address_of(worker, name, name),
-        );
+        let from = client(manager, &format!("to-{name}"), &format!("--network {name}"));
+        let to = address_of(worker, name, name);
         from.await_answer((to, 80));
         let from = from.with_timeout(Duration::from_secs(2));
         move || from.ask((to, 80)).is_ok()
@@ -151,7 +152,8 @@ fn a_node_that_returns_to_an_encrypted_network_gets_the_first_packet() {
         return;
     }
     let cluster = probe::swarm(1, 1);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     manager.docker_line("network create -d overlay --attachable --opt encrypted net").ok();
     client(manager, "caller", "--network net");
     for name in ["first", "second"] {
@@ -169,7 +171,8 @@ fn a_node_says_what_it_lacks_and_gets_no_such_task() {
         return;
     }
     let cluster = Cluster::start(2);
-    let (manager, worker) = (&cluster[0], &cluster[1]);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
     worker.host().shell("mount -t tmpfs none /dev/net").ok();
     form(&cluster, "", "");
     await_output(worker, &["info"], |text| {

@@ -42,7 +42,8 @@ impl Load {
         name: String,
         mut request: impl FnMut() -> io::Result<()> + Send + 'static,
     ) {
-        let (shared, pause) = (self.shared.clone(), self.pause);
+        let shared = self.shared.clone();
+        let pause = self.pause;
         let count = Arc::new(AtomicUsize::new(0));
         let made = count.clone();
         let work = move || {
@@ -69,19 +70,23 @@ impl Load {
 
     /// Sends all requests on one connection.
     pub(super) fn one_connection(&mut self, route: &Route) {
-        let (route, connection) = (route.clone(), route.from.connect(route.to).expect("connect"));
+        let connection = route.from.connect(route.to).expect("connect");
+        let route = route.clone();
         self.add(format!("open TCP {}", route.name), move || route.verify(connection.ask(1)?));
     }
 
     /// Sends all requests from one UDP socket. Nothing repeats a datagram, so this client notices every lost packet.
     pub(super) fn datagrams(&mut self, route: &Route) {
-        let (route, socket) = (route.clone(), route.from.udp(route.to).expect("a socket"));
+        let socket = route.from.udp(route.to).expect("a socket");
+        let route = route.clone();
         self.add(format!("UDP {}", route.name), move || route.verify(socket.ask(1)?));
     }
 
     /// Resolves a name on a node. It must have these addresses, or any if none are given.
     pub(super) fn name(&mut self, site: &Site, node: usize, name: &str, wanted: &[Ipv4Addr]) {
-        let (caller, name, wanted) = (site.callers[node].clone(), name.to_owned(), wanted.to_vec());
+        let caller = site.callers[node].clone();
+        let name = name.to_owned();
+        let wanted = wanted.to_vec();
         self.add(format!("{name} on node{}", node + 1), move || {
             let found = caller.resolve(&name)?;
             let is_right = !found.is_empty() && (wanted.is_empty() || found == wanted);

@@ -23,7 +23,8 @@ fn a_node_without_managers_works_with_what_it_knows() {
     let flags = "--mode global --constraint node.role==worker -p 8080:80 -p 8080:80/udp";
     create_probes(&site.cluster[0], "web", flags);
     let mut web = site.await_service("web", 2);
-    let (mut packets, mut names) = (Load::new(PAUSE), Load::new(PAUSE));
+    let mut packets = Load::new(PAUSE);
+    let mut names = Load::new(PAUSE);
     for route in Route::through(&site, 2, &web) {
         packets.connections(&route);
         packets.datagrams(&route);

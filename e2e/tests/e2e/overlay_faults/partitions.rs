@@ -77,7 +77,8 @@ fn names_and_virtual_ips_are_right_soon_after_a_partition() {
     if !can_run() {
         return;
     }
-    let (long, seed) = (setting("CHAOS_ROUNDS"), setting("CHAOS_SEED").unwrap_or(1));
+    let long = setting("CHAOS_ROUNDS");
+    let seed = setting("CHAOS_SEED").unwrap_or(1);
     let (count, length) = long.map_or((ROUNDS, SHORT_LENGTH), |count| (count.max(1), LENGTH));
     println!("{count} partitions, seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed as u64);
@@ -91,7 +92,8 @@ fn names_and_virtual_ips_are_right_soon_after_a_partition() {
         threads.into_iter().flat_map(|thread| thread.join().expect("a swarm failed")).collect()
     });
     times.sort();
-    let (median, worst) = (times[count / 2], times[count - 1]);
+    let median = times[count / 2];
+    let worst = times[count - 1];
     println!("{count} partitions: right after {median:.2?} (median) and {worst:.2?} (worst)");
     assert!(long.is_none() || worst <= RECOVERY_MAX, "the limit is {RECOVERY_MAX:?}");
 }
@@ -146,7 +148,8 @@ fn disturb(site: &mut Site, prelude: Prelude) {
 /// Returns how long the recovery took, and what was wrong last.
 fn partition(site: &Site, number: usize, round: &Round) -> (Duration, String) {
     let Round { node, is_unplugged, length, .. } = *round;
-    let (host, manager) = (site.cluster[node].host(), &site.cluster[(node + 1) % MANAGERS]);
+    let host = site.cluster[node].host();
+    let manager = &site.cluster[(node + 1) % MANAGERS];
     if is_unplugged {
         host.cut_off()
     } else {
@@ -155,7 +158,8 @@ fn partition(site: &Site, number: usize, round: &Round) -> (Duration, String) {
     let end = Instant::now() + length;
 
     // One service replaces another, as soon as the remaining managers accept changes.
-    let (old, new) = (format!("round{number}"), format!("round{}", number + 1));
+    let old = format!("round{number}");
+    let new = format!("round{}", number + 1);
     let elsewhere = format!("--constraint node.hostname!={}", host.name());
     if node < MANAGERS {
         await_other_leader(site, node);
@@ -179,7 +183,8 @@ fn partition(site: &Site, number: usize, round: &Round) -> (Duration, String) {
     } else {
         site.separate(node, &[])
     }
-    let (healed, mut last) = (Instant::now(), "none".to_owned());
+    let healed = Instant::now();
+    let mut last = "none".to_owned();
     let time = eventually(|| {
         // The managers may have marked the node as down at the last moment.
         if last != "none" {

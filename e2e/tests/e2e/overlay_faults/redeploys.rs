@@ -33,7 +33,9 @@ fn a_reused_address_leads_to_its_new_task() {
         Route::all(&site, &service).iter().for_each(|route| load.connections(route));
         service
     });
-    let (mut owners, mut started, mut reused) = (BTreeMap::new(), 0, 0);
+    let mut owners = BTreeMap::new();
+    let mut started = 0;
+    let mut reused = 0;
     while started < setting("REDEPLOY_TASKS").unwrap_or(TASKS) {
         for service in &services {
             site.on_manager(&format!("service update --detach --force {}", service.name));
@@ -78,7 +80,8 @@ networks:
     let deploy = format!("stack deploy --resolve-image never -c {} shop", path.display());
     site.on_manager(&deploy);
     // Some removals meet running tasks, and some meet tasks that are starting.
-    let (rounds, mut done) = (setting("CHAOS_ROUNDS").unwrap_or(STACK_ROUNDS), 0);
+    let rounds = setting("CHAOS_ROUNDS").unwrap_or(STACK_ROUNDS);
+    let mut done = 0;
     for removals in [0, 1, 2, 1, 3].into_iter().cycle() {
         if done == rounds {
             break;

@@ -29,7 +29,8 @@ fn after_a_restore_the_managers_learn_what_has_changed_on_a_worker() {
         return;
     }
     let mut site = Site::start(1, 1, "--subnet 10.9.0.0/24");
-    let (manager, worker) = (&site.cluster[0], &site.cluster[1]);
+    let manager = &site.cluster[0];
+    let worker = &site.cluster[1];
     create_probes(manager, "web", "-p 8080:80 --constraint node.role==worker");
     let before = site.await_service("web", 1);
     let backup = site.cluster.lab().folder().join("backup").display().to_string();

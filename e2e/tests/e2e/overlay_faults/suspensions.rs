@@ -102,7 +102,8 @@ fn backends_are_suspended_soon_and_living_ones_never_for_long() {
         "the longest suspension: {lossy:.2?} with a fifth of all packets lost, {busy:.2?} with busy processors"
     );
 
-    let (mut gone, mut back) = (Vec::new(), Vec::new());
+    let mut gone = Vec::new();
+    let mut back = Vec::new();
     for _ in 0..5 {
         site.cluster[3].host().cut_off();
         gone.push(last_failure(&site, &web));

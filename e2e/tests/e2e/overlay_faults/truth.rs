@@ -59,7 +59,8 @@ impl Service {
 
     /// Compares the names, the tasks' addresses, the virtual IP and the published ports on one node.
     pub(super) fn compare(&self, site: &Site, node: usize) -> Result<(), String> {
-        let (caller, on) = (site.callers[node].with_timeout(TIMEOUT), node + 1);
+        let caller = site.callers[node].with_timeout(TIMEOUT);
+        let on = node + 1;
         let tasks = format!("tasks.{}", self.name);
         for (name, wanted) in [(&self.name, vec![self.vip]), (&tasks, self.addresses())] {
             let found = caller.resolve(name);

@@ -58,7 +58,8 @@ fn one_udp_socket_follows_a_service() {
     let site = Site::start(1, 1, "");
     create_probes(&site.cluster[0], "web", &format!("-p 8080:80 -p 8080:80/udp {HEALTH}"));
     let mut web = site.await_service("web", 1);
-    let (mut load, mut latest) = (Load::new(PAUSE), Vec::new());
+    let mut load = Load::new(PAUSE);
+    let mut latest = Vec::new();
     for route in Route::all(&site, &web) {
         let socket = route.from.with_timeout(Duration::from_secs(1)).udp(route.to).expect("UDP");
         let host = Arc::new(Mutex::new(io::Result::Ok(String::new())));
@@ -118,9 +119,10 @@ fn an_idle_connection_is_kept_for_days() {
         let connection = route.from.connect(route.to).expect("a connection");
         connection.ask(1).expect("an answer");
         let client = connection.0.local_addr().expect("an address");
-        let (address, port) =
-            (format!(" src={} ", client.ip()), format!(" sport={} ", client.port()));
-        let (read, is_vip) = ("cat /proc/net/nf_conntrack", route.to.ip() == web.vip);
+        let address = format!(" src={} ", client.ip());
+        let port = format!(" sport={} ", client.port());
+        let read = "cat /proc/net/nf_conntrack";
+        let is_vip = route.to.ip() == web.vip;
         let network = if is_vip { "net" } else { "ingress" };
         let routers = site.cluster.daemons().iter().map(|node| in_router(node, network, read));
         for flows in

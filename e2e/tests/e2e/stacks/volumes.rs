@@ -69,8 +69,8 @@ fn check_subpaths(node: &Daemon) {
     inside(node, "v_db.2", "mkdir /slot/dir; echo inner >/slot/dir/file; ln -s .. /slot/out").ok();
     let create = |name: &str, subpaths: &[&str]| {
         let mount = |subpath: &&str| {
-            let (target, options) =
-                (format!("/part/{subpath}"), serde_json::json!({ "Subpath": subpath }));
+            let target = format!("/part/{subpath}");
+            let options = serde_json::json!({ "Subpath": subpath });
             serde_json::json!({ "Type": "volume", "Source": "v_db-2", "Target": target, "VolumeOptions": options })
         };
         let mounts: Vec<_> = subpaths.iter().map(mount).collect();

@@ -146,7 +146,8 @@ impl<'d> Client<'d> {
 
     /// Starts a container. If it may not exist, it is created when the manager responds with 404.
     fn start(&mut self, name: &str, mut is_there: bool) {
-        let (path, begun) = (format!("/containers/{name}/start"), Instant::now());
+        let path = format!("/containers/{name}/start");
+        let begun = Instant::now();
         loop {
             match self.ask(name, "POST", &path, "") {
                 Some((204 | 304, _)) => return,
@@ -163,7 +164,8 @@ impl<'d> Client<'d> {
     }
 
     fn stop(&mut self, name: &str) {
-        let (path, begun) = (format!("/containers/{name}/stop"), Instant::now());
+        let path = format!("/containers/{name}/stop");
+        let begun = Instant::now();
         while !matches!(self.ask(name, "POST", &path, ""), Some((204 | 304, _))) {
             assert!(begun.elapsed() < PATIENCE, "stop {name}:\n{}", self.diary.history(name));
             std::thread::sleep(RETRY);
@@ -182,7 +184,8 @@ impl<'d> Client<'d> {
                 body["Labels"] = json!({"com.docker.swarm.reschedule-policies": policies});
             }
         }
-        let (path, begun) = (format!("/containers/create?name={name}"), Instant::now());
+        let path = format!("/containers/create?name={name}");
+        let begun = Instant::now();
         let mut may_be_ours = false;
         loop {
             match self.ask(name, "POST", &path, &body.to_string()) {
@@ -198,7 +201,8 @@ impl<'d> Client<'d> {
     }
 
     fn remove(&mut self, name: &str, is_there: bool) {
-        let (path, begun) = (format!("/containers/{name}?force=1&v=1"), Instant::now());
+        let path = format!("/containers/{name}?force=1&v=1");
+        let begun = Instant::now();
         let mut may_be_done = !is_there;
         loop {
             match self.ask(name, "DELETE", &path, "") {

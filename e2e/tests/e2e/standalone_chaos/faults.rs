@@ -60,7 +60,8 @@ pub(super) struct Storm(pub(super) Vec<Fault>);
 
 impl Storm {
     pub(super) fn of(rng: &mut StdRng, count: usize, is_short: bool) -> Self {
-        let (mut faults, mut begin) = (Vec::<Fault>::new(), 0);
+        let mut faults = Vec::<Fault>::new();
+        let mut begin = 0;
         while faults.len() < count {
             begin += rng.random_range(GAP);
             let length = rng.random_range(if is_short { SHORT_LENGTH } else { LENGTH });

@@ -8,9 +8,11 @@ const WIDTH: i64 = 600;
 
 /// Renders the page.
 pub(super) fn html(count: &Count) -> String {
-    let (cats, dogs) = (count.tally.cats, count.tally.dogs);
+    let cats = count.tally.cats;
+    let dogs = count.tally.dogs;
     let total = count.tally.total();
-    let (cats_share, dogs_share) = (share(cats, total, 1000), share(dogs, total, 1000));
+    let cats_share = share(cats, total, 1000);
+    let dogs_share = share(dogs, total, 1000);
     [
         ("{cats}", cats.to_string()),
         ("{dogs}", dogs.to_string()),

@@ -31,7 +31,8 @@ pub(super) struct Cost {
 pub(super) async fn cost(dns: Pid, work: impl Future<Output = Result<()>>) -> Result<Cost> {
     let threads = KTHREADD.children()?;
     let kernel: Vec<_> = threads.iter().map(|thread| run_time(*thread)).collect();
-    let (before, start) = (processes(dns)?, Instant::now());
+    let before = processes(dns)?;
+    let start = Instant::now();
     work.await?;
     let elapsed = milliseconds(start.elapsed());
     tokio::time::sleep(AFTERMATH).await;

@@ -58,7 +58,8 @@ fn frame(update: NetworkUpdate) -> Frame {
 }
 
 fn definition() -> Network {
-    let (subnet, gateway) = ("10.1.0.0/16".into(), "10.1.0.1".into());
+    let subnet = "10.1.0.0/16".into();
+    let gateway = "10.1.0.1".into();
     let configs = vec![IpamConfig { subnet, gateway, ..IpamConfig::default() }];
     let options = [(VNI_OPTION.to_owned(), "4097".to_owned())].into();
     Network {
@@ -70,7 +71,8 @@ fn definition() -> Network {
 }
 
 fn service(number: u32) -> ServiceRecord {
-    let (id, virtual_ip) = (format!("{number:025}"), virtual_ip(number).into());
+    let id = format!("{number:025}");
+    let virtual_ip = virtual_ip(number).into();
     ServiceRecord { id, name: name(number), virtual_ip, ..ServiceRecord::default() }
 }
 

@@ -28,7 +28,8 @@ pub(super) async fn run(folder: &Path) -> Result<Report> {
     let (overlays, dns) = start(folder, &container).await?;
     let apply = async |frame| cost(dns, async { Ok(overlays.apply(frame).await?) }).await;
     let load = apply(frames::snapshot(SERVICES, |_| 0..TASKS)).await?;
-    let (mut additions, mut removals) = (Vec::new(), Vec::new());
+    let mut additions = Vec::new();
+    let mut removals = Vec::new();
     let client = container.enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?))?;
     for service in 0..ROUNDS {
         additions.push(apply(frames::addition(service, TASKS)).await?);
@@ -61,7 +62,8 @@ async fn start(folder: &Path, container: &Place) -> Result<(Overlays, Pid)> {
     overlays.restore(BTreeSet::new(), dns.clone(), no_wireguard).await?;
     overlays.apply(frames::snapshot(0, |_| 0..0)).await?;
 
-    let (id, netns) = ("container", container.netns.clone());
+    let id = "container";
+    let netns = container.netns.clone();
     netns::create(&netns)?;
     let request =
         AttachRequest { container_id: id.into(), netns: netns.clone(), ..Default::default() };

@@ -37,7 +37,8 @@ fn change(world: &mut World, random: &mut StdRng) {
     use TaskState::{Assigned, Failed, Running, Shutdown};
     let networks: Vec<&str> =
         ["ingress", "a", "b"].into_iter().filter(|_| random.random_bool(0.3)).collect();
-    let (host, number) = (random.random_range(2..8), random.random_range(1..=4));
+    let host = random.random_range(2..8);
+    let number = random.random_range(1..=4);
     let service_id = ["web", "db"][host as usize % 2];
     match random.random_range(0..12) {
         0 => world.put(node(number, [NodeState::Ready, NodeState::Down][host as usize % 2])),

@@ -73,7 +73,8 @@ fn create_node(device: &LinuxDevice, path: &Path, root: &Root) -> io::Result<()>
     let kind = if device.typ() == LinuxDeviceType::B { SFlag::S_IFBLK } else { SFlag::S_IFCHR };
     let numbers = makedev(device.major().unsigned_abs(), device.minor().unsigned_abs());
     mknodat(&folder, name, kind, Mode::empty(), numbers)?;
-    let (user, group) = (device.uid().map(Into::into), device.gid().map(Into::into));
+    let user = device.uid().map(Into::into);
+let group = device.gid().map(Into::into);
     fchownat(&folder, name, user, group, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let mode = Mode::from_bits_truncate(device.file_mode().unwrap_or(0o666));
     Ok(fchmodat(&folder, name, mode, FchmodatFlags::NoFollowSymlink)?)

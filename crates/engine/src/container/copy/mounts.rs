@@ -57,7 +57,8 @@ impl Engine {
                 // The first start would not fill a volume into which something was copied.
                 if record.state.started_at == 0 && !skips_copy_up(record, point) {
                     let part = subpath::open(&source, subpath.unwrap_or(Path::new(".")))?;
-                    let (into, root) = (through_proc(&part).join("."), container.overlay.merged());
+                    let into = through_proc(&part).join(".");
+let root = container.overlay.merged();
                     self.volumes().fill(name, &into, &root, &destination)?;
                 }
             }

@@ -70,7 +70,8 @@ impl Layout {
         if let Some(outer) = above.min()
             && !fs::read_link(through_proc(&source))?.starts_with(outer.canonicalize()?)
         {
-            let (source, outer) = (mount.source.display(), outer.display());
+            let source = mount.source.display();
+let outer = outer.display();
             return Err(io::Error::other(format!(
                 "{source} leads out of {outer}, which the container can change"
             )));
@@ -187,7 +188,8 @@ fn make_read_only(target: &Path) -> io::Result<()> {
 fn make_tree_read_only(target: &Path) -> io::Result<()> {
     let wanted =
         MountAttr { attr_set: MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
-    let (stage, flags) = (File::open(".")?, libc::AT_RECURSIVE.cast_unsigned());
+    let stage = File::open(".")?;
+let flags = libc::AT_RECURSIVE.cast_unsigned();
     create_syscall()
         .mount_setattr(stage.as_fd(), target, flags, &wanted, size_of::<MountAttr>())
         .map_err(io::Error::other)

@@ -34,7 +34,8 @@ pub(super) enum ExecState {
 
 impl Exec {
     pub(super) fn new(id: String, container: ContainerId, config: ExecConfig) -> Self {
-        let (state, shim) = (watch::Sender::new(ExecState::Created), Mutex::new(None));
+        let state = watch::Sender::new(ExecState::Created);
+let shim = Mutex::new(None);
         Self { id, container, config, state, shim }
     }
 

@@ -66,7 +66,8 @@ impl Engine {
     /// check.
     pub(crate) fn monitor_health(&self, container: &Arc<Container>, pid: i32) {
         let Some(check) = container.read(|record| HealthCheck::of(&record.config)) else { return };
-        let (engine, container) = (self.clone(), container.clone());
+        let engine = self.clone();
+let container = container.clone();
         tokio::spawn(async move { engine.probe_until_ended(&container, pid, &check).await });
     }
 
@@ -124,7 +125,8 @@ fn observe(
         if record.state.pid != pid {
             return false;
         }
-        let (was, started_at) = (record.health_status(), record.state.started_at);
+        let was = record.health_status();
+let started_at = record.state.started_at;
         let health = record.state.health.get_or_insert_with(|| Health::starting(None));
         health.observe(check, result, started_at);
         changed = Some(health.status).filter(|now| was != Some(*now));

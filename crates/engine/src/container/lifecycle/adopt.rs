@@ -32,7 +32,8 @@ impl Engine {
                 tracing::error!(container.id = %id, %error, "removing an incomplete container failed");
             }
         }
-        let (mut running, mut ended) = (Vec::new(), Vec::new());
+        let mut running = Vec::new();
+let mut ended = Vec::new();
         for container in &adopted {
             if !self.adopt(container).await {
                 ended.push(container.clone());
@@ -166,7 +167,8 @@ impl Engine {
         self.adopt_limits(container);
         self.adopt_pause(container);
         self.monitor_health(container, pid);
-        let (engine, container) = (self.clone(), container.clone());
+        let engine = self.clone();
+let container = container.clone();
         tokio::spawn(async move {
             let reported = end.await.ok().flatten();
             engine.ended(container, pid, reported).await;

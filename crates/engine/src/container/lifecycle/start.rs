@@ -112,7 +112,8 @@ impl Engine {
             // If the container ended before we could connect, it left its exit record. Otherwise the shim is lost.
             Err(_) if container.exit_path().exists() => {
                 self.mark_running(container, pid, sandbox).map_err(system)?;
-                let (engine, container) = (self.clone(), container.clone());
+                let engine = self.clone();
+let container = container.clone();
                 tokio::spawn(async move { engine.ended(container, pid, None).await });
                 return Ok(());
             }

@@ -64,7 +64,8 @@ impl Archives {
     /// The entries of the next block; `None` after the last one.
     pub(super) fn next_block(&mut self) -> io::Result<Option<Vec<LogEntry>>> {
         loop {
-            let (mut entries, mut bytes) = (Vec::new(), 0);
+            let mut entries = Vec::new();
+let mut bytes = 0;
             while bytes < BLOCK_BYTES
                 && let Some(entry) = self.current.as_mut().and_then(Iterator::next)
             {

@@ -100,7 +100,8 @@ pub(crate) fn forwarding(record: &Record, plugins: &Plugins) -> Result<Option<Bo
     let (driver, options) = parts(record.host.log_config.as_ref());
     if log_plugin(&record.host).is_some() {
         let destination = Destination::Plugin(plugins.log_pipe(record));
-        let (origin, buffer) = (Default::default(), buffer(&options)?);
+        let origin = Default::default();
+let buffer = buffer(&options)?;
         return Ok(Some(Box::new(Forwarding { destination, origin, buffer })));
     }
     let Some(destination) = Destination::parse(driver, &options)? else { return Ok(None) };

@@ -20,7 +20,8 @@ impl Engine {
     /// Plans the container's mounts and creates the volumes that they need. After an error the record lists the volumes
     /// that were created.
     pub(crate) fn plan_mounts(&self, record: &mut Record) -> Result<()> {
-        let (inherited, mut points) = (std::mem::take(&mut record.mounts), Vec::new());
+        let inherited = std::mem::take(&mut record.mounts);
+let mut points = Vec::new();
         let planned = self.add_mounts(record, &mut points).and_then(|()| {
             // The container's own mounts replace inherited ones.
             let is_free =

@@ -42,7 +42,8 @@ impl Engine {
         let _operation = container.operation.lock().await;
         let mut record = container.record();
         known.as_ref().map(|network| check_attachable(&record, network)).transpose()?;
-        let (is_running, settings) = (record.is_running(), settings::requested(settings));
+        let is_running = record.is_running();
+let settings = settings::requested(settings);
         let needs_lease = self.needs_lease(&name, &settings);
         let was_connected = record.networks.insert(name.clone(), settings).is_some();
         if is_running && needs_lease && !was_connected {

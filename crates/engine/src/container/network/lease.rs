@@ -149,7 +149,8 @@ impl Engine {
                 }
                 let names = dns_names(record, settings);
                 let lessor = self.inner.leases.lessor.borrow().clone().ok_or_else(not_found)?;
-                let (network, container_id) = (reference.to_owned(), record.id.to_string());
+                let network = reference.to_owned();
+let container_id = record.id.to_string();
                 let request = LeaseRequest { network, container_id, names, address };
                 let lease = match lessor.lease(request).await {
                     Ok(lease) => lease,

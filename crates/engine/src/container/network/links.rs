@@ -64,7 +64,8 @@ impl Engine {
     /// Gives a starting container the variables of its links.
     pub(super) fn apply_links(&self, record: &mut Record) -> Result<()> {
         for (alias, linked) in self.linked(record) {
-            let (parent, name) = (&record.name, &linked.name);
+            let parent = &record.name;
+let name = &linked.name;
             let Some(attachment) = linked.sandbox.attachments.get(BRIDGE) else {
                 return Err(Error::system(match linked.is_running() {
                     true => format!(

@@ -121,7 +121,8 @@ pub(super) fn check_attachable(record: &Record, network: &Network) -> Result<()>
 /// A container can't have routes to two networks with the same addresses. The swarm does not know the subnets of a
 /// node's bridges, so only the node can notice. The ingress network has no such route.
 pub(super) fn check_disjoint(one: &Network, other: &Network) -> Result<()> {
-    let (one, other) = (&one.definition, &other.definition);
+    let one = &one.definition;
+let other = &other.definition;
     let mut pairs =
         one.subnets.iter().flat_map(|a| other.subnets.iter().map(move |b| (a, b.prefix)));
     match pairs.find(|(a, b)| a.overlaps(*b)).filter(|_| !one.ingress && !other.ingress) {

@@ -53,7 +53,8 @@ impl Engine {
             Error::system(format!("starting the proxy for ports on IPv6: {error}"))
                 .with_source(error)
         })?;
-        let (id, messages) = (container.id.clone(), container.bundle.join(MESSAGES_FILE));
+        let id = container.id.clone();
+let messages = container.bundle.join(MESSAGES_FILE);
         tokio::spawn(async move {
             let ended = proxy.wait().await;
             if !ended.is_ok_and(|status| {
@@ -88,7 +89,8 @@ impl Engine {
         applet: &str,
         configure: impl FnOnce(&mut Command) -> &mut Command,
     ) -> io::Result<Child> {
-        let (executable, config) = (&self.inner.executable, &self.inner.config);
+        let executable = &self.inner.executable;
+let config = &self.inner.config;
         let file = executable.original().open();
         let path = file.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
         let mut command = Command::new(path.map_or_else(|| executable.path(), PathBuf::from));

@@ -65,7 +65,8 @@ impl Engine {
     fn restore_leases(&self, record: &mut Record) {
         for (network_id, attachment) in self.networks().overlays().endpoints(record.id.as_str()) {
             let Some(network) = self.networks().overlay_by_id(&network_id) else { continue };
-            let (name, sandbox) = (&network.definition.name, &mut record.sandbox);
+            let name = &network.definition.name;
+let sandbox = &mut record.sandbox;
             if record.networks.contains_key(name) && !sandbox.leases.contains_key(name) {
                 sandbox.leases.insert(name.clone(), Lease { network_id, address: attachment.ipv4 });
                 sandbox.attachments.insert(name.clone(), attachment);
@@ -88,7 +89,8 @@ impl Engine {
             for record in records.iter_mut() {
                 let is_implied =
                     name == GATEWAY_BRIDGE && self.choose_gateway(record).as_ref() == Some(name);
-                let (sandbox, of_bridge) = (&mut record.sandbox, known.remove(record.id.as_str()));
+                let sandbox = &mut record.sandbox;
+let of_bridge = known.remove(record.id.as_str());
                 if !(record.networks.contains_key(name) || is_implied)
                     || sandbox.leases.contains_key(name)
                 {

@@ -59,7 +59,8 @@ fn parse(text: &str) -> Option<BTreeSet<u32>> {
     for part in text.split(',') {
         match part.split_once('-') {
             Some((first, last)) => {
-                let (first, last) = (number(first)?, number(last)?);
+                let first = number(first)?;
+let last = number(last)?;
                 if first > last {
                     return None;
                 }

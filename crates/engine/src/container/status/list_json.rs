@@ -32,7 +32,8 @@ impl Engine {
         if options.size {
             return serde_json::to_vec(&self.list(options)?).map_err(not_serializable);
         }
-        let (now, mut fresh) = (timestamp::now_nanos(), Vec::new());
+        let now = timestamp::now_nanos();
+let mut fresh = Vec::new();
         let entries = self.select(options, |container, record, surroundings| {
             let entry = match container.list_entry() {
                 Some(entry) if entry.surroundings == surroundings => entry,
@@ -62,7 +63,8 @@ impl ListedJson {
         // The ID marks the place. Only a label could have the same key before it, and labels are older than the ID.
         summary.status.clone_from(&summary.id);
         let text = serde_json::to_string(&summary).map_err(not_serializable)?;
-        let (key, id) = (r#""Status":""#, summary.id.unwrap_or_default());
+        let key = r#""Status":""#;
+let id = summary.id.unwrap_or_default();
         let place = text.find(&format!("{key}{id}")).map(|at| at + key.len());
         let place = place.ok_or_else(|| Error::system("a container's summary has no status"))?;
         Ok(Self {

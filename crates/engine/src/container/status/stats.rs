@@ -39,7 +39,9 @@ impl Engine {
         let cgroup = container.cgroup.clone();
         let folder = |controller| self.inner.cgroups.directory(controller, &cgroup);
         let is_unified = self.inner.cgroups.is_unified();
-        let (cpu, memory, pids) = (folder("cpu"), folder("memory"), folder("pids"));
+        let cpu = folder("cpu");
+let memory = folder("memory");
+let pids = folder("pids");
         let mut cpu_stats = match is_unified {
             true => cpu_v2(&text(cpu.as_deref(), "cpu.stat")),
             false => cpu_v1(cpu.as_deref(), folder("cpuacct").as_deref()),
@@ -201,7 +203,8 @@ fn io_entries(text: &str) -> Vec<ContainerBlkioStatEntry> {
     let entry = |line: &str| {
         let mut words = line.split_ascii_whitespace();
         let (major, minor) = words.next()?.split_once(':')?;
-        let (second, third) = (words.next()?, words.next());
+        let second = words.next()?;
+let third = words.next();
         let (op, value) = third.map_or(("", second), |value| (second, value));
         io_entry(major, minor, op, value)
     };

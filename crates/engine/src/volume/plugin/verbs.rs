@@ -69,7 +69,8 @@ impl Volumes {
         }
         for (driver, (list, is_global)) in lists {
             for reported in list {
-                let (name, driver) = (reported.name.clone(), driver.clone());
+                let name = reported.name.clone();
+let driver = driver.clone();
                 let record = match self.of_plugins.get(&name) {
                     Some(record) if record.driver != driver => continue,
                     Some(record) => record,
@@ -167,7 +168,8 @@ impl Volumes {
     async fn search_plugins(&self, name: &str) -> Option<(Record, Reported)> {
         let found = self.survey(|driver| async move {
             let reported = driver.get(name).await.ok()?;
-            let (name, is_global) = (name.to_owned(), driver.is_global().await);
+            let name = name.to_owned();
+let is_global = driver.is_global().await;
             let driver = driver.0.name().to_owned();
             Some((Record { name, driver, is_global, ..Record::default() }, reported))
         });

@@ -77,7 +77,8 @@ async fn applications_see_the_clients_protocol_and_port() {
     let text = render(None, &case.settings, &case.haproxy.socket(), &hosts).expect("rendered");
     case.haproxy.apply(&text).await.expect("started");
 
-    let (plain, secure) = (case.address(), SocketAddr::from(([127, 0, 0, 1], tls_port)));
+    let plain = case.address();
+    let secure = SocketAddr::from(([127, 0, 0, 1], tls_port));
     let forwarded = "X-Forwarded-Proto: https\r\n";
     let forged = "X-Forwarded-Proto: http\r\nX-Forwarded-Port: 1\r\n";
     for (tls, host, more, proto, port) in [

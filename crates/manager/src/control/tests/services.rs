@@ -74,7 +74,8 @@ async fn an_update_is_out_of_sequence_only_if_the_spec_has_changed() {
     let (store, mut client) = cluster().await;
     let first = create(&mut client, spec("web")).await.expect("created");
     let progress = |message: &'static str| {
-        let (store, id) = (store.clone(), first.id.clone());
+        let store = store.clone();
+        let id = first.id.clone();
         async move {
             let written = store.update(|tx| {
                 let mut service = Service::clone(tx.get::<Service>(&id).expect("is there"));

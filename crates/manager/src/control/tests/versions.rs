@@ -104,7 +104,8 @@ impl Lab {
 
     /// The image and the configs' data in the current and in the previous specification of "web".
     fn contents(&self) -> [String; 2] {
-        let (service, tables) = (self.service("web"), self.store.view());
+        let service = self.service("web");
+        let tables = self.store.view();
         let data = |it: &ConfigReference| {
             let spec = tables.get::<Config>(&it.config_id).and_then(|it| it.spec.clone());
             format!(" {}", String::from_utf8_lossy(&spec.expect("exists").data))
@@ -164,7 +165,8 @@ async fn each_change_through_the_api_is_an_update() {
         let mut lab = Lab::new(stack).await;
         lab.deploy("one", "a1", "b1").await;
         lab.put_config("a", "a2").await;
-        let (old, stale) = (lab.config("a"), lab.spec("web", "one", &["a", "b"]));
+        let old = lab.config("a");
+        let stale = lab.spec("web", "one", &["a", "b"]);
         let mut watch = lab.store.watch(&[swarm_store::Kind::Config]);
         lab.put_config("a", "a3").await;
         assert_eq!(lab.contents(), ["one a3 b1", "one a2 b1"]);

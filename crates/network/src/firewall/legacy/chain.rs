@@ -140,7 +140,8 @@ impl Chain {
             if target != layout.rule_bytes || before.iter().chain(after).any(|byte| *byte != 0) {
                 continue;
             }
-            let (from, to) = (c_string(interfaces), c_string(&interfaces[libc::IFNAMSIZ..]));
+            let from = c_string(interfaces);
+            let to = c_string(&interfaces[libc::IFNAMSIZ..]);
             let verdict = match c_string(rule.get(target + TARGET_NAME..)?) {
                 b"" => i32::from_ne_bytes(field(rule, target + TARGET_VERDICT)?),
                 b"REJECT" => DROP,
@@ -163,7 +164,9 @@ impl Chain {
 
 /// Where `DOCKER-USER` starts, and how many rules it has.
 fn find_user_chain(layout: &Layout, table: &[u8]) -> Option<(usize, usize)> {
-    let (mut at, mut start, mut rules) = (0, None, 0usize);
+    let mut at = 0;
+    let mut start = None;
+    let mut rules = 0usize;
     loop {
         let rule = table.get(at..)?;
         let (target, next) = offsets(layout, rule)?;
@@ -197,7 +200,8 @@ fn c_string(bytes: &[u8]) -> &[u8] {
 #[expect(unsafe_code, reason = "nix has no socket options that take an input")]
 fn get_option(socket: &OwnedFd, level: i32, option: i32, value: &mut [u8]) -> io::Result<()> {
     value[..TABLE.len()].copy_from_slice(TABLE.as_bytes());
-    let (mut length, value) = (value.len() as libc::socklen_t, value.as_mut_ptr().cast());
+    let mut length = value.len() as libc::socklen_t;
+    let value = value.as_mut_ptr().cast();
     // SAFETY: the kernel reads and writes at most `length` bytes, which is the size of the slice.
     let status = unsafe { libc::getsockopt(socket.as_raw_fd(), level, option, value, &mut length) };
     Errno::result(status)?;

@@ -106,7 +106,8 @@ impl Field {
             _ if range == "*" => is_too_long(self.least, self.most),
             _ if step.is_none() && self.is_modified(range) => Ok(()),
             Some((from, to)) => {
-                let (from, to) = (self.value(from)?, self.value(to)?);
+                let from = self.value(from)?;
+                let to = self.value(to)?;
                 // A range of days may end with Sunday.
                 let to = if to == 0 && self.names == DAYS { 7 } else { to };
                 if from > to {

@@ -11,7 +11,8 @@ fn members_that_were_rolled_back_to_different_times_agree_again() {
     for (written, kept, expect) in [(20, 100, 1), (3, 0, 1), (20, 3, 0)] {
         let mut group = Group::of(3);
         let leader = group.elect();
-        let (early, late) = ([leader % 3 + 1, (leader + 1) % 3 + 1], leader);
+        let early = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        let late = leader;
         group.propose(leader, 1).expect("leads");
         group.tick(1);
         let copies = early.map(|id| group.hosts.get_mut(&id).expect("is there").copy());
@@ -53,12 +54,14 @@ fn members_that_were_rolled_back_to_different_times_agree_again() {
 fn a_member_with_a_reset_log_elects_no_leader_that_lacks_its_acknowledged_entries() {
     let mut group = Group::of(3);
     let leader = group.elect();
-    let (empty, behind) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let empty = leader % 3 + 1;
+    let behind = (leader + 1) % 3 + 1;
     group.cut.insert(behind);
     group.propose(leader, 1).expect("leads");
     group.tick(1);
     let member = group.member(empty);
-    let (agreed, hard_state) = (member.last(), HardState { commit: 0, ..member.hard_state() });
+    let agreed = member.last();
+    let hard_state = HardState { commit: 0, ..member.hard_state() };
     group.cut = BTreeSet::from([leader]);
     group.hosts.get_mut(&empty).expect("is there").reset_log(&hard_state, agreed);
     group.tick(100);

@@ -10,11 +10,10 @@ fn written() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open_small(dir.path());
     for index in 1..41 {
-        let (batch, committed, taken) = (
-            [entry(index, 1, format!("body of {index} in 1 {}", "x".repeat(200)).as_bytes())],
-            state(1, index - 1),
-            snapshot(index, 1),
-        );
+        let batch =
+            [entry(index, 1, format!("body of {index} in 1 {}", "x".repeat(200)).as_bytes())];
+        let committed = state(1, index - 1);
+        let taken = snapshot(index, 1);
         let snapshot = (index == 4).then_some(&taken);
         log.write(LogBatch {
             entries: &batch,
@@ -132,7 +131,8 @@ fn a_modified_log_is_refused() {
 #[test]
 fn a_missing_committed_tail_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (all, ahead) = (entries(1..4, 1), state(1, 9));
+    let all = entries(1..4, 1);
+    let ahead = state(1, 9);
     let batch = LogBatch { entries: &all, hard_state: Some(&ahead), ..LogBatch::default() };
     open(dir.path()).expect("opens").write(batch).expect("writes");
     let error = recover(dir.path()).expect_err("is damaged");
@@ -143,7 +143,9 @@ fn a_missing_committed_tail_is_refused() {
 fn a_torn_write_of_a_committed_entry_is_refused_and_not_wiped() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open(dir.path()).expect("opens");
-    let (first, second, ahead) = (entries(1..4, 1), entries(4..5, 1), state(1, 4));
+    let first = entries(1..4, 1);
+    let second = entries(4..5, 1);
+    let ahead = state(1, 4);
     log.write(LogBatch { entries: &first, hard_state: Some(&ahead), ..LogBatch::default() })
         .expect("writes");
     log.write(LogBatch { entries: &second, ..LogBatch::default() }).expect("writes");

@@ -19,7 +19,8 @@ fn written() -> tempfile::TempDir {
     let mut log = tiny(dir.path());
     for index in 1..9 {
         let taken = snapshot(index, 1);
-        let (batch, committed) = ([entry(index, 1, &[b'x'; 90])], state(1, index - 1));
+        let batch = [entry(index, 1, &[b'x'; 90])];
+        let committed = state(1, index - 1);
         let compact = Compact { to: Position { index: 2, term: 1 }, all: false };
         log.write(LogBatch {
             entries: &batch,
@@ -63,7 +64,8 @@ fn one_changed_byte_never_changes_the_recovered_log() {
     for path in held {
         let whole = fs::read(&path).expect("reads");
         let end = whole.iter().rposition(|byte| *byte != 0).expect("has content") + 1;
-        let (mut damaged, mut tried) = (0, 0);
+        let mut damaged = 0;
+        let mut tried = 0;
         for at in 0..whole.len().min(end + 64) {
             let mut bytes = whole.clone();
             bytes[at] = CHANGES[at % CHANGES.len()](whole[at]);

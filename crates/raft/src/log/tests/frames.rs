@@ -6,7 +6,9 @@ const SALT: u64 = 0x0123_4567_89AB_CDEF;
 
 /// Consecutive frames with these bodies, their positions, and their checksums.
 fn segment(bodies: &[&[u8]]) -> (Vec<u8>, Vec<usize>, Vec<u32>) {
-    let (mut bytes, mut places, mut checksums) = (Vec::new(), Vec::new(), vec![9]);
+    let mut bytes = Vec::new();
+    let mut places = Vec::new();
+    let mut checksums = vec![9];
     for body in bodies {
         let (frame, checksum) = frame(SALT, *checksums.last().expect("has one"), body);
         places.push(bytes.len());
@@ -23,7 +25,8 @@ fn bodies_are_read_in_order() {
         [1, 14, 15, 16, 17, 500, 3000].iter().map(|length| vec![1; *length]).collect();
     let bodies: Vec<&[u8]> = bodies.iter().map(Vec::as_slice).collect();
     let (bytes, ..) = segment(&bodies);
-    let (mut at, mut previous) = (0, 9);
+    let mut at = 0;
+    let mut previous = 9;
     for body in bodies {
         let Found::Frame(found) = inspect(&bytes, at, SALT, previous) else {
             panic!("none at {at}")

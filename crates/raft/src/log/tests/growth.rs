@@ -4,13 +4,15 @@
 use super::*;
 
 fn append(log: &mut DiskLog, index: u64) {
-    let (batch, committed) = ([entry(index, 2, &[7; 300])], state(2, index));
+    let batch = [entry(index, 2, &[7; 300])];
+    let committed = state(2, index);
     log.write(LogBatch { entries: &batch, hard_state: Some(&committed), ..LogBatch::default() })
         .expect("writes");
 }
 
 fn compact(log: &mut DiskLog, to: u64) {
-    let (taken, to) = (snapshot(to, 2), Position { index: to, term: 2 });
+    let taken = snapshot(to, 2);
+    let to = Position { index: to, term: 2 };
     let compact = Some(Compact { to, all: false });
     log.write(LogBatch { snapshot: Some(&taken), compact, ..LogBatch::default() }).expect("writes");
 }
@@ -45,7 +47,8 @@ fn a_leaders_snapshot_frees_the_files_that_it_replaces() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open_small(dir.path());
     (1..101).for_each(|index| append(&mut log, index));
-    let (leaders, committed) = (snapshot(60, 3), state(3, 60));
+    let leaders = snapshot(60, 3);
+    let committed = state(3, 60);
     let all = Some(Compact { to: Position { index: 60, term: 3 }, all: true });
     let replaced = LogBatch {
         snapshot: Some(&leaders),

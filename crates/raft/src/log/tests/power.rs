@@ -98,7 +98,9 @@ fn power_cuts_lose_no_acknowledged_entry() {
 fn a_write_interrupted_at_any_byte_is_wiped() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut log = open_small(dir.path());
-    let (first, second, committed) = (entries(1..4, 1), entries(4..9, 1), state(1, 3));
+    let first = entries(1..4, 1);
+    let second = entries(4..9, 1);
+    let committed = state(1, 3);
     log.write(LogBatch { entries: &first, hard_state: Some(&committed), ..LogBatch::default() })
         .expect("writes");
     let begins = fs::read(&files(dir.path(), ".wal")[0])

@@ -23,11 +23,12 @@ async fn ask(manager: &Manager, method: Method, path: &str) -> (StatusCode, Valu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_engine_keeps_nobody_from_its_networks() {
     let network = |id: &str, name: &str, scope: &str, from: &str| json!({"Id": format!("{id:0<64}"), "Name": name, "Scope": scope, "From": from});
-    let (is_lost, is_removed) =
-        (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+    let is_lost = Arc::new(AtomicBool::new(false));
+    let is_removed = Arc::new(AtomicBool::new(false));
     let mut addrs = Vec::new();
     for (number, name) in ["one", "two", "three"].into_iter().enumerate() {
-        let (is_lost, is_removed) = (is_lost.clone(), is_removed.clone());
+        let is_lost = is_lost.clone();
+        let is_removed = is_removed.clone();
         let answer = move |path: &str| {
             let wide = network("aa", "wide", "global", name);
             let own = network(&format!("b{number}"), "own", "local", name);

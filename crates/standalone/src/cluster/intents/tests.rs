@@ -47,7 +47,8 @@ fn what_the_store_has_not_heard_of_stands() {
     let text = |intent: &Intent| serde_json::to_string(intent).expect("text");
     let noted = |intents: &Intents| intents.noted.values().map(|one| one.at).collect::<Vec<_>>();
 
-    let (stop, start) = (intent(5, Deed::Stopped), intent(6, Deed::Wanted));
+    let stop = intent(5, Deed::Stopped);
+    let start = intent(6, Deed::Wanted);
     let mut intents = Intents::default();
     intents.load(&[text(&stop), "nonsense".to_owned()]);
     assert_eq!(noted(&intents), [5]);

@@ -69,7 +69,8 @@ async fn try_elsewhere(cluster: &Cluster, lost: &Found, made: Option<Found>) -> 
 
 /// Removes a lost container from networks that other engines share. Returns whether it was in one.
 async fn free_endpoints(cluster: &Cluster, lost: &Found) -> bool {
-    let (name, mut is_freed) = (lost.record.name(), false);
+    let name = lost.record.name();
+    let mut is_freed = false;
     for endpoint in networks(lost) {
         match cluster.free_endpoint(&endpoint.network_id, name).await {
             Some(Ok(())) => is_freed = true,
@@ -84,7 +85,8 @@ async fn free_endpoints(cluster: &Cluster, lost: &Found) -> bool {
 }
 
 async fn finish(lost: &Found, made: &Found) -> Result<(), EngineError> {
-    let (id, made_id) = (&lost.record.container.id, &made.record.container.id);
+    let id = &lost.record.container.id;
+    let made_id = &made.record.container.id;
     let mut lacking = networks(lost);
     for endpoint in networks(made) {
         lacking.retain(|other| other.network != endpoint.network);
@@ -120,7 +122,8 @@ pub(super) fn networks(found: &Found) -> Vec<Endpoint> {
 }
 
 async fn make_anew(cluster: &Cluster, lost: &Found) -> Result<Found, String> {
-    let (id, name) = (&lost.record.container.id, lost.record.name());
+    let id = &lost.record.container.id;
+    let name = lost.record.name();
     if name.is_empty() {
         return Err(format!("container {id} has no name"));
     }

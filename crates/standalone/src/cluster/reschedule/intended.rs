@@ -49,7 +49,8 @@ impl Cluster {
     /// What this copy still has to do.
     pub(in crate::cluster) fn order(&self, found: &Found) -> Option<Order> {
         let intent = self.intent(found)?;
-        let (record, picture) = (&found.record, found.engine.picture());
+        let record = &found.record;
+        let picture = found.engine.picture();
         let started = parse_rfc3339(&record.state.started_at);
         intent.order(Verbatim {
             container: &record.container.id,
@@ -82,7 +83,8 @@ fn put_at_rest(found: &Found) {
 }
 
 async fn stop(found: &Found) -> Result<(), EngineError> {
-    let (id, node) = (&found.record.container.id, found.engine.name());
+    let id = &found.record.container.id;
+    let node = found.engine.name();
     let path = format!("/containers/{id}/stop");
     let target = found.engine.target();
     let stopped: Result<Value, EngineError> =

@@ -103,7 +103,9 @@ mod tests {
     /// and after `b` it is on the manager's machine. Returns the seconds at which
     /// permission to reschedule the last engine's containers changes.
     fn allowed(script: &[(u64, &str, bool)], end: u64) -> Vec<u64> {
-        let (begin, mut link, mut changes) = (Instant::now(), Link::default(), Vec::new());
+        let begin = Instant::now();
+        let mut link = Link::default();
+        let mut changes = Vec::new();
         let at = |second: u64| begin + Duration::from_secs(second);
         let mut was_allowed = false;
         for second in 0..end {

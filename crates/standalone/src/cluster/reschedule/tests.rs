@@ -32,7 +32,8 @@ impl Fake {
 
     fn answer(&self, number: usize, path: &str) -> Answer {
         let mut state = self.state();
-        let (id, time) = (format!("{number:a<64}"), format!("202{number}-01-01T00:00:00Z"));
+        let id = format!("{number:a<64}");
+        let time = format!("202{number}-01-01T00:00:00Z");
         let labels = json!({"com.docker.swarm.id": "x",
             "com.docker.swarm.reschedule-policies": "[\"on-node-failure\"]"});
         let path = path.split('?').next().unwrap_or_default();
@@ -162,7 +163,8 @@ async fn a_start_is_not_confirmed_before_the_manager_has_seen_its_result() {
 #[tokio::test]
 async fn only_a_replica_on_another_machine_vouches_for_the_link() {
     let (manager, [_]) = pool().await;
-    let (engine, begin) = (manager.cluster.engines().remove(0), Instant::now());
+    let engine = manager.cluster.engines().remove(0);
+    let begin = Instant::now();
     for is_remote in [false, true] {
         ask(&manager, &format!("/engines/{}?remote={is_remote}", engine.addr())).await;
         assert_eq!(manager.cluster.has_witness(begin), is_remote);

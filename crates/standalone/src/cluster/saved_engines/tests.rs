@@ -135,7 +135,8 @@ async fn await_records(manager: &Manager, store: &Shelf, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn managers_that_all_restart_while_an_engine_is_away_know_what_ran_there() {
-    let (store, state) = (Arc::new(Shelf::default()), Arc::new(AtomicU8::new(UP)));
+    let store = Arc::new(Shelf::default());
+    let state = Arc::new(AtomicU8::new(UP));
     let addr = engine_in(state.clone()).await;
     let first = begin(&store, &[&addr]).await;
     wait_for_rows(&first, "Status", |rows| rows == ["Healthy"]).await;
@@ -159,7 +160,8 @@ async fn managers_that_all_restart_while_an_engine_is_away_know_what_ran_there()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_ended_with_its_engine_while_no_manager_ran_was_not_stopped() {
-    let (store, state) = (Arc::new(Shelf::default()), Arc::new(AtomicU8::new(UP)));
+    let store = Arc::new(Shelf::default());
+    let state = Arc::new(AtomicU8::new(UP));
     let addr = engine_in(state.clone()).await;
     let first = begin(&store, &[&addr]).await;
     wait_for_rows(&first, "Status", |rows| rows == ["Healthy"]).await;
@@ -174,7 +176,8 @@ async fn what_ended_with_its_engine_while_no_manager_ran_was_not_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_is_written_when_it_says_something_else() {
-    let (store, state) = (Arc::new(Shelf::default()), Arc::new(AtomicU8::new(UP)));
+    let store = Arc::new(Shelf::default());
+    let state = Arc::new(AtomicU8::new(UP));
     let manager = begin(&store, &[&engine_in(state).await]).await;
     wait_for_rows(&manager, "Status", |rows| rows == ["Healthy"]).await;
     let mut remembered = Remembered::default();
@@ -203,10 +206,12 @@ async fn a_record_is_written_when_it_says_something_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_copy_goes_before_the_store_knows_the_other() {
-    let (store, removed) = (Arc::new(Shelf::default()), Arc::new(Mutex::new(Vec::new())));
+    let store = Arc::new(Shelf::default());
+    let removed = Arc::new(Mutex::new(Vec::new()));
     let mut addrs = Vec::new();
     for (name, started) in [("old", "2026-01-01T00:00:00Z"), ("new", "2026-01-02T00:00:00Z")] {
-        let (store, removed) = (store.clone(), removed.clone());
+        let store = store.clone();
+        let removed = removed.clone();
         let answer = move |path: &str| {
             if path.contains("force=1") {
                 let is_early = store.is_away.load(Ordering::Relaxed);
@@ -257,7 +262,8 @@ async fn a_new_primary_reads_the_intents_before_it_acts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_primary_keeps_what_the_store_did_not_hear() {
-    let (store, state) = (Arc::new(Shelf::default()), Arc::new(AtomicU8::new(EMPTY)));
+    let store = Arc::new(Shelf::default());
+    let state = Arc::new(AtomicU8::new(EMPTY));
     let manager = begin(&store, &[&engine_in(state.clone()).await]).await;
     wait_for_rows(&manager, "Status", |rows| rows == ["Healthy"]).await;
     await_records(&manager, &store, 1).await;

@@ -32,7 +32,8 @@ impl Request {
         let mut line = String::new();
         reader.read_line(&mut line).ok()?;
         let mut words = line.split_whitespace();
-        let (method, target) = (words.next()?.to_owned(), words.next()?.to_owned());
+        let method = words.next()?.to_owned();
+        let target = words.next()?.to_owned();
         let mut length = 0;
         let mut token = None;
         loop {
@@ -76,7 +77,8 @@ fn decode(text: &str) -> String {
 
 /// Serves requests until told to stop.
 pub(super) fn run(listener: &TcpListener, shared: &Arc<Shared>, is_over: &Arc<AtomicBool>) {
-    let (expiring, over) = (shared.clone(), is_over.clone());
+    let expiring = shared.clone();
+    let over = is_over.clone();
     std::thread::spawn(move || {
         while !over.load(Ordering::SeqCst) {
             if expiring.state.lock().expire() {
@@ -89,7 +91,8 @@ pub(super) fn run(listener: &TcpListener, shared: &Arc<Shared>, is_over: &Arc<At
         if is_over.load(Ordering::SeqCst) {
             return;
         }
-        let (shared, is_over) = (shared.clone(), is_over.clone());
+        let shared = shared.clone();
+        let is_over = is_over.clone();
         std::thread::spawn(move || handle(&stream, &shared, &is_over));
     }
 }
@@ -182,7 +185,8 @@ fn change(state: &mut ConsulState, request: &Request) -> (u16, String) {
             return (200, "false".to_owned());
         }
         let flags = request.query("flags").and_then(|flags| flags.parse().ok()).unwrap_or(0);
-        let (acquire, release) = (request.query("acquire"), request.query("release"));
+        let acquire = request.query("acquire");
+        let release = request.query("release");
         return match state.put(key, request.body.clone(), flags, acquire, release) {
             Ok(done) => (200, done.to_string()),
             Err(problem) => (500, problem),

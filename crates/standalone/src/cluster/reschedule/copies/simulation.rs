@@ -118,7 +118,8 @@ impl World {
     }
 
     fn faults(&mut self) {
-        let (now, rng) = (self.now, &mut self.rng);
+        let now = self.now;
+        let rng = &mut self.rng;
         for machine in &mut self.machines {
             if now > machine.cut_until && rng.random_ratio(1, 200) {
                 (machine.cut_since, machine.cut_until) = (now, now + rng.random_range(1..120));
@@ -230,7 +231,8 @@ impl World {
 
     /// Updates a manager's picture of an engine, or counts a missed answer.
     fn ask(&mut self, manager: usize, engine: usize) {
-        let (reaches, machine) = (self.reaches(manager, engine), &self.machines[engine]);
+        let reaches = self.reaches(manager, engine);
+        let machine = &self.machines[engine];
         let picture = &mut self.managers[manager].pictures[engine];
         if !reaches {
             picture.misses += 1;
@@ -418,7 +420,8 @@ impl World {
     }
 
     fn make_anew(&mut self, manager: usize, lost: usize, name: usize, should_run: bool) {
-        let (now, own) = (self.now, &self.machines[manager]);
+        let now = self.now;
+        let own = &self.machines[manager];
         let runs =
             self.machines[lost].containers.iter().any(|real| real.name == name && real.is_up);
         let is_own_fault = now < own.cut_until && now - own.cut_since < CUT && {
