@@ -127,9 +127,10 @@ fn run(suite: &Suite, arguments: &Arguments, table: &mut Table) {
     let ours_only =
         arguments.ours_only || suite.measures.iter().all(|(name, _)| *name == FOLLOWERS);
     let mut ours = catch_panic(|| Side::ours(suite.layout));
-    let mut stock = match ours_only {
-        true => Err(anyhow!("not measured")),
-        false => catch_panic(|| Side::stock(suite.layout)),
+    let mut stock = if ours_only {
+        Err(anyhow!("not measured"))
+    } else {
+        catch_panic(|| Side::stock(suite.layout))
     };
     for (name, measure) in suite.measures.iter().filter(|(name, _)| arguments.selects(name)) {
         let run_on = |side: &mut Result<Side>| match side {

@@ -99,9 +99,10 @@ impl Worker {
                 self.start_or_update(&mut managers, task);
             }
         }
-        let mut removed: Vec<String> = match complete {
-            true => managers.keys().filter(|id| !assigned.contains(*id)).cloned().collect(),
-            false => Vec::new(),
+        let mut removed: Vec<String> = if complete {
+            managers.keys().filter(|id| !assigned.contains(*id)).cloned().collect()
+        } else {
+            Vec::new()
         };
         for item in removals.into_iter().filter_map(item) {
             match item {

@@ -133,9 +133,10 @@ impl Addresses {
         };
         let Some(wanted) = wanted else {
             return self.free(&network.id).next().map(drop).ok_or_else(|| {
-                let reason = match self.reuse.are_followers_behind() {
-                    true => format!("network {name} waits for the nodes to find the new leader"),
-                    false => format!("network {name} has no free address in {layout}"),
+                let reason = if self.reuse.are_followers_behind() {
+                    format!("network {name} waits for the nodes to find the new leader")
+                } else {
+                    format!("network {name} has no free address in {layout}")
                 };
                 Obstacle::new(Cause::Address(network.id.clone()), reason)
             });

@@ -183,9 +183,10 @@ impl Allocator {
 
     fn observe_node(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Node>) {
         let Some(node) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
-        let affected = match self.stock.set(&node.id, delta.new.as_deref()) {
-            true => self.stock.ids().iter().cloned().collect(),
-            false => Vec::from_iter(self.stock.ids().get(&node.id).cloned()),
+        let affected = if self.stock.set(&node.id, delta.new.as_deref()) {
+            self.stock.ids().iter().cloned().collect()
+        } else {
+            Vec::from_iter(self.stock.ids().get(&node.id).cloned())
         };
         for task in affected.iter().flat_map(|id| tables.tasks_by_node(id)) {
             self.note_task(tables, task);

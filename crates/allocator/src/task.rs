@@ -47,9 +47,10 @@ impl Allocator {
             }
         };
         // An attached container is on its node already, even if the node is drained.
-        let (state, message) = match is_attachment(task) {
-            true => (TaskState::Assigned, ATTACHED.to_owned()),
-            false => (TaskState::Pending, ALLOCATED.to_owned()),
+        let (state, message) = if is_attachment(task) {
+            (TaskState::Assigned, ATTACHED.to_owned())
+        } else {
+            (TaskState::Pending, ALLOCATED.to_owned())
         };
         Some(Task {
             networks,
@@ -78,9 +79,10 @@ impl Allocator {
             self.addresses.check(network, requested_address(*config)?)?;
         }
         let attach = |(network, config): attachment::Attachment<'_>| {
-            let address = match network.is_overlay() {
-                true => Some(self.addresses.take(network, requested_address(config)?)?),
-                false => None,
+            let address = if network.is_overlay() {
+                Some(self.addresses.take(network, requested_address(config)?)?)
+            } else {
+                None
             };
             let config = config.cloned().unwrap_or_default();
             Ok(NetworkAttachment {
@@ -133,12 +135,11 @@ fn requested_address(config: Option<&NetworkAttachmentConfig>) -> Result<Option<
     let refuse = |reason| Obstacle::new(Cause::Request, reason);
     let mut requested = None;
     for text in config.iter().flat_map(|config| &config.addresses).filter(|it| !it.is_empty()) {
-        let address = holdings::parse(text).ok_or_else(|| match text.contains(':') {
-            true => refuse(format!(
+        let address = holdings::parse(text).ok_or_else(|| if text.contains(':') {refuse(format!(
                 "cannot give the address {text}: in an overlay network, the IPv6 address follows from the IPv4 address"
-            )),
-            false => refuse(format!("invalid address {text:?}")),
-        })?;
+            ))
+} else {refuse(format!("invalid address {text:?}"))
+})?;
         if requested.replace(address).is_some() {
             return Err(refuse("a container has only one IPv4 address in a network".to_owned()));
         }

@@ -64,9 +64,10 @@ impl<R: Read> Tarball<R> {
         loop {
             self.skip()?;
             let Some(header) = self.header()? else {
-                return match extensions.is_empty() {
-                    true => Ok(None),
-                    false => Err(invalid("the archive ends after an extension header")),
+                return if extensions.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(invalid("the archive ends after an extension header"))
                 };
             };
             self.expect_content(header::size(&header)?)?;

@@ -70,9 +70,10 @@ impl Job {
             return Err(cancelled().into());
         }
         if exit.code != 0 {
-            let why = match exit.is_out_of_memory {
-                true => "cannot allocate memory".to_owned(),
-                false => format!("exit code: {}", exit.code),
+            let why = if exit.is_out_of_memory {
+                "cannot allocate memory".to_owned()
+            } else {
+                format!("exit code: {}", exit.code)
             };
             let command = run.arguments.join(" ");
             let error =

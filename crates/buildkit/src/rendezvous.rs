@@ -36,9 +36,10 @@ impl<T: Clone> Rendezvous<T> {
         let is_added = self.values.send_if_modified(|values| {
             !values.contains_key(id) && values.insert(id.to_owned(), value).is_none()
         });
-        match is_added {
-            true => Ok(RendezvousEntry { id: id.to_owned(), values: self.values.clone() }),
-            false => Err(Error::conflict(format!("{} {id} already exists", self.kind))),
+        if is_added {
+            Ok(RendezvousEntry { id: id.to_owned(), values: self.values.clone() })
+        } else {
+            Err(Error::conflict(format!("{} {id} already exists", self.kind)))
         }
     }
 

@@ -102,9 +102,10 @@ impl ExternalCa {
         let is_same = signed.subject().as_raw() == own.subject().as_raw()
             && signed.public_key().raw == own.public_key().raw
             && signed.is_ca();
-        match is_same {
-            true => Ok(answer.clone()),
-            false => Err(CaError::ExternalRefused("it issued another certificate".to_owned())),
+        if is_same {
+            Ok(answer.clone())
+        } else {
+            Err(CaError::ExternalRefused("it issued another certificate".to_owned()))
         }
     }
 

@@ -12,10 +12,8 @@ pub(crate) fn checked(mirrors: &[String]) -> anyhow::Result<Vec<String>> {
 
 /// Mirrors moby's `registry.ValidateMirror`, except that a host without a scheme, which dockerd refuses, means HTTPS.
 fn check(mirror: &str) -> anyhow::Result<String> {
-    let given = match mirror.contains("://") {
-        true => mirror.to_owned(),
-        false => format!("https://{mirror}"),
-    };
+    let given =
+        if mirror.contains("://") { mirror.to_owned() } else { format!("https://{mirror}") };
     let shown = masked(&given);
     if given.contains('@') {
         bail!("invalid mirror: username/password not allowed in URI {shown:?}");

@@ -143,9 +143,10 @@ fn response(status: &str, text: &str) -> String {
 /// A variable that still contains a template was not expanded.
 fn greet(client: IpAddr, task: &str, node: &str, hostname: &str) -> String {
     let known = |text: &str| !text.is_empty() && !text.contains("{{");
-    match known(task) && known(node) {
-        true => format!("Hello {client}, from {task} on {node}\n"),
-        false => format!("Hello {client}, from container {hostname}\n"),
+    if known(task) && known(node) {
+        format!("Hello {client}, from {task} on {node}\n")
+    } else {
+        format!("Hello {client}, from container {hostname}\n")
     }
 }
 

@@ -63,12 +63,11 @@ pub fn run(flags: &Flags) -> anyhow::Result<()> {
         network::remove_leftover()?;
         let mut resources = Resources::create()?;
         let result = tokio::select! {
-            result = start(&mut resources, flags) => result,
-            () = signals.wait() => match flags.once {
-                true => Err(anyhow::anyhow!("interrupted")),
-                false => Ok(()),
-            },
-        };
+                    result = start(&mut resources, flags) => result,
+                    () = signals.wait() => if flags.once {Err(anyhow::anyhow!("interrupted"))
+        } else {Ok(())
+        },
+                };
         terminal::line("removing the demonstration's containers, daemons and networks");
         drop(resources);
         result

@@ -56,9 +56,10 @@ pub fn standing(tables: &Tables, node_id: &str) -> Admission {
         let desired = node.spec.as_ref().map(NodeSpec::desired_role);
         node.role() == NodeRole::Manager || desired == Some(NodeRole::Manager)
     };
-    match tables.get::<Node>(node_id).is_some_and(|node| is_manager(node)) {
-        true => Admission::AsCertified,
-        false => Admission::NoManager,
+    if tables.get::<Node>(node_id).is_some_and(|node| is_manager(node)) {
+        Admission::AsCertified
+    } else {
+        Admission::NoManager
     }
 }
 

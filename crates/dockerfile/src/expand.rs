@@ -132,9 +132,10 @@ impl<'a> Scan<'a> {
         }
         let value = self.with.variables.get(name);
         self.with.budget.spend(value.map_or(0, str::len))?;
-        let result = match !has_braces || self.skip('}') {
-            true => value.unwrap_or_default().to_owned(),
-            false => self.modified(name, value)?,
+        let result = if !has_braces || self.skip('}') {
+            value.unwrap_or_default().to_owned()
+        } else {
+            self.modified(name, value)?
         };
         if value.is_none() && self.style == Style::Title {
             return Ok(format!("${}", &start[..start.len() - self.rest.len()]));

@@ -152,12 +152,10 @@ impl EngineConfig {
             typ: Some(driver.to_owned()),
             config: Some(self.log_defaults.options.clone()),
         };
-        match !swarm_log_drivers::LOG_DRIVERS.contains(&driver)
-            && crate::plugin::is_installed(self, driver)
-        {
-            true => log_config::check_common(&log),
-            false => log_config::check(&log),
-        }
+        if !swarm_log_drivers::LOG_DRIVERS.contains(&driver)
+            && crate::plugin::is_installed(self, driver) {log_config::check_common(&log)
+} else {log_config::check(&log)
+}
     }
 
     /// Whether a runtime's name means the built-in one. Docker's default does, unless it is registered.

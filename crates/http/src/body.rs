@@ -160,11 +160,12 @@ fn check_json(request: &Request<Body>) -> Result<(), BodyError> {
     let is_empty =
         length(request.headers()) == Some(0) || http_body::Body::is_end_stream(request.body());
     let Some(given) = request.headers().get(CONTENT_TYPE) else {
-        return match is_empty {
-            true => Ok(()),
-            false => Err(BodyError::ContentType(
+        return if is_empty {
+            Ok(())
+        } else {
+            Err(BodyError::ContentType(
                 "malformed Content-Type header (): mime: no media type".to_owned(),
-            )),
+            ))
         };
     };
     let given = String::from_utf8_lossy(given.as_bytes());

@@ -38,10 +38,10 @@ pub fn check<B>(request: &Request<B>) -> Result<(), ForeignOrigin> {
     if request.extensions().get::<Local>().is_some() {
         return Ok(());
     }
-    match changes_something(request.method(), headers) && is_simple(headers) && is_foreign(headers)
-    {
-        true => Err(ForeignOrigin(text(headers, ORIGIN.as_str()).unwrap_or("unknown").to_owned())),
-        false => Ok(()),
+    if changes_something(request.method(), headers) && is_simple(headers) && is_foreign(headers) {
+        Err(ForeignOrigin(text(headers, ORIGIN.as_str()).unwrap_or("unknown").to_owned()))
+    } else {
+        Ok(())
     }
 }
 

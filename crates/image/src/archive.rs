@@ -184,17 +184,19 @@ impl ImageStore {
 
 /// The images of an archive: all of them, or those for `platform`.
 fn find(spool: &Spool, platform: Option<&Platform>) -> Result<Vec<Found>> {
-    let mut found = match spool.has(docker::MANIFEST) {
-        true => docker::read(spool)?,
-        false => oci::read(spool, &platform.cloned().unwrap_or_else(Platform::host))?,
+    let mut found = if spool.has(docker::MANIFEST) {
+        docker::read(spool)?
+    } else {
+        oci::read(spool, &platform.cloned().unwrap_or_else(Platform::host))?
     };
     let Some(platform) = platform else { return Ok(found) };
     // An invalid config stays, to be reported.
     let is_other = |image: Image| !platform.accepts_config(&image.platform());
     found.retain(|image| !Image::parse(&image.config).is_ok_and(is_other));
-    match found.is_empty() {
-        true => Err(Error::not_found(format!("no image for {platform} in the archive"))),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(Error::not_found(format!("no image for {platform} in the archive")))
+    } else {
+        Ok(found)
     }
 }
 

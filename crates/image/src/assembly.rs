@@ -122,9 +122,10 @@ impl Assembly {
     ) -> Result<(Digest, Digest)> {
         let staged = with_archive(folder, |archive| {
             let archive = Cancellable(cancel.clone(), archive);
-            match may_move {
-                true => self.store.stage_without_files(self.top.as_ref(), archive),
-                false => self.store.stage_layer(self.top.as_ref(), None, archive),
+            if may_move {
+                self.store.stage_without_files(self.top.as_ref(), archive)
+            } else {
+                self.store.stage_layer(self.top.as_ref(), None, archive)
             }
         })?;
         let diff_id = staged.diff_id().clone();

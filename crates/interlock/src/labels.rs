@@ -230,9 +230,12 @@ pub(crate) fn is_line(text: &str) -> bool {
 /// Whether a text is a load balancing algorithm of HAProxy.
 pub(crate) fn is_algorithm(text: &str) -> bool {
     let word = text.split(' ').next().unwrap_or_default();
-    let is_known = ALGORITHMS.iter().any(|known| match known.ends_with('(') {
-        true => word.starts_with(known) && word.ends_with(')'),
-        false => word == *known,
+    let is_known = ALGORITHMS.iter().any(|known| {
+        if known.ends_with('(') {
+            word.starts_with(known) && word.ends_with(')')
+        } else {
+            word == *known
+        }
     });
     is_known && is_line(text)
 }

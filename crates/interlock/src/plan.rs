@@ -181,9 +181,10 @@ fn served(
     if !address.chars().all(is_address) {
         return Err(format!("its address {address:?} is invalid"));
     }
-    let address = match address.contains(':') {
-        true => format!("[{address}]:{}", port.public),
-        false => format!("{address}:{}", port.public),
+    let address = if address.contains(':') {
+        format!("[{address}]:{}", port.public)
+    } else {
+        format!("{address}:{}", port.public)
     };
     Ok(Some(Served { keys, address, labels, notices }))
 }
@@ -204,9 +205,10 @@ fn domain(candidate: &Candidate, labels: &Labels) -> Result<Option<String>, Stri
         (hostname, domain) if hostname == domain => domain.to_owned(),
         (hostname, domain) => format!("{hostname}.{domain}"),
     };
-    match is_name(&full) {
-        true => Ok(Some(full.to_ascii_lowercase())),
-        false => Err(format!("hostname {full:?} is refused: it is not a host name")),
+    if is_name(&full) {
+        Ok(Some(full.to_ascii_lowercase()))
+    } else {
+        Err(format!("hostname {full:?} is refused: it is not a host name"))
     }
 }
 
@@ -225,19 +227,17 @@ impl Candidate {
     /// The candidate's name in log messages.
     pub(crate) fn display_name(&self) -> String {
         let id: String = self.id.chars().take(12).filter(char::is_ascii_alphanumeric).collect();
-        match self.name.is_empty() {
-            true => id,
-            false => format!("{id} ({})", self.name.escape_debug()),
-        }
+        if self.name.is_empty() { id } else { format!("{id} ({})", self.name.escape_debug()) }
     }
 
     /// The candidate's name in HAProxy's statistics.
     fn server(&self) -> String {
         let name = self.name.rsplit('/').next().unwrap_or_default();
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        match !name.is_empty() && name.len() <= 128 && name.chars().all(is_plain) {
-            true => name.to_owned(),
-            false => self.id.chars().take(12).filter(char::is_ascii_alphanumeric).collect(),
+        if !name.is_empty() && name.len() <= 128 && name.chars().all(is_plain) {
+            name.to_owned()
+        } else {
+            self.id.chars().take(12).filter(char::is_ascii_alphanumeric).collect()
         }
     }
 }
@@ -309,15 +309,17 @@ fn name(host: &Host) -> String {
     let domain = &host.domain;
     let path = &host.context_root;
     if path.is_empty() {
-        return match domain.contains('_') || domain.starts_with("ctx.") {
-            true => format!("host:{domain}"),
-            false => domain.replace('.', "_"),
+        return if domain.contains('_') || domain.starts_with("ctx.") {
+            format!("host:{domain}")
+        } else {
+            domain.replace('.', "_")
         };
     }
-    match path.contains(['_', '~']) {
+    if path.contains(['_', '~']) {
         // A slash becomes `::`, a tilde `:-`.
-        true => format!("path{}", path.replace('/', "::").replace('~', ":-")),
-        false => format!("ctx{}", path.replace('/', "_")),
+        format!("path{}", path.replace('/', "::").replace('~', ":-"))
+    } else {
+        format!("ctx{}", path.replace('/', "_"))
     }
 }
 

@@ -199,10 +199,8 @@ impl Consul {
             };
             // The index goes backwards if the store was restored; Consul's documentation says to start over from 0
             // then.
-            let continuity = match last == 0 || index < last {
-                true => Continuity::Broken,
-                false => Continuity::Unbroken,
-            };
+            let continuity =
+                if last == 0 || index < last { Continuity::Broken } else { Continuity::Unbroken };
             if index != last {
                 tell(pairs, continuity);
             }

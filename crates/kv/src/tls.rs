@@ -76,13 +76,12 @@ impl TlsFiles {
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| failed(&error))?;
-        let builder = match listed.is_empty() {
-            true => builder.with_root_certificates(roots),
-            false => {
-                let servers = Pinned::servers(listed, roots, provider);
-                let servers = Arc::new(servers.map_err(|error| failed(&error))?);
-                builder.dangerous().with_custom_certificate_verifier(servers)
-            }
+        let builder = if listed.is_empty() {
+            builder.with_root_certificates(roots)
+        } else {
+            let servers = Pinned::servers(listed, roots, provider);
+            let servers = Arc::new(servers.map_err(|error| failed(&error))?);
+            builder.dangerous().with_custom_certificate_verifier(servers)
         };
         let config = match &self.own {
             None => builder.with_no_client_auth(),

@@ -183,9 +183,10 @@ impl ZooKeeper {
         for name in names.into_iter().filter(|name| name.starts_with(&self.mark)) {
             let path = format!("{folder}/{name}");
             let stat = self.within(client.check_stat(&path)).await?;
-            match stat.is_some_and(|stat| stat.ephemeral_owner == client.session_id().0) {
-                true => own = Some(name),
-                false => self.delete(client, &path).await?,
+            if stat.is_some_and(|stat| stat.ephemeral_owner == client.session_id().0) {
+                own = Some(name)
+            } else {
+                self.delete(client, &path).await?
             }
         }
         if let Some(own) = own {

@@ -37,9 +37,10 @@ pub enum Step {
 pub fn next(state: TaskState, desired: TaskState) -> Step {
     use TaskState as S;
     if desired >= S::Shutdown {
-        return match state >= S::Complete {
-            true => Step::Rest,
-            false => Step::Run(Operation::Shutdown, S::Shutdown, "shutdown"),
+        return if state >= S::Complete {
+            Step::Rest
+        } else {
+            Step::Run(Operation::Shutdown, S::Shutdown, "shutdown")
         };
     }
     if state > desired {

@@ -16,9 +16,10 @@ pub(super) struct Pipe(File);
 pub fn open_pipe(path: &Path) -> io::Result<File> {
     // The plugin can write to the pipe's folder.
     let file = File::options().read(true).write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
-    match file.metadata()?.file_type().is_fifo() {
-        true => Ok(file),
-        false => Err(io::Error::other(format!("{} is not a pipe", path.display()))),
+    if file.metadata()?.file_type().is_fifo() {
+        Ok(file)
+    } else {
+        Err(io::Error::other(format!("{} is not a pipe", path.display())))
     }
 }
 

@@ -50,9 +50,10 @@ impl LogSealer {
         let mut keys = files.raft_keys();
         if keys.current.is_none() && keys.pending.is_none() {
             let first = Some(SecretKey::generate());
-            match swarm_raft::has_log(raft_dir) {
-                true => keys.pending = first,
-                false => keys.current = first,
+            if swarm_raft::has_log(raft_dir) {
+                keys.pending = first
+            } else {
+                keys.current = first
             }
             files.set_raft_keys(keys.clone())?;
         }

@@ -53,11 +53,12 @@ impl NodeCaService {
 
     fn check_rate(&self, node_id: &str) -> Result<(), Status> {
         let mut throttle = self.throttle.lock();
-        match throttle.admits(node_id, Instant::now()) {
-            true => Ok(()),
-            false => Err(Status::resource_exhausted(format!(
+        if throttle.admits(node_id, Instant::now()) {
+            Ok(())
+        } else {
+            Err(Status::resource_exhausted(format!(
                 "node {node_id} asks for certificates too often"
-            ))),
+            )))
         }
     }
 

@@ -13,9 +13,10 @@ pub(crate) fn check_managers(tables: &Tables, what: &str) -> Result<(), Status> 
     let is_unable =
         |node: &Node| node.may_lead() && node.description.is_some() && node.data_path().is_none();
     let Some(node) = tables.iter::<Node>().find(|node| is_unable(node)) else { return Ok(()) };
-    let (kind, remedy) = match node.is_stock_engine() {
-        true => ("is a stock Docker Engine", "demote"),
-        false => ("runs an older version", "upgrade or demote"),
+    let (kind, remedy) = if node.is_stock_engine() {
+        ("is a stock Docker Engine", "demote")
+    } else {
+        ("runs an older version", "upgrade or demote")
     };
     Err(Status::failed_precondition(format!(
         "cannot {what}: manager {} {kind}, which as the leader would not tell the nodes where tasks run; \

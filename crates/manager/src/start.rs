@@ -324,9 +324,10 @@ impl Base {
 /// The error for a manager that has a log's keys but not the complete log. It must not start, because as a member it
 /// could vote twice in one term. When a log is removed on purpose, so are its keys.
 fn missing_log(directory: PathBuf) -> ManagerError {
-    match swarm_raft::has_log(&directory) {
-        true => MemberFileError::missing(&directory).into(),
-        false => RaftError::from(LogError::Missing { dir: directory }).into(),
+    if swarm_raft::has_log(&directory) {
+        MemberFileError::missing(&directory).into()
+    } else {
+        RaftError::from(LogError::Missing { dir: directory }).into()
     }
 }
 

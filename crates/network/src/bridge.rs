@@ -142,9 +142,10 @@ impl Bridge {
     /// Disconnects a container and frees its address and ports. Does nothing if it is not connected.
     pub async fn detach(&self, container_id: &str) -> Result<()> {
         let Some(attachment) = self.allocations().attachment(container_id) else { return Ok(()) };
-        let withdrawn = match attachment.published().is_empty() {
-            true => Ok(()),
-            false => self.publish(container_id, "", &[]).await.map(drop),
+        let withdrawn = if attachment.published().is_empty() {
+            Ok(())
+        } else {
+            self.publish(container_id, "", &[]).await.map(drop)
         };
         let inner = self.inner.clone();
         let container_id = container_id.to_owned();

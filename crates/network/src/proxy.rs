@@ -86,10 +86,12 @@ fn serve_within(
     // them.
     let mut unfinished = BTreeSet::new();
     loop {
-        let timeout = match () {
-            () if !unfinished.is_empty() => Some(Duration::ZERO),
-            () if tcp.has_waiting() => Some(ACCEPT_AGAIN),
-            () => udp.has_clients().then_some(SWEEP),
+        let timeout = if !unfinished.is_empty() {
+            Some(Duration::ZERO)
+        } else if tcp.has_waiting() {
+            Some(ACCEPT_AGAIN)
+        } else {
+            udp.has_clients().then_some(SWEEP)
         };
         match poll.poll(&mut events, timeout) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

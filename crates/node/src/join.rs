@@ -167,8 +167,9 @@ impl Node {
 /// The address to dial for a remote address as the user wrote it.
 fn dial_address(address: &str) -> Option<String> {
     let (host, port) = split(address, MANAGER_PORT)?;
-    match host.contains(':') {
-        true => Some(format!("[{host}]:{port}")),
-        false => Some(format!("{host}:{port}")),
+    if host.contains(':') {
+        Some(format!("[{host}]:{port}"))
+    } else {
+        Some(format!("{host}:{port}"))
     }
 }

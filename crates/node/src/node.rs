@@ -251,9 +251,10 @@ impl Node {
     pub(crate) fn refuse_member(&self) -> Result<(), NodeError> {
         let current = self.current();
         let is_member = current.membership.is_some() || current.locked.is_some();
-        match is_member || current.pending || !current.error.is_empty() {
-            true => Err(NodeError::already_in_swarm()),
-            false => Ok(()),
+        if is_member || current.pending || !current.error.is_empty() {
+            Err(NodeError::already_in_swarm())
+        } else {
+            Ok(())
         }
     }
 

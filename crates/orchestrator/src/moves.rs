@@ -81,9 +81,10 @@ impl Moves {
     pub(crate) fn observe_service(&mut self, now: SystemTime, delta: &Delta<Service>) {
         let Some(service) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         let is_enabled = delta.new.as_ref().is_some_and(|new| asks_for_moves(new));
-        let was_enabled = match is_enabled {
-            true => !self.enabled.insert(service.id.clone()),
-            false => self.enabled.remove(&service.id),
+        let was_enabled = if is_enabled {
+            !self.enabled.insert(service.id.clone())
+        } else {
+            self.enabled.remove(&service.id)
         };
         if is_enabled || was_enabled {
             self.due.insert(service.id.clone(), now);

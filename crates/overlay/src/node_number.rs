@@ -39,9 +39,10 @@ impl NodeNumber {
 
     /// The gateway of routes to the node. It only selects a neighbour, and is never in an IP packet.
     pub(crate) fn next_hop(self, is_ipv6: bool) -> IpAddr {
-        match is_ipv6 {
-            false => self.next_hop_v4().into(),
-            true => Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x5357, self.0).into(),
+        if is_ipv6 {
+            Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x5357, self.0).into()
+        } else {
+            self.next_hop_v4().into()
         }
     }
 }

@@ -86,9 +86,10 @@ impl RegistryConfig {
             let host = host.trim_end_matches('/').to_owned();
             endpoints.push(Endpoint { tls, mirror: true, ..self.endpoint(host, resolve) });
         }
-        let own = match is_hub {
-            true => Endpoint::secure(HUB.to_owned()),
-            false => self.endpoint(domain.to_owned(), resolve),
+        let own = if is_hub {
+            Endpoint::secure(HUB.to_owned())
+        } else {
+            self.endpoint(domain.to_owned(), resolve)
         };
         let plain = (!own.verify).then(|| Endpoint { tls: false, ..own.clone() });
         endpoints.extend([own].into_iter().chain(plain));

@@ -247,12 +247,13 @@ impl Session {
                 None => return Err(failure.error),
             }
         };
-        match Digest::of(&bytes) == descriptor.digest {
-            true => Ok(bytes),
-            false => Err(Error::system(
+        if Digest::of(&bytes) == descriptor.digest {
+            Ok(bytes)
+        } else {
+            Err(Error::system(
                 "image config verification failed for digest ".to_owned()
                     + descriptor.digest.as_str(),
-            )),
+            ))
         }
     }
 

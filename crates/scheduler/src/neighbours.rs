@@ -98,9 +98,12 @@ impl Neighbours {
         for term in &demand.affinity.required {
             let services = self.selected(tables, &term.services);
             if !term.wanted {
-                let refusal = |id: &String| match **id == **own {
-                    true => Refusal::ApartFromOwn,
-                    false => Refusal::Apart(term.services.to_string()),
+                let refusal = |id: &String| {
+                    if **id == **own {
+                        Refusal::ApartFromOwn
+                    } else {
+                        Refusal::Apart(term.services.to_string())
+                    }
                 };
                 affinity.apart.extend(services.iter().map(|id| (id.clone(), refusal(id))));
             } else if services.contains(&**own) && !is_running_anywhere(nodes, &services) {
@@ -213,10 +216,13 @@ impl Neighbours {
 impl ResolvedAffinity {
     /// Why a node can't take a task because of the other tasks on it.
     pub(crate) fn refusal(&self, demand: &Demand, node: &NodeInfo) -> Option<Refusal> {
-        let is_there = |id: &String| match **id == *demand.service.service_id {
-            // A task of the same service that is about to stop is usually the one being replaced.
-            true => node.active_of(id) > 0,
-            false => node.placed_of(id) > 0,
+        let is_there = |id: &String| {
+            if **id == *demand.service.service_id {
+                // A task of the same service that is about to stop is usually the one being replaced.
+                node.active_of(id) > 0
+            } else {
+                node.placed_of(id) > 0
+            }
         };
         if let Some((_, refusal)) = self.apart.iter().find(|(id, _)| is_there(id)) {
             return Some(refusal.clone());

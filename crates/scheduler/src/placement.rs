@@ -250,8 +250,9 @@ fn is_current(tables: &Tables, task: &Task) -> bool {
 /// The version of a newly placed task to count. The waiting version uses the same capacity and avoids a copy, unless
 /// generic resources were assigned.
 fn counted(waiting: &Arc<Task>, assigned: &Task) -> Arc<Task> {
-    match assigned.assigned_generic_resources.is_empty() {
-        true => waiting.clone(),
-        false => Arc::new(assigned.clone()),
+    if assigned.assigned_generic_resources.is_empty() {
+        waiting.clone()
+    } else {
+        Arc::new(assigned.clone())
     }
 }

@@ -94,9 +94,10 @@ impl ContainerEntry {
 /// must be opened before this check.
 pub(super) fn check_pid(pid: i32, id: &str) -> io::Result<()> {
     let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup"));
-    match cgroups.is_ok_and(|cgroups| cgroups.contains(id)) {
-        true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::NotFound, "the container is not running")),
+    if cgroups.is_ok_and(|cgroups| cgroups.contains(id)) {
+        Ok(())
+    } else {
+        Err(io::Error::new(io::ErrorKind::NotFound, "the container is not running"))
     }
 }
 

@@ -126,9 +126,10 @@ fn mount_tmpfs(tmpfs: &Mount, label: Option<&str>) -> io::Result<()> {
 fn mount_console(terminal: &OwnedFd) -> io::Result<()> {
     let Ok(point) = mount_point(Path::new(CONSOLE), Missing::Nothing) else { return Ok(()) };
     let kind = point.metadata()?.file_type();
-    match kind.is_file() || kind.is_char_device() {
-        true => propagation::attach(terminal, &point),
-        false => Ok(()),
+    if kind.is_file() || kind.is_char_device() {
+        propagation::attach(terminal, &point)
+    } else {
+        Ok(())
     }
 }
 

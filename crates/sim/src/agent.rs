@@ -202,10 +202,8 @@ impl Worker {
         let Some(agent) = &mut self.agent else { return };
         let Some(driven) = agent.driven.get_mut(id) else { return };
         let Some((_, _, state, message)) = driven.work.take() else { return };
-        let (state, message) = match is_done {
-            true => (state, message),
-            false => (failure(driven.status.state()), "failed"),
-        };
+        let (state, message) =
+            if is_done { (state, message) } else { (failure(driven.status.state()), "failed") };
         self.enter(env, id, state, message);
     }
 

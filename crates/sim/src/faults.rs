@@ -55,9 +55,10 @@ impl World {
         let Some(worker) = self.workers.get_mut(&id).filter(|worker| worker.agent.is_some()) else {
             return;
         };
-        match is_power {
-            true => worker.crash(&mut self.env),
-            false => worker.stop_agent(&mut self.env),
+        if is_power {
+            worker.crash(&mut self.env)
+        } else {
+            worker.stop_agent(&mut self.env)
         }
         self.break_conns(Host::Worker(id), is_power);
         let pause = self.env.random.millis(50, 12_000);
@@ -217,9 +218,10 @@ impl World {
     }
 
     fn change_members(&mut self, manager: u64) {
-        match self.env.random.chance(500) {
-            true => self.operator.grow(&mut self.env.random),
-            false => self.operator.shrink(manager),
+        if self.env.random.chance(500) {
+            self.operator.grow(&mut self.env.random)
+        } else {
+            self.operator.shrink(manager)
         }
     }
 

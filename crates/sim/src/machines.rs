@@ -62,9 +62,10 @@ impl World {
         if machine.process.take().is_none() {
             return;
         }
-        match is_power {
-            true => machine.disk.crash(&mut self.env.random),
-            false => machine.disk.flush(),
+        if is_power {
+            machine.disk.crash(&mut self.env.random)
+        } else {
+            machine.disk.flush()
         }
         machine.is_up = false;
         self.env.note(format_args!("manager {id} stops (power cut: {is_power})"));

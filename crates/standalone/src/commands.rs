@@ -143,12 +143,11 @@ fn command_at(words: &[String]) -> Option<usize> {
     // In `-l debug`, the value is a separate argument.
     let takes_value =
         |word: &String| ["-l", "--l", "-log-level", "--log-level"].contains(&word.as_str());
-    match begin.checked_sub(1).and_then(|at| words.get(at)).is_some_and(takes_value) {
-        true => {
-            let after = words.get(begin + 1..)?.iter().position(|word| !word.starts_with('-'))?;
-            Some(begin + 1 + after)
-        }
-        false => Some(begin),
+    if begin.checked_sub(1).and_then(|at| words.get(at)).is_some_and(takes_value) {
+        let after = words.get(begin + 1..)?.iter().position(|word| !word.starts_with('-'))?;
+        Some(begin + 1 + after)
+    } else {
+        Some(begin)
     }
 }
 
@@ -183,9 +182,10 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
         Ok(global) => global,
         Err(error) => return Some(fail(&error.to_string())),
     };
-    let level = match global.is_on("debug") && !global.has("log-level") {
-        true => "debug".to_owned(),
-        false => global.text(&GLOBAL, "log-level"),
+    let level = if global.is_on("debug") && !global.has("log-level") {
+        "debug".to_owned()
+    } else {
+        global.text(&GLOBAL, "log-level")
     };
     if let Err(error) = log::begin(&level) {
         return Some(fail(&error));

@@ -290,17 +290,23 @@ async fn identifiers_may_be_shared_and_may_change() {
 async fn floods_of_events_hold_nobody_up() {
     const EVENT: &str = "{\"Type\":\"plugin\",\"Action\":\"enable\",\"timeNano\":1}\n";
     for flood in [EVENT, "{", "\n", "[[[[", "\"\u{0}"] {
-        let (good, _) = engine(|path| match path.starts_with("/events") {
-            true => Answer::Raw(
-                format!("{STREAM}{{\"Type\":\"network\",\"Action\":\"own\",\"timeNano\":5}}\n")
-                    .into_bytes(),
-            ),
-            false => honest("good", path),
+        let (good, _) = engine(|path| {
+            if path.starts_with("/events") {
+                Answer::Raw(
+                    format!("{STREAM}{{\"Type\":\"network\",\"Action\":\"own\",\"timeNano\":5}}\n")
+                        .into_bytes(),
+                )
+            } else {
+                honest("good", path)
+            }
         })
         .await;
-        let (bad, _) = engine(move |path| match path.starts_with("/events") {
-            true => Answer::Endless(STREAM, flood),
-            false => honest("bad", path),
+        let (bad, _) = engine(move |path| {
+            if path.starts_with("/events") {
+                Answer::Endless(STREAM, flood)
+            } else {
+                honest("bad", path)
+            }
         })
         .await;
         let manager = manager(&[&good, &bad]);

@@ -130,10 +130,7 @@ fn store(path: &Path, roots: &[CertificateDer<'static>]) -> Result<RootCertStore
 fn certificates(text: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
     let all = all.map_err(io::Error::other)?;
-    match all.is_empty() {
-        true => Err(io::Error::other("there is no certificate in it")),
-        false => Ok(all),
-    }
+    if all.is_empty() { Err(io::Error::other("there is no certificate in it")) } else { Ok(all) }
 }
 
 #[cfg(test)]

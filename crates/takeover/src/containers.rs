@@ -73,13 +73,14 @@ impl Planner<'_> {
         if config.container_dir(id.as_str()).exists() {
             return Ok(None);
         }
-        let refusal = match () {
-            () if container.managed => Some("it is a task, which its swarm starts again"),
-            () if container.state.dead => Some("dockerd was removing it"),
-            () if self.taken.contains(container.name()) => {
-                Some("another container has this name here")
-            }
-            () => None,
+        let refusal = if container.managed {
+            Some("it is a task, which its swarm starts again")
+        } else if container.state.dead {
+            Some("dockerd was removing it")
+        } else if self.taken.contains(container.name()) {
+            Some("another container has this name here")
+        } else {
+            None
         };
         refusal.map_or(Ok(()), |why| Err(Error::conflict(why)))?;
         let Some(changes) = source.stores.changes.get(id.as_str()) else {

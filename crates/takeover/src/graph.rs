@@ -95,9 +95,10 @@ impl Graph<'_> {
         let folder = self.files(&line(&stored.join("cache-id"))?)?;
         let bytes = line(&stored.join("size"))?.parse().unwrap_or(0);
         let split = stored.join("tar-split.json.gz");
-        Ok(match self.is_overlay() {
-            true => Layer::Overlay { folder, split, bytes },
-            false => Layer::Whole { folder, split, bytes },
+        Ok(if self.is_overlay() {
+            Layer::Overlay { folder, split, bytes }
+        } else {
+            Layer::Whole { folder, split, bytes }
         })
     }
 

@@ -127,9 +127,10 @@ impl ActionParser<'_, '_> {
         loop {
             let command = self.command(context, depth)?;
             if command.is_empty() {
-                return Err(match commands.is_empty() {
-                    true => self.fail(format!("missing value for {context}")),
-                    false => self.unexpected("operand"),
+                return Err(if commands.is_empty() {
+                    self.fail(format!("missing value for {context}"))
+                } else {
+                    self.unexpected("operand")
                 });
             }
             commands.push(command);

@@ -326,9 +326,8 @@ mod tests {
     #[test]
     fn refuses_removed_nodes() {
         let removed = |removed: &'static str| {
-            Authorizer::new("org").judging_by(move |id| match id == removed {
-                true => Admission::Removed,
-                false => Admission::AsCertified,
+            Authorizer::new("org").judging_by(move |id| {
+                if id == removed { Admission::Removed } else { Admission::AsCertified }
             })
         };
         let authorizer = removed("n1");

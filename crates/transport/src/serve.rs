@@ -207,10 +207,8 @@ async fn handshake(
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let identity = certificate.and_then(|certificate| Identity::from_certificate(certificate).ok());
     // An expired certificate only identifies a node that needs a new one.
-    let (identity, expired) = match certificate.is_some_and(is_expired) {
-        true => (None, identity),
-        false => (identity, None),
-    };
+    let (identity, expired) =
+        if certificate.is_some_and(is_expired) { (None, identity) } else { (identity, None) };
     let lasts = match certificate.filter(|_| identity.is_some() || expired.is_some()) {
         Some(certificate) => remaining_time(certificate).min(CONNECTION_MAX),
         None => ANONYMOUS_LIFETIME,

@@ -362,11 +362,10 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
         (&with, Role::Worker, true, false),
         (&without, Role::Manager, true, false),
     ] {
-        let channel = match is_express {
-            true => {
-                connect_raft(addr, Credentials::Member(member(role))).map(|(channel, _)| channel)
-            }
-            false => connect(addr, Credentials::Member(member(role))),
+        let channel = if is_express {
+            connect_raft(addr, Credentials::Member(member(role))).map(|(channel, _)| channel)
+        } else {
+            connect(addr, Credentials::Member(member(role)))
         };
         let mut client = CaClient::new(channel.unwrap());
         for _ in 0..3 {

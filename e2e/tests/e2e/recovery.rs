@@ -176,10 +176,7 @@ pub(crate) fn swarm(daemon: &Daemon, arguments: &[&str]) -> Result<String, Strin
     command.args(arguments).arg("--host").arg(format!("unix://{}", daemon.socket().display()));
     let output = command.output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(text(&output.stderr)),
-    }
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
 #[test]

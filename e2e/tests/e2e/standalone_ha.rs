@@ -356,9 +356,10 @@ fn never_two_primaries_however_often_one_is_killed() {
         // Two of three are killed. The third is suspended, and resumed when another manager is the primary.
         let is_killed = number % 3 != 2;
         let begun = Instant::now();
-        match is_killed {
-            true => managers[primary].end(Signal::SIGKILL),
-            false => managers[primary].signal(Signal::SIGSTOP),
+        if is_killed {
+            managers[primary].end(Signal::SIGKILL)
+        } else {
+            managers[primary].signal(Signal::SIGSTOP)
         }
         wait_until(PATIENCE, "another primary", || {
             let others = managers.iter().enumerate().filter(|(other, _)| *other != primary);
@@ -367,9 +368,10 @@ fn never_two_primaries_however_often_one_is_killed() {
             (leads == 1).then_some(())
         });
         times.push(begun.elapsed());
-        match is_killed {
-            true => managers[primary].restart(),
-            false => managers[primary].signal(Signal::SIGCONT),
+        if is_killed {
+            managers[primary].restart()
+        } else {
+            managers[primary].signal(Signal::SIGCONT)
         }
         for _ in 0..20 {
             assert_at_most_one(&managers);

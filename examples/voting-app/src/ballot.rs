@@ -102,9 +102,10 @@ impl FromStr for VoterId {
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        match text.len() == 32 && text.bytes().all(is_digit) {
-            true => Ok(Self(text.into())),
-            false => Err(ParseError::new("a voter's ID", text)),
+        if text.len() == 32 && text.bytes().all(is_digit) {
+            Ok(Self(text.into()))
+        } else {
+            Err(ParseError::new("a voter's ID", text))
         }
     }
 }

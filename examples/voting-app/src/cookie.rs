@@ -71,10 +71,7 @@ impl FromStr for Voter {
             "" => None,
             choice => Some(choice.parse().map_err(|_| InvalidCookie)?),
         };
-        match number >= 0 {
-            true => Ok(Self { id, number, choice }),
-            false => Err(InvalidCookie),
-        }
+        if number >= 0 { Ok(Self { id, number, choice }) } else { Err(InvalidCookie) }
     }
 }
 

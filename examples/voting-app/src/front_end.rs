@@ -72,9 +72,10 @@ async fn show(State(front_end): State<Arc<FrontEnd>>, headers: HeaderMap) -> Res
     let is_new = known.is_none();
     let voter = known.unwrap_or_else(Voter::newcomer);
     let page = Html(Page::Ballot { choice: voter.choice }.html(&front_end.served));
-    match is_new {
-        true => ([(SET_COOKIE, voter.set_header())], page).into_response(),
-        false => page.into_response(),
+    if is_new {
+        ([(SET_COOKIE, voter.set_header())], page).into_response()
+    } else {
+        page.into_response()
     }
 }
 

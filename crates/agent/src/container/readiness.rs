@@ -74,9 +74,10 @@ impl State {
         result: Result<(), String>,
         is_starting: bool,
     ) -> Option<bool> {
-        self.pause = match is_starting && result.is_err() {
-            true => (self.pause * 2).clamp(PAUSE_FIRST, check.interval),
-            false => check.interval,
+        self.pause = if is_starting && result.is_err() {
+            (self.pause * 2).clamp(PAUSE_FIRST, check.interval)
+        } else {
+            check.interval
         };
         let Err(reason) = result else {
             self.failures = 0;

@@ -57,9 +57,8 @@ impl Layout {
 
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |(subnet, range): &(Ipv4Net, Ipv4Net)| match subnet == range {
-            true => subnet.to_string(),
-            false => format!("{subnet} (range {range})"),
+        let name = |(subnet, range): &(Ipv4Net, Ipv4Net)| {
+            if subnet == range { subnet.to_string() } else { format!("{subnet} (range {range})") }
         };
         f.write_str(&self.subnets.iter().map(name).collect::<Vec<_>>().join(", "))
     }

@@ -36,9 +36,10 @@ pub(super) async fn attach_websocket(
     request: Request,
 ) -> Result<Response, ApiError> {
     let handshake = Handshake::of(request)?;
-    let wanted = match version < ApiVersion(1, 42) {
-        true => AttachContainer { stdin: true, stdout: true, stderr: true },
-        false => wanted(&params),
+    let wanted = if version < ApiVersion(1, 42) {
+        AttachContainer { stdin: true, stdout: true, stderr: true }
+    } else {
+        wanted(&params)
     };
     let (streams, _) = streams(&state, id, &params, wanted, false).await?;
     Ok(handshake.connect(streams, version < ApiVersion(1, 28)))
@@ -65,18 +66,18 @@ async fn streams(
     let layout = Layout { tty: tty || !multiplex, ..Layout::default() };
     let detach_keys = DetachKeys::parse(params.get("detachKeys"), "detach")?;
     let id = container.id.unwrap_or(id);
-    let attached = match params.flag("stream") {
-        true => Some(state.engine.attach_container(&id, wanted).await?),
-        false => None,
+    let attached = if params.flag("stream") {
+        Some(state.engine.attach_container(&id, wanted).await?)
+    } else {
+        None
     };
-    let before = match params.flag("logs") {
-        true => {
-            let options =
-                ReadLogs { stdout: wanted.stdout, stderr: wanted.stderr, ..Default::default() };
-            let lines = state.engine.container_logs(&id, options).await?;
-            lines.map(move |line| encode_item(line, layout)).boxed()
-        }
-        false => futures::stream::empty().boxed(),
+    let before = if params.flag("logs") {
+        let options =
+            ReadLogs { stdout: wanted.stdout, stderr: wanted.stderr, ..Default::default() };
+        let lines = state.engine.container_logs(&id, options).await?;
+        lines.map(move |line| encode_item(line, layout)).boxed()
+    } else {
+        futures::stream::empty().boxed()
     };
     let live = async move {
         let (output, input) = attached?.await?;

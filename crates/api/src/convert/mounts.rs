@@ -60,9 +60,10 @@ fn volume_options(json: &wire::VolumeOptions) -> mount::VolumeOptions {
 
 /// SwarmKit stores the options of a tmpfs as text, and Docker fills it with JSON: a list of lists.
 fn tmpfs_options(json: &wire::TmpfsOptions) -> mount::TmpfsOptions {
-    let options = match json.options.is_empty() {
-        true => "null".to_owned(),
-        false => serde_json::to_string(&json.options).unwrap_or_default(),
+    let options = if json.options.is_empty() {
+        "null".to_owned()
+    } else {
+        serde_json::to_string(&json.options).unwrap_or_default()
     };
     mount::TmpfsOptions { size_bytes: json.size_bytes, mode: json.mode, options }
 }

@@ -76,9 +76,10 @@ pub(crate) fn respond(
 
 /// The content type of the stream.
 pub(crate) fn content_type(layout: Layout, version: ApiVersion) -> &'static str {
-    match !layout.tty && version >= ApiVersion(1, 42) {
-        true => "application/vnd.docker.multiplexed-stream",
-        false => "application/vnd.docker.raw-stream",
+    if !layout.tty && version >= ApiVersion(1, 42) {
+        "application/vnd.docker.multiplexed-stream"
+    } else {
+        "application/vnd.docker.raw-stream"
     }
 }
 
@@ -113,18 +114,16 @@ fn encode(line: &LogLine, layout: Layout) -> Bytes {
         text.put_u8(b' ');
     }
     text.put_slice(&line.data);
-    match layout.tty {
-        true => text.freeze(),
-        false => frame(number(line.source), &text),
-    }
+    if layout.tty { text.freeze() } else { frame(number(line.source), &text) }
 }
 
 fn encode_error(error: &ApiError, layout: Layout) -> Bytes {
     let text = format!("Error grabbing logs: {error}\n");
-    match layout.tty {
-        true => text.into(),
+    if layout.tty {
+        text.into()
+    } else {
         // moby sends the daemon's errors on stream 3. Clients print them and fail.
-        false => frame(3, text.as_bytes()),
+        frame(3, text.as_bytes())
     }
 }
 

@@ -86,9 +86,12 @@ async fn serve(connection: Upgraded, streams: Streams, as_text: bool) {
         let _ = started.send(input);
         output
     });
-    let mut output = before.chain(live.flatten().boxed()).map(|piece| match as_text {
-        true => Ok(Message::text(String::from_utf8_lossy(&piece).into_owned())),
-        false => Ok(Message::Binary(piece)),
+    let mut output = before.chain(live.flatten().boxed()).map(|piece| {
+        if as_text {
+            Ok(Message::text(String::from_utf8_lossy(&piece).into_owned()))
+        } else {
+            Ok(Message::Binary(piece))
+        }
     });
     let reading = async {
         // Reading before the container runs answers pings, and notices a client that leaves.

@@ -39,12 +39,10 @@ impl Scope {
 
     /// Refuses `docker exec --privileged` on a node that does not allow privileged mode for services.
     pub(crate) fn check_privileged(&self) -> Result<(), ApiError> {
-        match self.allows_privileged {
-            true => Ok(()),
-            false => Err(ApiError::new(
-                Class::Forbidden,
-                "privileged mode not allowed on the task's node",
-            )),
+        if self.allows_privileged {
+            Ok(())
+        } else {
+            Err(ApiError::new(Class::Forbidden, "privileged mode not allowed on the task's node"))
         }
     }
 }

@@ -51,11 +51,10 @@ pub(super) async fn list(
     let mut services =
         control.list_services(v1::ListServicesRequest { filters: Some(request) }).await?.services;
     services.retain(|service| filters.allows("mode", service::mode_name(service)));
-    let mut statuses = match with_status {
-        true => {
-            statuses(&control, services.iter().map(|service| service.id.clone()).collect()).await?
-        }
-        false => HashMap::new(),
+    let mut statuses = if with_status {
+        statuses(&control, services.iter().map(|service| service.id.clone()).collect()).await?
+    } else {
+        HashMap::new()
     };
     let json = services.iter().map(|service| {
         let mut json = service::service_json(service)?;
@@ -165,9 +164,10 @@ pub(super) async fn update(
     let mut warnings = Vec::new();
     if let Some(container) = container_of(&mut spec) {
         let encoded_auth = registry_auth::encoded(&headers);
-        container.pull_options = match encoded_auth.is_empty() {
-            true => kept_pull_options(params.get("registryAuthFrom"), &mut current)?,
-            false => Some(PullOptions { registry_auth: encoded_auth }),
+        container.pull_options = if encoded_auth.is_empty() {
+            kept_pull_options(params.get("registryAuthFrom"), &mut current)?
+        } else {
+            Some(PullOptions { registry_auth: encoded_auth })
         };
         if version < CLIENT_PINS_SINCE {
             let encoded_auth = container.pull_options.as_ref().map(|o| o.registry_auth.clone());

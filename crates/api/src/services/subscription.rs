@@ -138,12 +138,13 @@ fn final_error(status: Status) -> ApiError {
     // The broker reports missing lines with `Unknown`. Errors of the connection have a source.
     let is_disconnected = matches!(status.code(), Code::Aborted | Code::Unavailable)
         || std::error::Error::source(&status).is_some();
-    match is_disconnected {
-        true => ApiError::new(
+    if is_disconnected {
+        ApiError::new(
             Class::Unavailable,
             "the leader of the swarm has changed: lines may be missing, try again",
-        ),
-        false => status.into(),
+        )
+    } else {
+        status.into()
     }
 }
 

@@ -46,9 +46,10 @@ pub(super) fn select<'a>(
         let name = PathBuf::from(path.file_name().unwrap_or_default());
         let folder = resolve(root, path.parent().unwrap_or(&path)).map_err(failed)?;
         // With its parents, a link is copied as a link.
-        let real = match keeps_parents {
-            true => folder.join(&name),
-            false => resolve(root, &path).map_err(failed)?,
+        let real = if keeps_parents {
+            folder.join(&name)
+        } else {
+            resolve(root, &path).map_err(failed)?
         };
         let Some(status) = status(&root.join(&real)).map_err(failed)? else { continue };
         let kept: PathBuf = path.iter().skip(dropped).collect();

@@ -168,9 +168,10 @@ impl Repository<'_> {
     /// Checks that a name leads to the commit in what was fetched.
     async fn verify(&self, name: &str, commit: &str) -> Result<()> {
         let found = self.git(&["rev-parse", "--verify", &format!("{name}^{{commit}}")]).await;
-        match found.is_ok_and(|found| found.trim() == commit) {
-            true => Ok(()),
-            false => Err(self.failure(&format!("{name} does not lead to commit {commit}"))),
+        if found.is_ok_and(|found| found.trim() == commit) {
+            Ok(())
+        } else {
+            Err(self.failure(&format!("{name} does not lead to commit {commit}")))
         }
     }
 

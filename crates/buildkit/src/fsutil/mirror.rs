@@ -73,12 +73,13 @@ impl Mirror {
     /// Takes the next entry of the list.
     pub(super) fn add(&mut self, stat: &Stat) -> io::Result<Need> {
         let path = stat.path.as_slice();
-        let old = match self.enter(path)? {
-            false => None,
-            true => match sys::statat(&self.root, path, AtFlags::SYMLINK_NOFOLLOW) {
+        let old = if self.enter(path)? {
+            match sys::statat(&self.root, path, AtFlags::SYMLINK_NOFOLLOW) {
                 Err(Errno::NOENT) => None,
                 found => Some(found?),
-            },
+            }
+        } else {
+            None
         };
         let file_type = stat.file_type();
         let is_hard_link = file_type == FileType::RegularFile && !stat.link.is_empty();

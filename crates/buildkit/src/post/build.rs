@@ -62,11 +62,12 @@ pub(super) async fn start(
             work.await.unwrap_or_else(|error| Err(Error::system(error.to_string()).into()));
         outcome
     };
-    let mut lines: BoxStream<'static, Value> = match is_buildkit {
-        true => status::messages(events)
+    let mut lines: BoxStream<'static, Value> = if is_buildkit {
+        status::messages(events)
             .map(|it| json!({ "id": "moby.buildkit.trace", "aux": STANDARD.encode(it.encode_to_vec()) }))
-            .boxed(),
-        false => classic::lines(events).boxed(),
+            .boxed()
+    } else {
+        classic::lines(events).boxed()
     };
     // A build that fails before its first line gets an error status.
     let Some(first) = lines.next().await else {
@@ -102,9 +103,10 @@ fn exports(options: &BuildOptions, names: &[Reference]) -> Result<Vec<Export>> {
 }
 
 async fn caller(shared: &Shared, options: &BuildOptions) -> Result<Arc<Caller>> {
-    let session = match options.is_buildkit && !options.session.is_empty() {
-        true => Some(shared.sessions.wait(&options.session).await?),
-        false => None,
+    let session = if options.is_buildkit && !options.session.is_empty() {
+        Some(shared.sessions.wait(&options.session).await?)
+    } else {
+        None
     };
     let mut logins = parse_registry_config(&options.registry_config);
     logins.retain(|(_, auth)| *auth != RegistryAuth::Anonymous);

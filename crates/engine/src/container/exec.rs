@@ -153,10 +153,8 @@ impl Engine {
         // There is none if the process has ended already.
         exec.set_shim(client);
         exec.state.send_replace(ExecState::Running { pid });
-        let streams = match detach {
-            true => None,
-            false => {
-                let wanted = |stream: Option<bool>| stream.unwrap_or(false);
+        let streams = if detach {None
+} else {let wanted = |stream: Option<bool>| stream.unwrap_or(false);
                 let options = AttachOptions {
                     stdin: wanted(exec.config.attach_stdin),
                     stdout: wanted(exec.config.attach_stdout),
@@ -164,8 +162,7 @@ impl Engine {
                 };
                 let connection = connect(folder, options).await;
                 Some(connection.map_err(|e| system(io_error("attaching to the process")(e)))?)
-            }
-        };
+};
         let mut ended = exec.state.subscribe();
         let engine = self.clone();
 let exec = exec.clone();

@@ -25,21 +25,12 @@ let has_source = source(request).is_some();
             .as_ref()
             .and_then(|ipam| ipam.config.as_ref())
             .is_some_and(|all| !all.is_empty());
-    Err(Error::forbidden(match () {
-        () if is_config && has_source => {
-            "a configuration network cannot depend on another configuration network"
-        }
-        () if is_config && is_operated => {
-            "configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported."
-        }
-        () if has_source && has_addresses => {
-            "user specified configurations are not supported if the network depends on a configuration network"
-        }
-        () if has_source && request.options.as_ref().is_some_and(|all| !all.is_empty()) => {
-            "network driver options are not supported if the network depends on a configuration network"
-        }
-        () => return Ok(()),
-    }))
+    Err(Error::forbidden(if is_config && has_source {"a configuration network cannot depend on another configuration network"
+} else if is_config && is_operated {"configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported."
+} else if has_source && has_addresses {"user specified configurations are not supported if the network depends on a configuration network"
+} else if has_source && request.options.as_ref().is_some_and(|all| !all.is_empty()) {"network driver options are not supported if the network depends on a configuration network"
+} else {return Ok(());
+}))
 }
 
 /// Copies the settings of the definition's source, if it has one.
@@ -68,10 +59,9 @@ pub(super) fn copy(definition: &mut Definition, store: &NetworkStore) -> Result<
 
 /// Refuses to remove the source of another network.
 pub(super) fn check_unused(name: &str, store: &NetworkStore) -> Result<()> {
-    match store.all().iter().any(|other| other.definition.config_from.as_deref() == Some(name)) {
-        true => Err(Error::forbidden(format!(
+    if store.all().iter().any(|other| other.definition.config_from.as_deref() == Some(name)) {Err(Error::forbidden(format!(
             "error while removing network: configuration network {name:?} is in use"
-        ))),
-        false => Ok(()),
-    }
+        )))
+} else {Ok(())
+}
 }

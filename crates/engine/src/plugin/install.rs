@@ -228,10 +228,9 @@ fn replace_content(plugin: &Managed, draft: Draft, reference: String) -> Result<
 fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Draft> {
     let context = ScratchFolder::new(scratch.path()).map_err(io("unpack plugin"))?;
     decompress(archive).and_then(|tar| layer::unpack(tar, context.path(), sink())).map_err(
-        |error| match durable::is_host_error(&error) {
-            true => io("unpack plugin")(error),
-            false => Error::invalid(format!("failed to read from tar: {error}")),
-        },
+        |error| if durable::is_host_error(&error) {io("unpack plugin")(error)
+} else {Error::invalid(format!("failed to read from tar: {error}"))
+},
     )?;
     // Either may be a link that leads to the host's files.
     let config = context.path().join("config.json");

@@ -33,10 +33,9 @@ let started = self.plugins().log_started.clone();
                 // A container that is starting has its pipe, but does not run yet.
                 let is_idle = records.is_empty() && engine.plugins().log_pipes.lock().is_empty();
                 drop((engine, records));
-                match is_idle {
-                    true => started.notified().await,
-                    false => tokio::time::sleep(POLL_INTERVAL).await,
-                }
+                if is_idle {started.notified().await
+} else {tokio::time::sleep(POLL_INTERVAL).await
+}
             }
         });
     }

@@ -56,10 +56,9 @@ pub(super) fn check(config: &Config, granted: &[Privilege]) -> Result<()> {
         pairs.sort();
         pairs
     };
-    match sorted(&required(config)) == sorted(granted) {
-        true => Ok(()),
-        false => Err(Error::invalid("incorrect privileges")),
-    }
+    if sorted(&required(config)) == sorted(granted) {Ok(())
+} else {Err(Error::invalid("incorrect privileges"))
+}
 }
 
 #[cfg(test)]

@@ -27,10 +27,9 @@ impl VolumeStore {
         };
         let data = self.data(name);
         let Some(options) = options else { return Ok(data) };
-        let mounted = self.prepare(name, || match is_mount_point(&data)? {
-            true => Ok(()),
-            false => attach(&options, &data),
-        });
+        let mounted = self.prepare(name, || if is_mount_point(&data)? {Ok(())
+} else {attach(&options, &data)
+});
         let Err(error) = mounted else { return Ok(data) };
         if is_new && let Some(entry) = self.volumes().get_mut(name) {
             entry.mounted_by.remove(container);

@@ -86,9 +86,10 @@ pub(super) fn validate(text: &str) -> Result<(), Error> {
         None => return Err(Error::new("got EOF while reading request body")),
         Some(value) => value.map_err(Error::new)?,
     };
-    match text[values.byte_offset()..].trim_ascii().is_empty() {
-        true => Ok(()),
-        false => Err(Error::new("unexpected content after JSON")),
+    if text[values.byte_offset()..].trim_ascii().is_empty() {
+        Ok(())
+    } else {
+        Err(Error::new("unexpected content after JSON"))
     }
 }
 
@@ -127,10 +128,9 @@ struct Key<'k>(#[serde(borrow)] Cow<'k, str>);
 macro_rules! scalars {
     ($($method:ident => $visit:ident($zero:expr),)*) => { $(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            match self.is_null() {
-                true => visitor.$visit($zero),
-                false => self.plain().$method(visitor).map_err(without_position),
-            }
+            if self.is_null() {visitor.$visit($zero)
+} else {self.plain().$method(visitor).map_err(without_position)
+}
         }
     )* };
 }

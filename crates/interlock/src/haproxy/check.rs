@@ -37,9 +37,10 @@ impl Refusal {
             let rest = line.split_once(") : ").map_or(*line, |(_, rest)| rest);
             rest.strip_prefix("config : ").unwrap_or(rest).trim().to_owned()
         };
-        let message = match alerts.is_empty() {
-            true => printed.trim().to_owned(),
-            false => alerts.iter().map(without_prefix).collect::<Vec<_>>().join("; "),
+        let message = if alerts.is_empty() {
+            printed.trim().to_owned()
+        } else {
+            alerts.iter().map(without_prefix).collect::<Vec<_>>().join("; ")
         };
         Self { lines: lines.collect(), message: message.chars().take(MESSAGE_MAX).collect() }
     }

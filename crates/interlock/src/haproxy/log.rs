@@ -31,10 +31,12 @@ fn level_and_message(line: &str) -> (Level, &str) {
     let Some((head, rest)) = line.split_once(" : ") else { return (Level::DEBUG, line) };
     let is_done = rest.starts_with("Proxy ") && rest.contains(" stopped (cumulated conns:")
         || rest.starts_with("Former worker ") && rest.contains(" exited with code 0 ");
-    match () {
-        () if head.starts_with("[ALERT]") => (Level::ERROR, rest),
-        () if head.starts_with("[WARNING]") && !is_done => (Level::WARN, rest),
-        () => (Level::DEBUG, line),
+    if head.starts_with("[ALERT]") {
+        (Level::ERROR, rest)
+    } else if head.starts_with("[WARNING]") && !is_done {
+        (Level::WARN, rest)
+    } else {
+        (Level::DEBUG, line)
     }
 }
 

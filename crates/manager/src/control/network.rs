@@ -57,9 +57,10 @@ pub(super) async fn create(
     }
     let created = control.store.update_for_client(|transaction| {
         check_unique(transaction, &network)?;
-        transaction.create(match network.is_overlay() {
-            true => overlay(transaction, &network)?,
-            false => of_each_node(&network),
+        transaction.create(if network.is_overlay() {
+            overlay(transaction, &network)?
+        } else {
+            of_each_node(&network)
         })?;
         Ok::<_, Failure>(transaction.get::<Network>(&network.id).map(|it| Network::clone(it)))
     });

@@ -43,9 +43,10 @@ pub(super) fn list(
     let members = members(control);
     let admitted = tables.iter::<Node>().filter(|node| admits(&filters, node));
     let nodes = admitted.map(|stored| {
-        let mut node = match request.without_certificates {
-            true => without_certificate(stored),
-            false => Node::clone(stored),
+        let mut node = if request.without_certificates {
+            without_certificate(stored)
+        } else {
+            Node::clone(stored)
         };
         annotate(&mut node, &members);
         node

@@ -238,11 +238,12 @@ fn check_not_negative(duration: Option<&prost_types::Duration>, what: &str) -> R
 }
 
 fn check_at_most(what: &str, found: usize, most: usize) -> Result<(), Status> {
-    match found > most {
-        true => Err(Status::invalid_argument(format!(
+    if found > most {
+        Err(Status::invalid_argument(format!(
             "TaskSpec: there may be at most {most} {what}, and there are {found}"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -64,11 +64,12 @@ impl MembershipService {
 
     /// A node that was demoted but does not know it yet must not come back.
     fn must_be_manager(&self, node_id: &str) -> Result<(), Status> {
-        match roles::may_join(&self.group.store.view(), node_id) {
-            true => Ok(()),
-            false => Err(Status::failed_precondition(format!(
+        if roles::may_join(&self.group.store.view(), node_id) {
+            Ok(())
+        } else {
+            Err(Status::failed_precondition(format!(
                 "node {node_id} is not a manager of this swarm: promote it, or let it join again"
-            ))),
+            )))
         }
     }
 

@@ -137,9 +137,10 @@ impl RaftService {
             let addr = addr.unwrap_or_default();
             former_leaders.note(from, &source.identity.node_id, &addr, now);
         }
-        match former_leaders.within(FORMER_LEADER_MAX, now).is_empty() {
-            true => Refusal::RemovedMember,
-            false => Refusal::OtherSwarm,
+        if former_leaders.within(FORMER_LEADER_MAX, now).is_empty() {
+            Refusal::RemovedMember
+        } else {
+            Refusal::OtherSwarm
         }
     }
 

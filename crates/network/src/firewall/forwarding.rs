@@ -89,9 +89,10 @@ fn drop_by_default(version: IpVersion) -> Result<()> {
         // Without the note, the policy still holds until the next flush.
         let _ = fs::write(note, "");
     }
-    match is_default("legacy") {
-        true => legacy::drop_by_default(version.family()),
-        false => iptables::drop_by_default(version.family()),
+    if is_default("legacy") {
+        legacy::drop_by_default(version.family())
+    } else {
+        iptables::drop_by_default(version.family())
     }
 }
 

@@ -22,9 +22,10 @@ pub(super) fn read(family: Family, mut interfaces: Vec<&str>) -> Result<Forward<
     let rules = ruleset.rules(family, TABLE, Some(CHAIN))?;
     let drops =
         ruleset.policy_drops(family, TABLE, CHAIN)? || rules.last().is_some_and(Rule::drops_all);
-    let user_rules = match ruleset.has_chain(family, TABLE, USER_CHAIN)? {
-        true => Some(user_rules(&ruleset, family)?.len()),
-        false => None,
+    let user_rules = if ruleset.has_chain(family, TABLE, USER_CHAIN)? {
+        Some(user_rules(&ruleset, family)?.len())
+    } else {
+        None
     };
     let before_jump = rules.split(is_jump).next().unwrap_or_default();
     let early = count_ours(before_jump);

@@ -129,12 +129,11 @@ impl Netlink {
 
     /// Sends everything through a link, without a gateway.
     pub fn add_default_route_on(&mut self, index: u32, is_ipv6: bool) -> Result<()> {
-        let message = match is_ipv6 {
-            false => RouteMessageBuilder::<Ipv4Addr>::new().output_interface(index).build(),
-            true => {
-                let route = RouteMessageBuilder::<Ipv6Addr>::new().output_interface(index);
-                route.priority(DEFAULT_METRIC_V6).build()
-            }
+        let message = if is_ipv6 {
+            let route = RouteMessageBuilder::<Ipv6Addr>::new().output_interface(index);
+            route.priority(DEFAULT_METRIC_V6).build()
+        } else {
+            RouteMessageBuilder::<Ipv4Addr>::new().output_interface(index).build()
         };
         self.change(Message::NewRoute(message), NLM_F_CREATE | NLM_F_REPLACE, || {
             format!("add default route on link {index}")

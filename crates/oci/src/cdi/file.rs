@@ -86,9 +86,10 @@ pub(super) enum Stage {
 
 /// Reads and checks a file's text.
 pub(crate) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
-    let file: SpecFile = match is_json {
-        true => serde_json::from_str(text).map_err(|error| error.to_string())?,
-        false => serde_norway::from_str(text).map_err(|error| error.to_string())?,
+    let file: SpecFile = if is_json {
+        serde_json::from_str(text).map_err(|error| error.to_string())?
+    } else {
+        serde_norway::from_str(text).map_err(|error| error.to_string())?
     };
     if !["0.", "1."].iter().any(|major| file.cdi_version.starts_with(major)) {
         return Err(format!("unknown cdiVersion {:?}", file.cdi_version));

@@ -37,13 +37,14 @@ impl Realtime {
 
     /// Refuses a container's request, in Docker's words.
     pub fn check(self, is_supported: bool) -> Result<()> {
-        Err(Error::invalid(match () {
-            () if !is_supported => "Your kernel does not support CPU real-time scheduler",
-            () if self.period < 0 => "cpu real-time period cannot be negative",
-            () if self.period != 0 && self.runtime > self.period => {
-                "cpu real-time runtime cannot be higher than cpu real-time period"
-            }
-            () => return Ok(()),
+        Err(Error::invalid(if !is_supported {
+            "Your kernel does not support CPU real-time scheduler"
+        } else if self.period < 0 {
+            "cpu real-time period cannot be negative"
+        } else if self.period != 0 && self.runtime > self.period {
+            "cpu real-time runtime cannot be higher than cpu real-time period"
+        } else {
+            return Ok(());
         }))
     }
 }

@@ -66,9 +66,10 @@ fn read(spec: &ServiceSpec, labels: &Labels) -> Result<Vec<Dependency>, OptionEr
     let annotations = spec.annotations.as_ref();
     let all: Vec<_> = names.iter().map(|name| Dependency::new(name, stack(annotations))).collect();
     let own = annotations.map(|it| it.name.to_lowercase()).unwrap_or_default();
-    match all.iter().any(|dependency| dependency.names.contains(&own)) {
-        true => Err(refused(AFTER_LABEL, text, "a service can't start after itself")),
-        false => Ok(all),
+    if all.iter().any(|dependency| dependency.names.contains(&own)) {
+        Err(refused(AFTER_LABEL, text, "a service can't start after itself"))
+    } else {
+        Ok(all)
     }
 }
 

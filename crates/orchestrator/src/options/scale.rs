@@ -133,9 +133,10 @@ fn target(spec: &ServiceSpec, labels: &Labels, of: &Resource) -> Result<Option<f
         }
         None => (of.parse)(text).ok_or_else(|| refuse(of.expected))?,
     };
-    match limit.is_some_and(|limit| target >= limit) {
-        true => Err(refuse("the target must be below the service's limit")),
-        false => Ok(Some(target)),
+    if limit.is_some_and(|limit| target >= limit) {
+        Err(refuse("the target must be below the service's limit"))
+    } else {
+        Ok(Some(target))
     }
 }
 

@@ -116,9 +116,12 @@ fn by_priority(plan: &Plan, service: &Service, slots: BTreeMap<u64, Slot>) -> Ve
         let node = plan.tables.get::<Node>(&task.node_id);
         node.is_some_and(|node| moves::keeps(&plan.tables, node, task))
     };
-    let mut rank = |slot: &Slot| match slot.iter().any(is_draining) {
-        true => usize::MAX,
-        false => position_on_node(&mut positions, slot),
+    let mut rank = |slot: &Slot| {
+        if slot.iter().any(is_draining) {
+            usize::MAX
+        } else {
+            position_on_node(&mut positions, slot)
+        }
     };
     let mut ranked: Vec<(usize, Slot)> =
         slots.into_iter().map(|slot| (rank(&slot), slot)).collect();

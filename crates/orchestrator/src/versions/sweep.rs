@@ -99,9 +99,10 @@ impl Versions {
             return;
         }
         let id = object.id().to_owned();
-        match object.annotations().is_some_and(|it| it.labels.contains_key(UNFINISHED_LABEL)) {
-            true => self.unfinished.insert(id.clone()),
-            false => self.unfinished.remove(&id),
+        if object.annotations().is_some_and(|it| it.labels.contains_key(UNFINISHED_LABEL)) {
+            self.unfinished.insert(id.clone())
+        } else {
+            self.unfinished.remove(&id)
         };
         self.released.insert(id.clone());
         self.holders.entry(id).or_default();

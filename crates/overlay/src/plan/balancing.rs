@@ -20,9 +20,12 @@ pub(super) const INDEX_BITS_MAX: u32 = 16;
 impl Plan<'_> {
     pub(super) fn service_entries(&self, id: &str) -> Vec<PlanEntry> {
         let Some(service) = self.network.services.get(id) else { return Vec::new() };
-        let of_family = |is_ipv6| match self.definition.is_ingress {
-            true => self.published_ports(service, &self.running(id), is_ipv6),
-            false => self.virtual_ip(service, &self.serving(id), is_ipv6),
+        let of_family = |is_ipv6| {
+            if self.definition.is_ingress {
+                self.published_ports(service, &self.running(id), is_ipv6)
+            } else {
+                self.virtual_ip(service, &self.serving(id), is_ipv6)
+            }
         };
         self.definition.families().flat_map(of_family).collect()
     }
@@ -80,9 +83,10 @@ impl Plan<'_> {
 
 /// An address that the router has on every node.
 pub(crate) fn router_address(definition: &Definition, is_ipv6: bool) -> IpAddr {
-    match definition.is_ingress {
-        true => HostLink::of(is_ipv6).router.addr(),
-        false => definition.gateway(is_ipv6),
+    if definition.is_ingress {
+        HostLink::of(is_ipv6).router.addr()
+    } else {
+        definition.gateway(is_ipv6)
     }
 }
 
@@ -133,12 +137,13 @@ impl LostBackends {
     /// Whether a UDP flow leads to one of them.
     pub(crate) fn contains(&self, Flow { destination, backend }: Flow, is_ingress: bool) -> bool {
         let address = Field::Address(backend.ip());
-        self.0.contains(&match is_ingress {
-            false => (encode(&[Field::Address(destination.ip())]), encode(&[address])),
-            true => (
+        self.0.contains(&if is_ingress {
+            (
                 encode(&Port { protocol: UDP, number: destination.port() }.fields()),
                 encode(&[address, Field::Port(backend.port())]),
-            ),
+            )
+        } else {
+            (encode(&[Field::Address(destination.ip())]), encode(&[address]))
         })
     }
 }

@@ -40,12 +40,15 @@ impl HostLink {
     pub(crate) const REMOTE_MARK: u32 = 1 << 17;
 
     pub(crate) fn of(is_ipv6: bool) -> Self {
-        let end = |number: u8| match is_ipv6 {
-            false => IpNet::new_assert(Ipv4Addr::new(169, 254, 254, number).into(), 30),
-            true => IpNet::new_assert(
-                Ipv6Addr::new(0xfd73, 0x7761, 0x726d, 0, 0, 0, 0, number.into()).into(),
-                126,
-            ),
+        let end = |number: u8| {
+            if is_ipv6 {
+                IpNet::new_assert(
+                    Ipv6Addr::new(0xfd73, 0x7761, 0x726d, 0, 0, 0, 0, number.into()).into(),
+                    126,
+                )
+            } else {
+                IpNet::new_assert(Ipv4Addr::new(169, 254, 254, number).into(), 30)
+            }
         };
         Self { host: end(1), router: end(2) }
     }

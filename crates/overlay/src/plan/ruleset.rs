@@ -34,9 +34,10 @@ const PORT: &str = "meta l4proto . th dport";
 
 /// The sets of a router.
 pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
-    let (pairs, others): (&[_], &[_]) = match definition.is_ingress {
-        true => (&[&PORT_SIZES, &PORT_BACKENDS, &TARGETS, &CLASHES], &[ZONES, MARKS, NODES]),
-        false => (&[&SIZES, &BACKENDS, &HAIRPINS], &[]),
+    let (pairs, others): (&[_], &[_]) = if definition.is_ingress {
+        (&[&PORT_SIZES, &PORT_BACKENDS, &TARGETS, &CLASHES], &[ZONES, MARKS, NODES])
+    } else {
+        (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
@@ -60,9 +61,10 @@ pub(crate) fn router(definition: &Definition) -> String {
     script.rule("forward", "tcp flags & syn == syn tcp option maxseg size set rt mtu");
     // Nodes that briefly disagree about an address must not pass its packets back and forth.
     script.rule("forward", &format!("iifname \"{TUNNEL}\" oifname \"{TUNNEL}\" drop"));
-    match definition.is_ingress {
-        true => script.ingress(definition),
-        false => script.virtual_ips(definition),
+    if definition.is_ingress {
+        script.ingress(definition)
+    } else {
+        script.virtual_ips(definition)
     }
     script.text
 }

@@ -41,9 +41,10 @@ impl OverlayState {
         }
         let record = self.view.networks.get(id).and_then(|network| network.endpoints.get(&address));
         let record = record.filter(|record| NodeNumber::of(record.node) == self.view.own);
-        match self.shared.locals(id).contains_key(&address) {
-            true => Err(Error::AddressInUse(address)),
-            false => record.ok_or(Error::Unconfirmed(address)),
+        if self.shared.locals(id).contains_key(&address) {
+            Err(Error::AddressInUse(address))
+        } else {
+            record.ok_or(Error::Unconfirmed(address))
         }
     }
 

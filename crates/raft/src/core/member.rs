@@ -195,9 +195,10 @@ impl Member {
             && message.term >= self.term()
             && message.commit > last
             && !self.is_catching_up();
-        match lacks_entries {
-            true => Err(RaftError::MissingEntries { acknowledged: message.commit, last }),
-            false => Ok(()),
+        if lacks_entries {
+            Err(RaftError::MissingEntries { acknowledged: message.commit, last })
+        } else {
+            Ok(())
         }
     }
 

@@ -172,10 +172,11 @@ impl<'a> Choice<'a> {
         {
             return Err(Obstacle::InUse);
         }
-        let is_in_the_way = |status: &VolumePublishStatus| match status.node_id == self.node.id {
-            true => status.state() > State::Published,
-            // The last writer may still run on a node that the volume is leaving.
-            false => {
+        let is_in_the_way = |status: &VolumePublishStatus| {
+            if status.node_id == self.node.id {
+                status.state() > State::Published
+            } else {
+                // The last writer may still run on a node that the volume is leaving.
                 is_exclusive(volume)
                     || (is_sole_writer && !self.uses.is_on(&volume.id, &status.node_id))
             }

@@ -153,9 +153,10 @@ impl Publications {
             }
         }
         for node_id in self.uses.nodes(&volume.id) {
-            let is_free = match is_exclusive(volume) {
-                true => statuses.is_empty(),
-                false => publication(volume, node_id).is_none(),
+            let is_free = if is_exclusive(volume) {
+                statuses.is_empty()
+            } else {
+                publication(volume, node_id).is_none()
             };
             if is_free && !volume.pending_delete {
                 let node_id = node_id.clone();

@@ -67,13 +67,12 @@ impl Acknowledged {
 
     /// Checks the result of a linearizable read that started at `mark`.
     pub(crate) fn check_read(&self, mark: &Mark, tables: &Tables) -> Result<(), String> {
-        mark.0.iter().try_for_each(|(key, least)| match self.holds(key, *least, tables) {
-            true => Ok(()),
-            false => Err(format!(
+        mark.0.iter().try_for_each(|(key, least)| if self.holds(key, *least, tables) {Ok(())
+} else {Err(format!(
                 "reads see acknowledged writes: {key:?} was acknowledged at revision {least}, a read returned {:?}",
                 key.revision(tables)
-            )),
-        })
+            ))
+})
     }
 
     /// Whether the tables contain this revision of an object, or one that was requested later.

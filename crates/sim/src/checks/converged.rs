@@ -105,9 +105,8 @@ fn incomplete(tables: &Tables, service: &Service) -> Option<String> {
     // A slot may complete twice if its task was given up and replaced.
     let tasks = tables.tasks_by_service(&service.id).filter(|task| complete(task));
     let is_global = matches!(service.spec.as_ref()?.mode.as_ref()?, Mode::GlobalJob(_));
-    let slot = |task: &std::sync::Arc<Task>| match is_global {
-        true => task.node_id.clone(),
-        false => task.slot.to_string(),
+    let slot = |task: &std::sync::Arc<Task>| {
+        if is_global { task.node_id.clone() } else { task.slot.to_string() }
     };
     let has = tasks.map(slot).collect::<BTreeSet<String>>().len() as u64;
     (has != expected_count)

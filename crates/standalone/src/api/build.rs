@@ -196,9 +196,12 @@ mod tests {
     async fn a_build_ends_when_its_client_goes() {
         let gone = Arc::new(Notify::new());
         let told = gone.clone();
-        let (addr, _) = engine(move |path| match path.starts_with("/build") {
-            true => Answer::UntilGone(told.clone()),
-            false => honest("n", path),
+        let (addr, _) = engine(move |path| {
+            if path.starts_with("/build") {
+                Answer::UntilGone(told.clone())
+            } else {
+                honest("n", path)
+            }
         })
         .await;
         let manager = manager(&[&addr]);

@@ -176,10 +176,8 @@ fn entry(found: &Found, now: SystemTime) -> InOrder {
     let named = |name: &Value| format!("/{node}{}", name.as_str().unwrap_or_default());
     let names: Vec<String> = entry["Names"].as_array().into_iter().flatten().map(named).collect();
     entry["Names"] = names.into();
-    entry["Status"] = match found.engine.is_healthy() {
-        true => status(found, now).into(),
-        false => "Host Down".into(),
-    };
+    entry["Status"] =
+        if found.engine.is_healthy() { status(found, now).into() } else { "Host Down".into() };
     let ip = found.engine.ip();
     for port in entry["Ports"].as_array_mut().into_iter().flatten() {
         if port.get("IP").is_some_and(|ip| ip == "0.0.0.0" || ip == "::") {
@@ -381,12 +379,13 @@ pub(super) fn called(manager: &Manager, name: &str, missing: String) -> Result<F
 /// Finds the container with this name, and fails if its engine does not answer.
 pub(super) fn find(manager: &Manager, name: &str, missing: String) -> Result<Found, Failure> {
     let found = called(manager, name, missing)?;
-    match found.engine.is_healthy() {
-        true => Ok(found),
-        false => Err(Failure::internal(format!(
+    if found.engine.is_healthy() {
+        Ok(found)
+    } else {
+        Err(Failure::internal(format!(
             "Container {name} running on unhealthy node {}",
             found.engine.name()
-        ))),
+        )))
     }
 }
 

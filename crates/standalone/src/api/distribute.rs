@@ -94,9 +94,10 @@ fn reference(image: &str, tag: &str) -> String {
 fn healthy(manager: &Manager) -> Result<Vec<Arc<Engine>>, Failure> {
     let engines: Vec<_> =
         manager.cluster.engines().into_iter().filter(|engine| engine.is_healthy()).collect();
-    match engines.is_empty() {
-        true => Err(Failure::internal("No healthy node available in the cluster")),
-        false => Ok(engines),
+    if engines.is_empty() {
+        Err(Failure::internal("No healthy node available in the cluster"))
+    } else {
+        Ok(engines)
     }
 }
 

@@ -37,10 +37,7 @@ async fn lookup(manager: &Manager, wanted: &str, missing: String) -> Result<Netw
 
 /// A name or identifier that only this network has.
 fn sure_name(found: &Network) -> String {
-    match found.is_local() {
-        true => shown_name(found),
-        false => found.text("Id").to_owned(),
-    }
+    if found.is_local() { shown_name(found) } else { found.text("Id").to_owned() }
 }
 
 pub(super) async fn list(manager: &Manager, query: &Query) -> Reply {
@@ -90,9 +87,10 @@ fn used(manager: &Manager) -> BTreeSet<String> {
 }
 
 fn shown_name(found: &Network) -> String {
-    match found.is_local() {
-        true => format!("{}/{}", found.engines[0].name(), found.text("Name")),
-        false => found.text("Name").to_owned(),
+    if found.is_local() {
+        format!("{}/{}", found.engines[0].name(), found.text("Name"))
+    } else {
+        found.text("Name").to_owned()
     }
 }
 

@@ -65,10 +65,7 @@ impl Cluster {
         self.place_in_network(&mut creation.body, &mut wishes)?;
         let swarm_id = identify(&mut creation.body)?;
         let is_new = creation.successor_to.is_none();
-        let _lock = match is_new {
-            true => Some(self.lock_for_user(&swarm_id).await),
-            false => None,
-        };
+        let _lock = if is_new { Some(self.lock_for_user(&swarm_id).await) } else { None };
         self.take_charge().await?;
         let image: String = creation.body.get("Image")?.unwrap_or_default();
         let mut tried: Vec<String> = creation.successor_to.iter().cloned().collect();
@@ -100,9 +97,10 @@ impl Cluster {
                 }
                 Err(error) => error,
             };
-            match error.is_uncertain() {
-                true => count_attempt(&mut creation.body)?,
-                false => drop(asked.addrs.pop()),
+            if error.is_uncertain() {
+                count_attempt(&mut creation.body)?
+            } else {
+                drop(asked.addrs.pop())
             }
             tracing::error!(
                 NodeID = engine.id(), NodeName = engine.name(), %error, "Failed to create container"

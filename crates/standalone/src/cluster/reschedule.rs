@@ -68,9 +68,10 @@ impl Watchdog {
         self.warn_of_namesakes();
         self.cluster.look_whole(Instant::now(), self.cluster.is_in_charge());
         self.obey_users().await;
-        match self.leadership.is_primary() {
-            true => self.remove_strays().await,
-            false => self.cluster.forget_strays(),
+        if self.leadership.is_primary() {
+            self.remove_strays().await
+        } else {
+            self.cluster.forget_strays()
         }
         let all = self.containers();
         self.attempts.keep(&all);

@@ -356,9 +356,12 @@ fn cluster_options(given: &Given) -> Result<(i64, u32), String> {
             text.parse().map_err(|_| format!("swarm.createretry is no number: {text:?}"))?
         }
     };
-    let retry = u32::try_from(retry).map_err(|_| match retry < 0 {
-        true => format!("swarm.createretry can not be negative, {retry} is invalid"),
-        false => format!("swarm.createretry is too large: {retry}"),
+    let retry = u32::try_from(retry).map_err(|_| {
+        if retry < 0 {
+            format!("swarm.createretry can not be negative, {retry} is invalid")
+        } else {
+            format!("swarm.createretry is too large: {retry}")
+        }
     })?;
     Ok(((overcommit * 100.0).trunc() as i64, retry))
 }

@@ -9,11 +9,12 @@ pub(super) fn load(given: &Given) -> Result<Option<Tls>, String> {
     let refused = |text: &str| Err(text.to_owned());
     let is_verified = given.is_on("tlsverify");
     if !given.is_on("tls") && !is_verified {
-        return match ["tlscert", "tlskey", "tlscacert"].iter().any(|name| given.has(name)) {
-            true => refused(
+        return if ["tlscert", "tlskey", "tlscacert"].iter().any(|name| given.has(name)) {
+            refused(
                 "--tlscert, --tlskey and --tlscacert require the use of either --tls or --tlsverify",
-            ),
-            false => Ok(None),
+            )
+        } else {
+            Ok(None)
         };
     }
     let path = |name: &str| given.list(name).last().map(Into::into);

@@ -21,9 +21,10 @@ pub(crate) fn engines<'a>(
             engines.push(HostPort::parse(text)?);
             continue;
         };
-        let count = match numbers.is_empty() {
-            true => 0,
-            false => numbers.end().abs_diff(*numbers.start()).saturating_add(1),
+        let count = if numbers.is_empty() {
+            0
+        } else {
+            numbers.end().abs_diff(*numbers.start()).saturating_add(1)
         };
         left = left.checked_sub(count).ok_or_else(|| {
             HostPortError::new(text, "patterns may stand for 65536 addresses at most, all together")

@@ -49,9 +49,10 @@ impl Unsent {
     /// A change that the manager gave up on must not arrive when the link is back: it could undo a later one. The
     /// input of an upgraded connection must arrive to its end.
     pub(crate) fn of(method: &Method, headers: &HeaderMap) -> Self {
-        match method.is_safe() || headers.contains_key(header::UPGRADE) {
-            true => Self::Deliver,
-            false => Self::Discard,
+        if method.is_safe() || headers.contains_key(header::UPGRADE) {
+            Self::Deliver
+        } else {
+            Self::Discard
         }
     }
 }
@@ -156,9 +157,10 @@ impl Connections {
             nix::Error::EADDRNOTAVAIL,
         ];
         let errno = error.raw_os_error().map(nix::Error::from_raw);
-        match errno.is_some_and(|errno| LOCAL.contains(&errno)) {
-            true => EngineError::NoMeans { addr: self.addr.clone(), problem: causes(error) },
-            false => self.unreachable(error),
+        if errno.is_some_and(|errno| LOCAL.contains(&errno)) {
+            EngineError::NoMeans { addr: self.addr.clone(), problem: causes(error) }
+        } else {
+            self.unreachable(error)
         }
     }
 

@@ -241,11 +241,12 @@ impl Target {
             None => Ok(()),
             Some(error) => {
                 let message = error.as_str().unwrap_or_default().to_owned();
-                let status =
-                    match message.contains("not found") || message.contains("does not exist") {
-                        true => StatusCode::NOT_FOUND,
-                        false => StatusCode::INTERNAL_SERVER_ERROR,
-                    };
+                let status = if message.contains("not found") || message.contains("does not exist")
+                {
+                    StatusCode::NOT_FOUND
+                } else {
+                    StatusCode::INTERNAL_SERVER_ERROR
+                };
                 Err(EngineError::Refused { status, message })
             }
         }

@@ -96,9 +96,10 @@ pub(crate) async fn read_all(engine: &Engine, depth: Depth) -> Result<(), Engine
 
 async fn list(engine: &Engine, path: &str) -> Result<Vec<Verbatim>, EngineError> {
     let list: Vec<Verbatim> = engine.target().get(path, ANSWER_TIMEOUT).await?;
-    match list.len() > ENTRIES_MAX {
-        true => Err(engine.target().nonsense(format!("{} entries in {path}", list.len()))),
-        false => Ok(list),
+    if list.len() > ENTRIES_MAX {
+        Err(engine.target().nonsense(format!("{} entries in {path}", list.len())))
+    } else {
+        Ok(list)
     }
 }
 
@@ -185,9 +186,10 @@ fn put(engine: &Engine, record: Record) -> Result<(), EngineError> {
             is_kept = picture.put(record);
         }
     });
-    match is_kept {
-        true => Ok(()),
-        false => Err(engine.target().nonsense("its containers are larger than any are")),
+    if is_kept {
+        Ok(())
+    } else {
+        Err(engine.target().nonsense("its containers are larger than any are"))
     }
 }
 

@@ -43,13 +43,18 @@ impl Run {
     fn read(state: &Value) -> Self {
         let is = |name: &str| state.get(name).and_then(Value::as_bool).unwrap_or_default();
         let started = state.get("StartedAt").and_then(Value::as_str).unwrap_or_default();
-        match () {
-            () if is("Paused") => Self::Paused,
-            () if is("Restarting") => Self::Restarting,
-            () if is("Running") => Self::Running,
-            () if is("Dead") => Self::Dead,
-            () if started.is_empty() || started.starts_with("0001-") => Self::Created,
-            () => Self::Exited,
+        if is("Paused") {
+            Self::Paused
+        } else if is("Restarting") {
+            Self::Restarting
+        } else if is("Running") {
+            Self::Running
+        } else if is("Dead") {
+            Self::Dead
+        } else if started.is_empty() || started.starts_with("0001-") {
+            Self::Created
+        } else {
+            Self::Exited
         }
     }
 }

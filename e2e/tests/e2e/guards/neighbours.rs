@@ -106,9 +106,10 @@ impl TwoNetworks {
                 send(&Place::host(self.daemon.host()), None, to, b"x")
             });
             let through = || send(&self.neighbour, None, to, b"x");
-            match is_router {
-                true => self.behind.awaits("a forwarded datagram", through),
-                false => assert!(!self.behind.hears(through), "the host forwards to {to}"),
+            if is_router {
+                self.behind.awaits("a forwarded datagram", through)
+            } else {
+                assert!(!self.behind.hears(through), "the host forwards to {to}")
             }
         }
     }

@@ -59,9 +59,8 @@ fn dual_stack(underlay_mtu: u32, over_ipv6: bool, options: &str, expected_mtu: u
     for host in [manager.host(), cluster[1].host(), &outside] {
         prepare(&cluster, host, underlay_mtu);
     }
-    let flag = |node: &Daemon| match over_ipv6 {
-        true => format!("--data-path-addr {}", ipv6_of(node.host())),
-        false => String::new(),
+    let flag = |node: &Daemon| {
+        if over_ipv6 { format!("--data-path-addr {}", ipv6_of(node.host())) } else { String::new() }
     };
     form(&cluster, &flag(manager), &flag(&cluster[1]));
     manager.docker_given(&["network", "rm", "ingress"], "y\n").ok();

@@ -177,12 +177,11 @@ impl<'d> Client<'d> {
     fn create_container(&mut self, name: &str, wish: Wish) -> bool {
         let moves = "on-node-failure";
         let mut body = json!({"Image": IMAGE, "Cmd": ["sleep", "100000"], "StopTimeout": 1});
-        match self.rng.random() {
-            true => body["Env"] = json!([format!("reschedule:{moves}")]),
-            false => {
-                let policies = json!([moves]).to_string();
-                body["Labels"] = json!({"com.docker.swarm.reschedule-policies": policies});
-            }
+        if self.rng.random() {
+            body["Env"] = json!([format!("reschedule:{moves}")])
+        } else {
+            let policies = json!([moves]).to_string();
+            body["Labels"] = json!({"com.docker.swarm.reschedule-policies": policies});
         }
         let path = format!("/containers/create?name={name}");
         let begun = Instant::now();

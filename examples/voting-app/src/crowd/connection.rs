@@ -63,13 +63,10 @@ impl Target {
         for name in names {
             found.extend(resolve(name).await?);
         }
-        match found.is_empty() {
-            true => Err(PlanError::NoAddress(url.into())),
-            false => Ok(Self {
-                host: authority.to_string(),
-                path: uri.path().to_owned(),
-                addresses: found,
-            }),
+        if found.is_empty() {
+            Err(PlanError::NoAddress(url.into()))
+        } else {
+            Ok(Self { host: authority.to_string(), path: uri.path().to_owned(), addresses: found })
         }
     }
 }

@@ -56,10 +56,7 @@ impl Report {
     fn percentile(&self, percent: usize) -> Duration {
         let mut answers = self.answers.clone();
         let at = (answers.len() * percent / 100).min(answers.len().saturating_sub(1));
-        match answers.is_empty() {
-            true => Duration::ZERO,
-            false => *answers.select_nth_unstable(at).1,
-        }
+        if answers.is_empty() { Duration::ZERO } else { *answers.select_nth_unstable(at).1 }
     }
 }
 

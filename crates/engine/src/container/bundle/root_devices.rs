@@ -47,10 +47,9 @@ fn create_in_binds(specification: &mut Spec) -> Result<()> {
         for device in all.extract_if(.., |one| path_of(one).starts_with(&destination)) {
             let path = path_of(&device);
             let below = Path::new("/").join(path.strip_prefix(&destination).unwrap_or(&path));
-            let created = Root::open(&source).and_then(|root| match root.is_file(&below) {
-                true => Ok(()),
-                false => create_node(&device, &below, &root),
-            });
+            let created = Root::open(&source).and_then(|root| if root.is_file(&below) {Ok(())
+} else {create_node(&device, &below, &root)
+});
             created.map_err(io_error(format!("error creating device {}", path.display())))?;
         }
     }

@@ -112,10 +112,9 @@ impl MountView {
         if !status.map_err(io_error(folder.display()))?.flags().contains(FsFlags::ST_RDONLY) {
             return Ok(());
         }
-        Err(Error::invalid(match self.destinations.iter().any(|at| folder.starts_with(at)) {
-            true => "mounted volume is marked read-only",
-            false => "container rootfs is marked read-only",
-        }))
+        Err(Error::invalid(if self.destinations.iter().any(|at| folder.starts_with(at)) {"mounted volume is marked read-only"
+} else {"container rootfs is marked read-only"
+}))
     }
 
     /// Prepares a mount at `staged`, where the container can't interfere, and then moves it into place.
@@ -127,10 +126,9 @@ impl MountView {
             (false, _) => {}
         }
         let destination = Destinations::new(&self.root).resolve(&mount.destination)?;
-        match staged.is_dir() {
-            true => self.root.create_dir_all(&destination)?,
-            false => self.create_file(&destination)?,
-        }
+        if staged.is_dir() {self.root.create_dir_all(&destination)?
+} else {self.create_file(&destination)?
+}
         let point = self.root.open_in(&destination, OFlag::O_PATH)?;
         change(Some(staged), &through_proc(&point), MsFlags::MS_MOVE)?;
         self.destinations.push(destination);
@@ -172,10 +170,9 @@ fn stage(layout: &Layout) -> io::Result<Root> {
 
 /// Creates the mount point `target`, and binds `source` there.
 fn bind(source: &Path, target: &Path, recursive: bool) -> io::Result<()> {
-    match source.is_dir() {
-        true => fs::create_dir(target)?,
-        false => drop(File::create(target)?),
-    }
+    if source.is_dir() {fs::create_dir(target)?
+} else {drop(File::create(target)?)
+}
     let mut flags = MsFlags::MS_BIND;
     flags.set(MsFlags::MS_REC, recursive);
     change(Some(source), target, flags)

@@ -47,10 +47,9 @@ impl Engine {
     /// Lets the processes of a paused container continue.
     pub async fn unpause(&self, reference: &str) -> Result<()> {
         let container = self.container(reference)?;
-        match self.resume(&container).await? {
-            true => Ok(()),
-            false => Err(Error::system(format!("Container {} is not paused", container.id))),
-        }
+        if self.resume(&container).await? {Ok(())
+} else {Err(Error::system(format!("Container {} is not paused", container.id)))
+}
     }
 
     /// Thaws a container; returns whether it was paused.

@@ -70,10 +70,9 @@ let settings = settings::requested(settings);
         let container = self.container(container)?;
         let _operation = container.operation.lock().await;
         let mut record = container.record();
-        let name = match record.networks.contains_key(network) {
-            true => network.to_owned(),
-            false => self.networks().find(network)?.definition.name.clone(),
-        };
+        let name = if record.networks.contains_key(network) {network.to_owned()
+} else {self.networks().find(network)?.definition.name.clone()
+};
         // Other nodes would keep sending the service's connections to it.
         if record.networks.get(&name).is_some_and(|settings| settings.network_id.is_some()) {
             return Err(Error::forbidden(format!(

@@ -67,14 +67,13 @@ impl Engine {
             let parent = &record.name;
 let name = &linked.name;
             let Some(attachment) = linked.sandbox.attachments.get(BRIDGE) else {
-                return Err(Error::system(match linked.is_running() {
-                    true => format!(
+                return Err(Error::system(if linked.is_running() {format!(
                         "Cannot link to /{name}, as it does not belong to the default network"
-                    ),
-                    false => format!(
+                    )
+} else {format!(
                         "Cannot link to a non running container: /{name} AS /{parent}/{alias}"
-                    ),
-                }));
+                    )
+}));
             };
             record.sandbox.link_env.extend(link_env::variables(
                 parent,

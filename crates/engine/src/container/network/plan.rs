@@ -90,18 +90,11 @@ impl Engine {
 pub(super) fn check_combination(record: &Record) -> Result<()> {
     let is_on = |name| record.networks.contains_key(name);
     let shares = record.network_mode() == HOST || record.network_container().is_some();
-    Err(Error::invalid(match () {
-        () if shares && record.networks.keys().any(|name| name != HOST) => {
-            "container sharing network namespace with another container or host cannot be connected to any other network"
-        }
-        () if is_on(HOST) != (record.network_mode() == HOST) => {
-            "container cannot be disconnected from host network or connected to host network"
-        }
-        () if is_on(NONE) && record.networks.len() > 1 => {
-            "container cannot be connected to multiple networks with one of the networks in private (none) mode"
-        }
-        () => return Ok(()),
-    }))
+    Err(Error::invalid(if shares && record.networks.keys().any(|name| name != HOST) {"container sharing network namespace with another container or host cannot be connected to any other network"
+} else if is_on(HOST) != (record.network_mode() == HOST) {"container cannot be disconnected from host network or connected to host network"
+} else if is_on(NONE) && record.networks.len() > 1 {"container cannot be connected to multiple networks with one of the networks in private (none) mode"
+} else {return Ok(());
+}))
 }
 
 pub(super) fn check_attachable(record: &Record, network: &Network) -> Result<()> {

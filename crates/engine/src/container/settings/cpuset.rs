@@ -45,12 +45,9 @@ fn check_set(
         )));
     };
     let available = available();
-    match numbers.is_subset(&parse(&available).unwrap_or_default()) {
-        true => Ok(()),
-        false => {
-            Err(Error::invalid(format!("{refusal} - requested {wanted}, available: {available}")))
-        }
-    }
+    if numbers.is_subset(&parse(&available).unwrap_or_default()) {Ok(())
+} else {Err(Error::invalid(format!("{refusal} - requested {wanted}, available: {available}")))
+}
 }
 
 fn parse(text: &str) -> Option<BTreeSet<u32>> {

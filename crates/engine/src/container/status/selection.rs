@@ -212,10 +212,9 @@ impl PortFilter {
     }
 
     fn matches(&self, port: &PortSummary) -> bool {
-        let number = match self.published {
-            true => port.public_port.unwrap_or(0),
-            false => port.private_port,
-        };
+        let number = if self.published {port.public_port.unwrap_or(0)
+} else {port.private_port
+};
         self.ports.contains(&number)
             && port.typ.is_some_and(|protocol| protocol.to_string() == self.protocol)
     }

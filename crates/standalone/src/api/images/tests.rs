@@ -10,9 +10,12 @@ async fn with_images(lists: Vec<Value>) -> Manager {
     let mut addrs = Vec::new();
     for (number, images) in lists.iter().cloned().enumerate() {
         let name = format!("node{number}");
-        let answer = move |path: &str| match path.starts_with("/images/json") {
-            true => Answer::Json(images.clone()),
-            false => honest(&name, path),
+        let answer = move |path: &str| {
+            if path.starts_with("/images/json") {
+                Answer::Json(images.clone())
+            } else {
+                honest(&name, path)
+            }
         };
         addrs.push(engine(answer).await.0);
     }

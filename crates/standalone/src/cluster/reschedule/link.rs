@@ -73,10 +73,11 @@ impl Link {
         // If no engine answers at all, the path to the engines is down, whatever a peer says.
         let is_cleared = peer_answers && !self.is_alone;
         self.peer_since = self.peer_since.filter(|_| is_cleared);
-        let since = match is_cleared {
+        let since = if is_cleared {
             // The peer may have come back before the engines.
-            true => *self.peer_since.get_or_insert(now),
-            false => now,
+            *self.peer_since.get_or_insert(now)
+        } else {
+            now
         };
         self.calm_until = self.calm_until.max(Some(since + RETURN_TIME));
     }

@@ -135,9 +135,10 @@ fn answer(request: &Request, shared: &Shared, is_over: &AtomicBool) -> (u16, u64
         }
         let index = state.index;
         let found = found(&state, request);
-        return match found.is_empty() {
-            true => (404, index, String::new()),
-            false => (200, index, Value::from(found).to_string()),
+        return if found.is_empty() {
+            (404, index, String::new())
+        } else {
+            (200, index, Value::from(found).to_string())
         };
     }
     let (status, body) = change(&mut state, request);
