@@ -153,9 +153,12 @@ impl EngineConfig {
             config: Some(self.log_defaults.options.clone()),
         };
         if !swarm_log_drivers::LOG_DRIVERS.contains(&driver)
-            && crate::plugin::is_installed(self, driver) {log_config::check_common(&log)
-} else {log_config::check(&log)
-}
+            && crate::plugin::is_installed(self, driver)
+        {
+            log_config::check_common(&log)
+        } else {
+            log_config::check(&log)
+        }
     }
 
     /// Whether a runtime's name means the built-in one. Docker's default does, unless it is registered.

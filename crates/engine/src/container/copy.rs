@@ -38,7 +38,7 @@ impl Engine {
     pub async fn stat_path(&self, reference: &str, path: &str) -> Result<PathStat> {
         let container = self.container(reference)?;
         let failed = lookup_error(reference, path);
-let path = path.to_owned();
+        let path = path.to_owned();
         let work = move |view: &MountView| Ok(stat::find(view.root(), &path).map_err(failed)?.1);
         self.in_view(&container, Scope::WithMounts, work).await
     }
@@ -47,7 +47,7 @@ let path = path.to_owned();
     pub async fn archive_path(&self, reference: &str, path: &str) -> Result<(PathStat, Archive)> {
         let container = self.container(reference)?;
         let failed = lookup_error(reference, path);
-let path = path.to_owned();
+        let path = path.to_owned();
         let find = move |view: &MountView| stat::find(view.root(), &path).map_err(failed);
         let found = self.pack(&container, Scope::WithMounts, find).await?;
         container.publish(&self.inner.events, "archive-path", &[]);
@@ -73,7 +73,7 @@ let path = path.to_owned();
     ) -> Result<()> {
         let container = self.container(reference)?;
         let failed = lookup_error(reference, path);
-let path = path.to_owned();
+        let path = path.to_owned();
         let user = container.read(|record| record.config.user.clone().unwrap_or_default());
         let transfer = Transfer::new(container.copies.removal.clone());
         let work = move |view: &MountView| {
@@ -134,7 +134,7 @@ let path = path.to_owned();
         W: FnOnce(&MountView) -> Result<T> + Send + 'static,
     {
         let engine = self.clone();
-let container = container.clone();
+        let container = container.clone();
         let task = tokio::spawn(async move {
             let result = engine.mount_and_run(&container, scope, work).await;
             let _operation = container.operation.lock().await;
@@ -179,7 +179,7 @@ let container = container.clone();
 
 fn lookup_error(container: &str, path: &str) -> impl FnOnce(io::Error) -> Error + use<> {
     let container = container.to_owned();
-let path = path.to_owned();
+    let path = path.to_owned();
     move |error| match error.kind() {
         io::ErrorKind::NotFound => {
             Error::not_found(format!("Could not find the file {path} in container {container}"))

@@ -153,20 +153,22 @@ impl Engine {
         // There is none if the process has ended already.
         exec.set_shim(client);
         exec.state.send_replace(ExecState::Running { pid });
-        let streams = if detach {None
-} else {let wanted = |stream: Option<bool>| stream.unwrap_or(false);
-                let options = AttachOptions {
-                    stdin: wanted(exec.config.attach_stdin),
-                    stdout: wanted(exec.config.attach_stdout),
-                    stderr: wanted(exec.config.attach_stderr),
-                };
-                let connection = connect(folder, options).await;
-                Some(connection.map_err(|e| system(io_error("attaching to the process")(e)))?)
-};
+        let streams = if detach {
+            None
+        } else {
+            let wanted = |stream: Option<bool>| stream.unwrap_or(false);
+            let options = AttachOptions {
+                stdin: wanted(exec.config.attach_stdin),
+                stdout: wanted(exec.config.attach_stdout),
+                stderr: wanted(exec.config.attach_stderr),
+            };
+            let connection = connect(folder, options).await;
+            Some(connection.map_err(|e| system(io_error("attaching to the process")(e)))?)
+        };
         let mut ended = exec.state.subscribe();
         let engine = self.clone();
-let exec = exec.clone();
-let container = container.clone();
+        let exec = exec.clone();
+        let container = container.clone();
         tokio::spawn(async move { engine.watch_exec(&exec, &container, end).await });
         Ok(streams.map(|connection| {
             let (output, input) = Output::split(connection);
@@ -209,8 +211,8 @@ let container = container.clone();
             exec.set_shim(client.clone());
             self.with_execs(|execs| execs.insert(exec.id.clone(), exec.clone()));
             let engine = self.clone();
-let container = container.clone();
-let watched = exec.clone();
+            let container = container.clone();
+            let watched = exec.clone();
             tokio::spawn(async move { engine.watch_exec(&watched, &container, end).await });
             if let Some(client) = client
                 && let Ok(pid) = client.status().await

@@ -72,7 +72,7 @@ async fn read_all(
 ) -> Result<()> {
     let shown = container.log_path().display().to_string();
     let wanted = options.clone();
-let reader = out.clone();
+    let reader = out.clone();
     let opened = blocking(move || {
         if let Some(since) = wanted.since_nanos {
             files.skip_to_time(since)?;

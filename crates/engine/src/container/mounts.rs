@@ -112,6 +112,7 @@ pub(super) fn is_anonymous(record: &Record, point: &MountPoint) -> bool {
     !in_binds && !in_mounts
 }
 
+/// Docker's message for an invalid mount.
 fn invalid_mount(kind: &str, why: &str) -> String {
     format!("invalid mount config for type \"{kind}\": {why}")
 }

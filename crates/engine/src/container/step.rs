@@ -88,7 +88,7 @@ impl Engine {
     /// Whether a specification has the CDI device of this name.
     pub fn has_device(&self, name: &str) -> bool {
         let driver = Some("cdi".to_owned());
-let device_ids = Some(vec![name.to_owned()]);
+        let device_ids = Some(vec![name.to_owned()]);
         let request = DeviceRequest { driver, device_ids, ..DeviceRequest::default() };
         swarm_oci::cdi::resolve(&self.inner.config.cdi_spec_dirs, &[request]).is_ok()
     }
@@ -142,7 +142,7 @@ let device_ids = Some(vec![name.to_owned()]);
         // The shim kills the command when this connection closes.
         let forward = async move {
             let _input = input;
-let mut pieces = pin!(pieces.pieces());
+            let mut pieces = pin!(pieces.pieces());
             while let Some(Ok(piece)) = pieces.next().await {
                 let _ = output.send(piece).await;
             }

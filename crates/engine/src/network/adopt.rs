@@ -32,7 +32,7 @@ impl StoredNetworks {
             state["subnet"].as_str()?.parse().ok()
         };
         let states = data_root.join("network");
-let folder = data_root.join("network/definitions");
+        let folder = data_root.join("network/definitions");
         let definitions = files(&folder).filter_map(|path| record_file::read(&path, VERSION).ok());
         Self {
             definitions: definitions.collect(),

@@ -16,7 +16,7 @@ pub(super) fn source(request: &NetworkCreateRequest) -> Option<&str> {
 /// Refuses the fields that belong to the other of the two networks.
 pub(super) fn check(request: &NetworkCreateRequest) -> Result<()> {
     let is_config = request.config_only == Some(true);
-let has_source = source(request).is_some();
+    let has_source = source(request).is_some();
     let is_operated = [request.ingress, request.internal, request.attachable].contains(&Some(true))
         || request.scope.as_deref() == Some("swarm");
     let has_addresses = request.enable_ipv6 == Some(true)
@@ -25,12 +25,17 @@ let has_source = source(request).is_some();
             .as_ref()
             .and_then(|ipam| ipam.config.as_ref())
             .is_some_and(|all| !all.is_empty());
-    Err(Error::forbidden(if is_config && has_source {"a configuration network cannot depend on another configuration network"
-} else if is_config && is_operated {"configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported."
-} else if has_source && has_addresses {"user specified configurations are not supported if the network depends on a configuration network"
-} else if has_source && request.options.as_ref().is_some_and(|all| !all.is_empty()) {"network driver options are not supported if the network depends on a configuration network"
-} else {return Ok(());
-}))
+    Err(Error::forbidden(if is_config && has_source {
+        "a configuration network cannot depend on another configuration network"
+    } else if is_config && is_operated {
+        "configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported."
+    } else if has_source && has_addresses {
+        "user specified configurations are not supported if the network depends on a configuration network"
+    } else if has_source && request.options.as_ref().is_some_and(|all| !all.is_empty()) {
+        "network driver options are not supported if the network depends on a configuration network"
+    } else {
+        return Ok(());
+    }))
 }
 
 /// Copies the settings of the definition's source, if it has one.
@@ -59,9 +64,11 @@ pub(super) fn copy(definition: &mut Definition, store: &NetworkStore) -> Result<
 
 /// Refuses to remove the source of another network.
 pub(super) fn check_unused(name: &str, store: &NetworkStore) -> Result<()> {
-    if store.all().iter().any(|other| other.definition.config_from.as_deref() == Some(name)) {Err(Error::forbidden(format!(
+    if store.all().iter().any(|other| other.definition.config_from.as_deref() == Some(name)) {
+        Err(Error::forbidden(format!(
             "error while removing network: configuration network {name:?} is in use"
         )))
-} else {Ok(())
-}
+    } else {
+        Ok(())
+    }
 }

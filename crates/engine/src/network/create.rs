@@ -235,8 +235,11 @@ fn check_features(request: &NetworkCreateRequest) -> Result<()> {
         other => return no_plugin(other),
     }
     let scope = request.scope.as_deref().unwrap_or_default();
-    Err(if request.ingress == Some(true) {Error::forbidden("Ingress network can only be global scope network")
-} else if !["", "local", "swarm"].contains(&scope) {Error::invalid(format!("invalid scope {scope:?}: it must be local or swarm"))
-} else {return Ok(());
-})
+    Err(if request.ingress == Some(true) {
+        Error::forbidden("Ingress network can only be global scope network")
+    } else if !["", "local", "swarm"].contains(&scope) {
+        Error::invalid(format!("invalid scope {scope:?}: it must be local or swarm"))
+    } else {
+        return Ok(());
+    })
 }

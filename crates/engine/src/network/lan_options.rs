@@ -39,7 +39,7 @@ impl Definition {
             })
         } else {
             let mode = self.option("ipvlan_mode").unwrap_or("l2");
-let flag = self.option("ipvlan_flag").unwrap_or("bridge");
+            let flag = self.option("ipvlan_flag").unwrap_or("bridge");
             LanKind::ipvlan(mode, flag).ok_or_else(|| {
                 format!("requested ipvlan mode '{mode}' with flag '{flag}' is not valid: the modes are l2, l3 and l3s, the flags bridge, private and vepa")
             })

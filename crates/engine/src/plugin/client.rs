@@ -111,7 +111,7 @@ impl Endpoint {
         };
         tokio::time::timeout(self.call_max, exchange).await.unwrap_or_else(|_| {
             let name = &self.name;
-let seconds = self.call_max.as_secs();
+            let seconds = self.call_max.as_secs();
             Err(Failure::Unanswered(format!(
                 "{method}: plugin {name} did not answer in {seconds} s"
             )))
@@ -125,9 +125,13 @@ let seconds = self.call_max.as_secs();
         let body = serde_json::to_vec(request).map_err(|error| unreachable(error.into()))?;
         let post = client.post(format!("{base}/{method}")).body(body);
         let sent = post.header(ACCEPT, MEDIA_TYPE).header(CONTENT_TYPE, MEDIA_TYPE).send().await;
-        sent.map_err(|error| if error.is_connect() {unreachable(error.into())
-} else {Failure::Garbled(self.word(method, &error.into()))
-})
+        sent.map_err(|error| {
+            if error.is_connect() {
+                unreachable(error.into())
+            } else {
+                Failure::Garbled(self.word(method, &error.into()))
+            }
+        })
     }
 
     /// A client for one call and its base URL, so that no connection outlives a restart of the plugin.

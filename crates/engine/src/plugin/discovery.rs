@@ -93,9 +93,11 @@ pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Addr
         #[serde(rename = "TLSConfig")]
         tls: Option<Tls>,
     }
-    let Spec { url, tls } = if is_json {swarm_http::json::from_bytes(text).map_err(|error| error.to_string())?
-} else {Spec { url: String::from_utf8_lossy(text).trim().to_owned(), tls: None }
-};
+    let Spec { url, tls } = if is_json {
+        swarm_http::json::from_bytes(text).map_err(|error| error.to_string())?
+    } else {
+        Spec { url: String::from_utf8_lossy(text).trim().to_owned(), tls: None }
+    };
     let tcp = |rest: &str, tls| {
         let authority = rest.split('/').next().unwrap_or_default().to_owned();
         Address::Tcp { authority, tls }

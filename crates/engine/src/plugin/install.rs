@@ -60,7 +60,7 @@ impl Engine {
         let name = local_name(name)?;
         self.plugins().check_free(&name)?;
         let engine = self.clone();
-let archive = SyncIoBridge::new(archive);
+        let archive = SyncIoBridge::new(archive);
         blocking(move || {
             let draft = from_archive(engine.plugin_scratch()?, archive)?;
             let plugin = engine.plugins().add(draft.scratch.path(), draft.record(&name, &name))?;
@@ -125,7 +125,7 @@ let archive = SyncIoBridge::new(archive);
         stop(&mut supervisor).await;
         let draft = self.download_plugin(registry, &request, progress).await?;
         let upgraded = plugin.clone();
-let reference = request.remote.to_string();
+        let reference = request.remote.to_string();
         blocking(move || {
             let replaced = replace_content(&upgraded, draft, reference);
             upgraded.remove_other_content();
@@ -228,13 +228,17 @@ fn replace_content(plugin: &Managed, draft: Draft, reference: String) -> Result<
 fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Draft> {
     let context = ScratchFolder::new(scratch.path()).map_err(io("unpack plugin"))?;
     decompress(archive).and_then(|tar| layer::unpack(tar, context.path(), sink())).map_err(
-        |error| if durable::is_host_error(&error) {io("unpack plugin")(error)
-} else {Error::invalid(format!("failed to read from tar: {error}"))
-},
+        |error| {
+            if durable::is_host_error(&error) {
+                io("unpack plugin")(error)
+            } else {
+                Error::invalid(format!("failed to read from tar: {error}"))
+            }
+        },
     )?;
     // Either may be a link that leads to the host's files.
     let config = context.path().join("config.json");
-let rootfs = context.path().join("rootfs");
+    let rootfs = context.path().join("rootfs");
     if !fs::symlink_metadata(&config).is_ok_and(|file| file.is_file()) {
         return Err(Error::invalid("config not found"));
     }
@@ -265,7 +269,7 @@ let rootfs = context.path().join("rootfs");
 /// Unpacks the layers in a folder of content into its root.
 fn unpack_layers(content: &Path, layers: &[Digest]) -> std::io::Result<()> {
     let root = content.join("rootfs");
-let unpacked = content.join("layer");
+    let unpacked = content.join("layer");
     for digest in layers {
         fs::create_dir(&unpacked)?;
         fs::set_permissions(&unpacked, fs::Permissions::from_mode(0o755))?;

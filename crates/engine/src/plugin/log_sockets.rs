@@ -25,7 +25,7 @@ impl Engine {
     /// Starts the task that looks at the sockets. It sleeps while no container logs to one.
     pub(crate) fn watch_log_sockets(&self) {
         let inner = Arc::downgrade(&self.inner);
-let started = self.plugins().log_started.clone();
+        let started = self.plugins().log_started.clone();
         tokio::spawn(async move {
             while let Some(engine) = inner.upgrade().map(|inner| Self { inner }) {
                 let records = engine.socket_loggers();
@@ -33,9 +33,11 @@ let started = self.plugins().log_started.clone();
                 // A container that is starting has its pipe, but does not run yet.
                 let is_idle = records.is_empty() && engine.plugins().log_pipes.lock().is_empty();
                 drop((engine, records));
-                if is_idle {started.notified().await
-} else {tokio::time::sleep(POLL_INTERVAL).await
-}
+                if is_idle {
+                    started.notified().await
+                } else {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
             }
         });
     }

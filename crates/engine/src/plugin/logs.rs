@@ -150,9 +150,11 @@ pub(super) async fn announce(
 
 /// The path at which a plugin finds a pipe.
 fn as_seen(plugin: &Endpoint, pipe: &Path) -> PathBuf {
-    if plugin.folders.is_empty() {pipe.to_owned()
-} else {Path::new(sandbox::LOGGING).join(pipe.file_name().unwrap_or_default())
-}
+    if plugin.folders.is_empty() {
+        pipe.to_owned()
+    } else {
+        Path::new(sandbox::LOGGING).join(pipe.file_name().unwrap_or_default())
+    }
 }
 
 fn lookup_failed(driver: &str, error: &Error) -> Error {

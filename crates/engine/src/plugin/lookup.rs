@@ -109,7 +109,7 @@ impl Plugins {
             implements: Vec<String>,
         }
         let name = name.to_owned();
-let address = file.address.clone();
+        let address = file.address.clone();
         let endpoint =
             Endpoint { name, address, socket_root: None, folders: Vec::new(), call_max: CALL_MAX };
         if let Some(known) = self.activations.lock().get(&endpoint.name)

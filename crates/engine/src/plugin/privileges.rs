@@ -19,7 +19,7 @@ pub(super) fn required(config: &Config) -> Vec<Privilege> {
     let mut all = Vec::new();
     let mut add = |name: &str, description: &str, value: &[String]| {
         let name = name.to_owned();
-let description = description.to_owned();
+        let description = description.to_owned();
         all.extend((!value.is_empty()).then(|| Privilege {
             name,
             description,
@@ -56,9 +56,11 @@ pub(super) fn check(config: &Config, granted: &[Privilege]) -> Result<()> {
         pairs.sort();
         pairs
     };
-    if sorted(&required(config)) == sorted(granted) {Ok(())
-} else {Err(Error::invalid("incorrect privileges"))
-}
+    if sorted(&required(config)) == sorted(granted) {
+        Ok(())
+    } else {
+        Err(Error::invalid("incorrect privileges"))
+    }
 }
 
 #[cfg(test)]

@@ -121,7 +121,7 @@ impl Managed {
             seconds => Duration::from_secs(seconds),
         };
         let address = Address::Unix(self.socket());
-let socket_root = Some(self.socket_root());
+        let socket_root = Some(self.socket_root());
         Endpoint { name: record.name, address, socket_root, folders, call_max }
     }
 

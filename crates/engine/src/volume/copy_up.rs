@@ -80,7 +80,7 @@ fn copy_folder(from: PathBuf, to: File) -> io::Result<()> {
             continue;
         };
         let from = entry.path();
-let to = through_proc(folder).join(entry.file_name());
+        let to = through_proc(folder).join(entry.file_name());
         if entry.file_type()?.is_dir() {
             fs::create_dir(&to)?;
             levels.push((fs::read_dir(&from)?, from, open_entry(&to)?));

@@ -27,9 +27,9 @@ impl VolumeStore {
         };
         let data = self.data(name);
         let Some(options) = options else { return Ok(data) };
-        let mounted = self.prepare(name, || if is_mount_point(&data)? {Ok(())
-} else {attach(&options, &data)
-});
+        let mounted = self.prepare(name, || {
+            if is_mount_point(&data)? { Ok(()) } else { attach(&options, &data) }
+        });
         let Err(error) = mounted else { return Ok(data) };
         if is_new && let Some(entry) = self.volumes().get_mut(name) {
             entry.mounted_by.remove(container);
@@ -84,8 +84,8 @@ pub(super) fn aside<T>(work: impl FnOnce() -> T) -> T {
 fn attach(options: &MountOptions, data: &Path) -> Result<()> {
     let options = options.resolved(super::mount_options::look_up)?;
     let device = options.device.as_str();
-let flags = options.flags;
-let text = options.data.join(",");
+    let flags = options.flags;
+    let text = options.data.join(",");
     let kind = (!flags.contains(MsFlags::MS_BIND)).then_some(options.kind.as_str());
     mount(Some(device), data, kind, flags, Some(text.as_str())).map_err(|errno| {
         let what = options.describe(data);
@@ -136,7 +136,7 @@ mod tests {
             store.create(CreateVolume { name: name.into(), ..Default::default() }).expect("create");
         }
         let (begin, begun) = tokio::sync::oneshot::channel();
-let (end, ended) = mpsc::channel();
+        let (end, ended) = mpsc::channel();
         let hang = move || {
             begin.send(()).expect("the test waits");
             ended.recv().expect("the other task runs");

@@ -115,7 +115,7 @@ impl VolumeStore {
             }
         }
         let root = root.to_owned();
-let volumes = Mutex::new(volumes);
+        let volumes = Mutex::new(volumes);
         Ok(Self { inner: Arc::new(Inner { root, volumes, events: Listener::new() }) })
     }
 
@@ -262,11 +262,12 @@ let volumes = Mutex::new(volumes);
         let json = serde_json::to_vec(record)
             .map_err(|e| Error::system("encode volume").with_source(e))?;
         fs::write(scratch.path().join("volume.json"), json).map_err(failed)?;
-        if durable::publish_folder(scratch.path(), &self.folder(name)).map_err(failed)? {Ok(())
-} else {
-// Leave a damaged volume of this name alone, as its data may be needed.
-Err(Error::conflict(format!("create {name}: volume name must be unique")))
-}
+        if durable::publish_folder(scratch.path(), &self.folder(name)).map_err(failed)? {
+            Ok(())
+        } else {
+            // Leave a damaged volume of this name alone, as its data may be needed.
+            Err(Error::conflict(format!("create {name}: volume name must be unique")))
+        }
     }
 
     fn folder(&self, name: &str) -> PathBuf {

@@ -47,9 +47,9 @@ fn create_in_binds(specification: &mut Spec) -> Result<()> {
         for device in all.extract_if(.., |one| path_of(one).starts_with(&destination)) {
             let path = path_of(&device);
             let below = Path::new("/").join(path.strip_prefix(&destination).unwrap_or(&path));
-            let created = Root::open(&source).and_then(|root| if root.is_file(&below) {Ok(())
-} else {create_node(&device, &below, &root)
-});
+            let created = Root::open(&source).and_then(|root| {
+                if root.is_file(&below) { Ok(()) } else { create_node(&device, &below, &root) }
+            });
             created.map_err(io_error(format!("error creating device {}", path.display())))?;
         }
     }
@@ -73,7 +73,7 @@ fn create_node(device: &LinuxDevice, path: &Path, root: &Root) -> io::Result<()>
     let numbers = makedev(device.major().unsigned_abs(), device.minor().unsigned_abs());
     mknodat(&folder, name, kind, Mode::empty(), numbers)?;
     let user = device.uid().map(Into::into);
-let group = device.gid().map(Into::into);
+    let group = device.gid().map(Into::into);
     fchownat(&folder, name, user, group, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let mode = Mode::from_bits_truncate(device.file_mode().unwrap_or(0o666));
     Ok(fchmodat(&folder, name, mode, FchmodatFlags::NoFollowSymlink)?)

@@ -73,18 +73,22 @@ impl<R: Read> Extractor<'_, R> {
     fn member(&mut self, member: &Member) -> io::Result<()> {
         let place = self.unpacker.locate(&member.path)?;
         // The archive has the times of all folders but the destination.
-        if member.path.parent() == Some(&inside(self.folder)) {self.replace(member, &place)
-} else {place.keeping_time(|| self.replace(member, &place))
-}
+        if member.path.parent() == Some(&inside(self.folder)) {
+            self.replace(member, &place)
+        } else {
+            place.keeping_time(|| self.replace(member, &place))
+        }
     }
 
     fn replace(&mut self, member: &Member, place: &Place) -> io::Result<()> {
         let changes_kind =
             place.status()?.is_some_and(|old| is_folder(&old) != member.kind.is_dir());
         if changes_kind && self.options.keep_kinds {
-            return Err(io::Error::other(if member.kind.is_dir() {"cannot overwrite non-directory with directory"
-} else {"cannot overwrite directory with non-directory"
-}));
+            return Err(io::Error::other(if member.kind.is_dir() {
+                "cannot overwrite non-directory with directory"
+            } else {
+                "cannot overwrite directory with non-directory"
+            }));
         }
         let make_way = || if changes_kind { place.remove() } else { Ok(()) };
         if member.kind.is_dir() {

@@ -58,7 +58,7 @@ impl Engine {
                 if record.state.started_at == 0 && !skips_copy_up(record, point) {
                     let part = subpath::open(&source, subpath.unwrap_or(Path::new(".")))?;
                     let into = through_proc(&part).join(".");
-let root = container.overlay.merged();
+                    let root = container.overlay.merged();
                     self.volumes().fill(name, &into, &root, &destination)?;
                 }
             }

@@ -18,9 +18,8 @@ use crate::container::mounts::destination::Destinations;
 pub(super) fn find(root: &Root, path: &str) -> io::Result<(File, PathStat)> {
     let clean = inside(Path::new(path));
     let means_content = path.trim_end_matches('/').rsplit('/').next() == Some(".");
-    let last = if means_content || path.ends_with('/') {OFlag::O_DIRECTORY
-} else {OFlag::O_NOFOLLOW
-};
+    let last =
+        if means_content || path.ends_with('/') { OFlag::O_DIRECTORY } else { OFlag::O_NOFOLLOW };
     let file = File::from(root.open_in(&clean, OFlag::O_PATH | last)?);
     let status = file.metadata()?;
     let name = match clean.file_name() {

@@ -71,7 +71,7 @@ impl Layout {
             && !fs::read_link(through_proc(&source))?.starts_with(outer.canonicalize()?)
         {
             let source = mount.source.display();
-let outer = outer.display();
+            let outer = outer.display();
             return Err(io::Error::other(format!(
                 "{source} leads out of {outer}, which the container can change"
             )));
@@ -112,9 +112,11 @@ impl MountView {
         if !status.map_err(io_error(folder.display()))?.flags().contains(FsFlags::ST_RDONLY) {
             return Ok(());
         }
-        Err(Error::invalid(if self.destinations.iter().any(|at| folder.starts_with(at)) {"mounted volume is marked read-only"
-} else {"container rootfs is marked read-only"
-}))
+        Err(Error::invalid(if self.destinations.iter().any(|at| folder.starts_with(at)) {
+            "mounted volume is marked read-only"
+        } else {
+            "container rootfs is marked read-only"
+        }))
     }
 
     /// Prepares a mount at `staged`, where the container can't interfere, and then moves it into place.
@@ -126,9 +128,11 @@ impl MountView {
             (false, _) => {}
         }
         let destination = Destinations::new(&self.root).resolve(&mount.destination)?;
-        if staged.is_dir() {self.root.create_dir_all(&destination)?
-} else {self.create_file(&destination)?
-}
+        if staged.is_dir() {
+            self.root.create_dir_all(&destination)?
+        } else {
+            self.create_file(&destination)?
+        }
         let point = self.root.open_in(&destination, OFlag::O_PATH)?;
         change(Some(staged), &through_proc(&point), MsFlags::MS_MOVE)?;
         self.destinations.push(destination);
@@ -170,9 +174,11 @@ fn stage(layout: &Layout) -> io::Result<Root> {
 
 /// Creates the mount point `target`, and binds `source` there.
 fn bind(source: &Path, target: &Path, recursive: bool) -> io::Result<()> {
-    if source.is_dir() {fs::create_dir(target)?
-} else {drop(File::create(target)?)
-}
+    if source.is_dir() {
+        fs::create_dir(target)?
+    } else {
+        drop(File::create(target)?)
+    }
     let mut flags = MsFlags::MS_BIND;
     flags.set(MsFlags::MS_REC, recursive);
     change(Some(source), target, flags)
@@ -186,7 +192,7 @@ fn make_tree_read_only(target: &Path) -> io::Result<()> {
     let wanted =
         MountAttr { attr_set: MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
     let stage = File::open(".")?;
-let flags = libc::AT_RECURSIVE.cast_unsigned();
+    let flags = libc::AT_RECURSIVE.cast_unsigned();
     create_syscall()
         .mount_setattr(stage.as_fd(), target, flags, &wanted, size_of::<MountAttr>())
         .map_err(io::Error::other)

@@ -35,7 +35,7 @@ pub(super) enum ExecState {
 impl Exec {
     pub(super) fn new(id: String, container: ContainerId, config: ExecConfig) -> Self {
         let state = watch::Sender::new(ExecState::Created);
-let shim = Mutex::new(None);
+        let shim = Mutex::new(None);
         Self { id, container, config, state, shim }
     }
 

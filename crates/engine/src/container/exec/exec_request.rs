@@ -14,7 +14,7 @@ pub(super) fn check(config: &ExecConfig) -> Result<()> {
         return Err(Error::invalid("No exec command specified"));
     }
     let user = config.user.as_slice();
-let working_dir = config.working_dir.as_slice();
+    let working_dir = config.working_dir.as_slice();
     let fields = [("Cmd", command), ("Env", env), ("User", user), ("WorkingDir", working_dir)];
     let bytes: usize = fields.iter().flat_map(|(_, texts)| *texts).map(String::len).sum();
     if bytes > TEXT_BYTES_MAX {

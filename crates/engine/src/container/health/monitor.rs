@@ -67,7 +67,7 @@ impl Engine {
     pub(crate) fn monitor_health(&self, container: &Arc<Container>, pid: i32) {
         let Some(check) = container.read(|record| HealthCheck::of(&record.config)) else { return };
         let engine = self.clone();
-let container = container.clone();
+        let container = container.clone();
         tokio::spawn(async move { engine.probe_until_ended(&container, pid, &check).await });
     }
 
@@ -126,7 +126,7 @@ fn observe(
             return false;
         }
         let was = record.health_status();
-let started_at = record.state.started_at;
+        let started_at = record.state.started_at;
         let health = record.state.health.get_or_insert_with(|| Health::starting(None));
         health.observe(check, result, started_at);
         changed = Some(health.status).filter(|now| was != Some(*now));

@@ -33,7 +33,7 @@ impl Engine {
             }
         }
         let mut running = Vec::new();
-let mut ended = Vec::new();
+        let mut ended = Vec::new();
         for container in &adopted {
             if !self.adopt(container).await {
                 ended.push(container.clone());
@@ -168,7 +168,7 @@ let mut ended = Vec::new();
         self.adopt_pause(container);
         self.monitor_health(container, pid);
         let engine = self.clone();
-let container = container.clone();
+        let container = container.clone();
         tokio::spawn(async move {
             let reported = end.await.ok().flatten();
             engine.ended(container, pid, reported).await;

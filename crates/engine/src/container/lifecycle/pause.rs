@@ -47,9 +47,11 @@ impl Engine {
     /// Lets the processes of a paused container continue.
     pub async fn unpause(&self, reference: &str) -> Result<()> {
         let container = self.container(reference)?;
-        if self.resume(&container).await? {Ok(())
-} else {Err(Error::system(format!("Container {} is not paused", container.id)))
-}
+        if self.resume(&container).await? {
+            Ok(())
+        } else {
+            Err(Error::system(format!("Container {} is not paused", container.id)))
+        }
     }
 
     /// Thaws a container; returns whether it was paused.

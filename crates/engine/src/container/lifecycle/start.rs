@@ -113,7 +113,7 @@ impl Engine {
             Err(_) if container.exit_path().exists() => {
                 self.mark_running(container, pid, sandbox).map_err(system)?;
                 let engine = self.clone();
-let container = container.clone();
+                let container = container.clone();
                 tokio::spawn(async move { engine.ended(container, pid, None).await });
                 return Ok(());
             }

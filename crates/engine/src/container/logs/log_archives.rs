@@ -65,7 +65,7 @@ impl Archives {
     pub(super) fn next_block(&mut self) -> io::Result<Option<Vec<LogEntry>>> {
         loop {
             let mut entries = Vec::new();
-let mut bytes = 0;
+            let mut bytes = 0;
             while bytes < BLOCK_BYTES
                 && let Some(entry) = self.current.as_mut().and_then(Iterator::next)
             {

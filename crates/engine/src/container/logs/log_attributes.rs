@@ -89,8 +89,8 @@ fn select(options: &Options<'_>, kind: &str, all: &Pairs) -> Result<Pairs> {
 fn expand(options: &Options<'_>, origin: &Origin, labels: &Pairs) -> Result<String> {
     let short = |id: &str| format!("{:.12}", id.trim_start_matches("sha256:"));
     let id = short(&origin.id);
-let image_id = short(&origin.image_id);
-let name = format!("/{}", origin.name);
+    let image_id = short(&origin.image_id);
+    let name = format!("/{}", origin.name);
     let texts = [
         ("ID", id.as_str()),
         ("FullID", &origin.id),

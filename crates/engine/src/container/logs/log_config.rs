@@ -101,7 +101,7 @@ pub(crate) fn forwarding(record: &Record, plugins: &Plugins) -> Result<Option<Bo
     if log_plugin(&record.host).is_some() {
         let destination = Destination::Plugin(plugins.log_pipe(record));
         let origin = Default::default();
-let buffer = buffer(&options)?;
+        let buffer = buffer(&options)?;
         return Ok(Some(Box::new(Forwarding { destination, origin, buffer })));
     }
     let Some(destination) = Destination::parse(driver, &options)? else { return Ok(None) };

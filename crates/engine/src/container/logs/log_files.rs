@@ -187,7 +187,7 @@ impl LogFiles {
     /// Like `length`, but only up to this position in the newest file.
     fn length_to(&mut self, newest_end: u64) -> io::Result<u64> {
         let mut length = 0;
-let last = self.ahead.len();
+        let last = self.ahead.len();
         for (number, file) in self.file.iter_mut().chain(&mut self.ahead).enumerate() {
             let end = if number == last { newest_end } else { u64::MAX };
             length += file.metadata()?.len().min(end).saturating_sub(file.stream_position()?);
@@ -200,7 +200,7 @@ let last = self.ahead.len();
 /// file.
 fn last_before(file: &File, time: u64) -> io::Result<u64> {
     let mut start = 0;
-let mut end = file.metadata()?.len();
+    let mut end = file.metadata()?.len();
     while end - start > BLOCK_BYTES {
         let middle = start + (end - start) / 2;
         match first_time(file, middle, end)? {
@@ -291,7 +291,7 @@ fn start_of_last(
 /// moved, and a file that was moved is not added twice. The files from the first compressed one on are archives.
 fn newest_first(path: &Path) -> io::Result<(Vec<File>, Vec<Archive>)> {
     let mut files = Vec::new();
-let mut archives = Vec::new();
+    let mut archives = Vec::new();
     let mut is_hole = false;
     for number in 0.. {
         let mut name = path.to_owned().into_os_string();

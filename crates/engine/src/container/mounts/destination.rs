@@ -133,7 +133,7 @@ mod tests {
     fn follows_links_within_the_container() {
         let folder = tempfile::tempdir().expect("folder");
         let root = folder.path().join("root");
-let source = folder.path().join("source");
+        let source = folder.path().join("source");
         fs::create_dir_all(root.join("etc")).expect("etc");
         fs::create_dir_all(&source).expect("source");
         symlink("/run/resolve/stub.conf", root.join("etc/resolv.conf")).expect("link");

@@ -9,7 +9,7 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
-use super::{invalid_mount, BIND, IMAGE, TMPFS, VOLUME, destination};
+use super::{BIND, IMAGE, TMPFS, VOLUME, destination, invalid_mount};
 use crate::container::mounts::{bind_mode, mount_options, propagation, subpath};
 use crate::container::network::files;
 use crate::container::{Container, ContainerId, Record};
@@ -21,7 +21,7 @@ impl Engine {
     /// that were created.
     pub(crate) fn plan_mounts(&self, record: &mut Record) -> Result<()> {
         let inherited = std::mem::take(&mut record.mounts);
-let mut points = Vec::new();
+        let mut points = Vec::new();
         let planned = self.add_mounts(record, &mut points).and_then(|()| {
             // The container's own mounts replace inherited ones.
             let is_free =
@@ -214,5 +214,3 @@ fn point(kind: &str, source: &str, target: &str, writable: bool) -> MountPoint {
         propagation: Some(String::new()),
     }
 }
-
-/// Docker's message for an invalid mount.

@@ -10,7 +10,8 @@ use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::{
-    BIND, IMAGE, TMPFS, VOLUME, by_tmpfs_flag, default_files, is_anonymous, skips_copy_up,
+    BIND, IMAGE, TMPFS, VOLUME, by_tmpfs_flag, default_files, invalid_mount, is_anonymous,
+    skips_copy_up,
 };
 use crate::container::mounts::destination::Destinations;
 use crate::container::mounts::{bind_mode, destination, mount_options, propagation, subpath};

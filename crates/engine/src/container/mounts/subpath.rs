@@ -79,9 +79,11 @@ fn bind(source: &OwnedFd, pin: &Path) -> io::Result<()> {
         unbind(pin)?;
     }
     let source = through_proc(source);
-    if source.is_dir() {fs::create_dir(pin)?
-} else {drop(File::create_new(pin)?)
-}
+    if source.is_dir() {
+        fs::create_dir(pin)?
+    } else {
+        drop(File::create_new(pin)?)
+    }
     Ok(mount(Some(&source), pin, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
 }
 

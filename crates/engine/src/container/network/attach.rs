@@ -24,11 +24,15 @@ impl Engine {
         record: &mut Record,
     ) -> Result<NetworkNamespace> {
         record.sandbox = Sandbox::default();
-        let namespace = if record.config.network_disabled == Some(true) {NetworkNamespace::Fresh
-} else if record.network_container().is_some() {return self.share_namespace(container, record);
-} else if record.network_mode() == HOST {NetworkNamespace::Host
-} else {self.create_sandbox(container, record).await?
-};
+        let namespace = if record.config.network_disabled == Some(true) {
+            NetworkNamespace::Fresh
+        } else if record.network_container().is_some() {
+            return self.share_namespace(container, record);
+        } else if record.network_mode() == HOST {
+            NetworkNamespace::Host
+        } else {
+            self.create_sandbox(container, record).await?
+        };
         self.write_files(container, record)?;
         Ok(namespace)
     }

@@ -43,7 +43,7 @@ impl Engine {
         let mut record = container.record();
         known.as_ref().map(|network| check_attachable(&record, network)).transpose()?;
         let is_running = record.is_running();
-let settings = settings::requested(settings);
+        let settings = settings::requested(settings);
         let needs_lease = self.needs_lease(&name, &settings);
         let was_connected = record.networks.insert(name.clone(), settings).is_some();
         if is_running && needs_lease && !was_connected {
@@ -70,9 +70,11 @@ let settings = settings::requested(settings);
         let container = self.container(container)?;
         let _operation = container.operation.lock().await;
         let mut record = container.record();
-        let name = if record.networks.contains_key(network) {network.to_owned()
-} else {self.networks().find(network)?.definition.name.clone()
-};
+        let name = if record.networks.contains_key(network) {
+            network.to_owned()
+        } else {
+            self.networks().find(network)?.definition.name.clone()
+        };
         // Other nodes would keep sending the service's connections to it.
         if record.networks.get(&name).is_some_and(|settings| settings.network_id.is_some()) {
             return Err(Error::forbidden(format!(

@@ -150,7 +150,7 @@ impl Engine {
                 let names = dns_names(record, settings);
                 let lessor = self.inner.leases.lessor.borrow().clone().ok_or_else(not_found)?;
                 let network = reference.to_owned();
-let container_id = record.id.to_string();
+                let container_id = record.id.to_string();
                 let request = LeaseRequest { network, container_id, names, address };
                 let lease = match lessor.lease(request).await {
                     Ok(lease) => lease,

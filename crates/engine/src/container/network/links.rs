@@ -65,15 +65,13 @@ impl Engine {
     pub(super) fn apply_links(&self, record: &mut Record) -> Result<()> {
         for (alias, linked) in self.linked(record) {
             let parent = &record.name;
-let name = &linked.name;
+            let name = &linked.name;
             let Some(attachment) = linked.sandbox.attachments.get(BRIDGE) else {
-                return Err(Error::system(if linked.is_running() {format!(
-                        "Cannot link to /{name}, as it does not belong to the default network"
-                    )
-} else {format!(
-                        "Cannot link to a non running container: /{name} AS /{parent}/{alias}"
-                    )
-}));
+                return Err(Error::system(if linked.is_running() {
+                    format!("Cannot link to /{name}, as it does not belong to the default network")
+                } else {
+                    format!("Cannot link to a non running container: /{name} AS /{parent}/{alias}")
+                }));
             };
             record.sandbox.link_env.extend(link_env::variables(
                 parent,

@@ -90,11 +90,15 @@ impl Engine {
 pub(super) fn check_combination(record: &Record) -> Result<()> {
     let is_on = |name| record.networks.contains_key(name);
     let shares = record.network_mode() == HOST || record.network_container().is_some();
-    Err(Error::invalid(if shares && record.networks.keys().any(|name| name != HOST) {"container sharing network namespace with another container or host cannot be connected to any other network"
-} else if is_on(HOST) != (record.network_mode() == HOST) {"container cannot be disconnected from host network or connected to host network"
-} else if is_on(NONE) && record.networks.len() > 1 {"container cannot be connected to multiple networks with one of the networks in private (none) mode"
-} else {return Ok(());
-}))
+    Err(Error::invalid(if shares && record.networks.keys().any(|name| name != HOST) {
+        "container sharing network namespace with another container or host cannot be connected to any other network"
+    } else if is_on(HOST) != (record.network_mode() == HOST) {
+        "container cannot be disconnected from host network or connected to host network"
+    } else if is_on(NONE) && record.networks.len() > 1 {
+        "container cannot be connected to multiple networks with one of the networks in private (none) mode"
+    } else {
+        return Ok(());
+    }))
 }
 
 pub(super) fn check_attachable(record: &Record, network: &Network) -> Result<()> {
@@ -115,7 +119,7 @@ pub(super) fn check_attachable(record: &Record, network: &Network) -> Result<()>
 /// node's bridges, so only the node can notice. The ingress network has no such route.
 pub(super) fn check_disjoint(one: &Network, other: &Network) -> Result<()> {
     let one = &one.definition;
-let other = &other.definition;
+    let other = &other.definition;
     let mut pairs =
         one.subnets.iter().flat_map(|a| other.subnets.iter().map(move |b| (a, b.prefix)));
     match pairs.find(|(a, b)| a.overlaps(*b)).filter(|_| !one.ingress && !other.ingress) {

@@ -54,7 +54,7 @@ impl Engine {
                 .with_source(error)
         })?;
         let id = container.id.clone();
-let messages = container.bundle.join(MESSAGES_FILE);
+        let messages = container.bundle.join(MESSAGES_FILE);
         tokio::spawn(async move {
             let ended = proxy.wait().await;
             if !ended.is_ok_and(|status| {
@@ -90,7 +90,7 @@ let messages = container.bundle.join(MESSAGES_FILE);
         configure: impl FnOnce(&mut Command) -> &mut Command,
     ) -> io::Result<Child> {
         let executable = &self.inner.executable;
-let config = &self.inner.config;
+        let config = &self.inner.config;
         let file = executable.original().open();
         let path = file.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
         let mut command = Command::new(path.map_or_else(|| executable.path(), PathBuf::from));

@@ -66,7 +66,7 @@ impl Engine {
         for (network_id, attachment) in self.networks().overlays().endpoints(record.id.as_str()) {
             let Some(network) = self.networks().overlay_by_id(&network_id) else { continue };
             let name = &network.definition.name;
-let sandbox = &mut record.sandbox;
+            let sandbox = &mut record.sandbox;
             if record.networks.contains_key(name) && !sandbox.leases.contains_key(name) {
                 sandbox.leases.insert(name.clone(), Lease { network_id, address: attachment.ipv4 });
                 sandbox.attachments.insert(name.clone(), attachment);
@@ -90,7 +90,7 @@ let sandbox = &mut record.sandbox;
                 let is_implied =
                     name == GATEWAY_BRIDGE && self.choose_gateway(record).as_ref() == Some(name);
                 let sandbox = &mut record.sandbox;
-let of_bridge = known.remove(record.id.as_str());
+                let of_bridge = known.remove(record.id.as_str());
                 if !(record.networks.contains_key(name) || is_implied)
                     || sandbox.leases.contains_key(name)
                 {

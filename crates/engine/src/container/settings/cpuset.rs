@@ -45,9 +45,11 @@ fn check_set(
         )));
     };
     let available = available();
-    if numbers.is_subset(&parse(&available).unwrap_or_default()) {Ok(())
-} else {Err(Error::invalid(format!("{refusal} - requested {wanted}, available: {available}")))
-}
+    if numbers.is_subset(&parse(&available).unwrap_or_default()) {
+        Ok(())
+    } else {
+        Err(Error::invalid(format!("{refusal} - requested {wanted}, available: {available}")))
+    }
 }
 
 fn parse(text: &str) -> Option<BTreeSet<u32>> {
@@ -57,7 +59,7 @@ fn parse(text: &str) -> Option<BTreeSet<u32>> {
         match part.split_once('-') {
             Some((first, last)) => {
                 let first = number(first)?;
-let last = number(last)?;
+                let last = number(last)?;
                 if first > last {
                     return None;
                 }

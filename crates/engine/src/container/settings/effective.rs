@@ -36,9 +36,11 @@ impl Defaults {
     pub(crate) fn fill(&self, mut host: HostConfig) -> HostConfig {
         let privileged = spec::is_privileged(&host);
         if matches!(host.cgroupns_mode, None | Some(HostConfigCgroupnsModeEnum::EMPTY)) {
-            host.cgroupns_mode = Some(if self.private_cgroup {HostConfigCgroupnsModeEnum::PRIVATE
-} else {HostConfigCgroupnsModeEnum::HOST
-});
+            host.cgroupns_mode = Some(if self.private_cgroup {
+                HostConfigCgroupnsModeEnum::PRIVATE
+            } else {
+                HostConfigCgroupnsModeEnum::HOST
+            });
         }
         if host.ipc_mode.as_deref().unwrap_or_default().is_empty() {
             host.ipc_mode = Some("private".to_owned());

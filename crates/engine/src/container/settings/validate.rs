@@ -78,16 +78,20 @@ pub(crate) fn check_limits(host: &HostConfig) -> Result<()> {
 }
 
 pub(crate) fn check_memory_minimum(memory: i64) -> Result<()> {
-    if (1..MEMORY_BYTES_MIN).contains(&memory) {Err(Error::invalid("Minimum memory limit allowed is 6MB"))
-} else {Ok(())
-}
+    if (1..MEMORY_BYTES_MIN).contains(&memory) {
+        Err(Error::invalid("Minimum memory limit allowed is 6MB"))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_cgroup_parent(host: &HostConfig) -> Result<()> {
     let parent = host.cgroup_parent.as_deref().unwrap_or_default();
-    if parent.split('/').any(|part| part == "..") {Err(Error::invalid(format!("the cgroup parent {parent} must not contain '..'")))
-} else {Ok(())
-}
+    if parent.split('/').any(|part| part == "..") {
+        Err(Error::invalid(format!("the cgroup parent {parent} must not contain '..'")))
+    } else {
+        Ok(())
+    }
 }
 
 /// Rejects settings for a network namespace that the container does not own. `config` is without the image's defaults.
@@ -96,19 +100,29 @@ pub(crate) fn check_network_mode(config: &ContainerConfig, host: &HostConfig) ->
     let mode = host.network_mode.as_deref().unwrap_or_default();
     let publishes = host.publish_all_ports == Some(true)
         || host.port_bindings.as_ref().is_some_and(|all| !all.is_empty());
-    let conflict = if mode == "host" && set(&host.links) {"host type networking can't be used with links. This would result in undefined behavior"
-} else if !mode.starts_with("container:") {return Ok(());
-} else if mode == "container:" {return Err(Error::invalid(
-                "invalid network mode: invalid container format container:<name|id>",
-            ));
-} else if config.hostname.as_deref().is_some_and(|name| !name.is_empty()) {"hostname and the network mode"
-} else if set(&host.links) {"container type network can't be used with links. This would result in undefined behavior"
-} else if set(&host.dns) {"dns and the network mode"
-} else if set(&host.extra_hosts) {"custom host-to-IP mapping and the network mode"
-} else if publishes {"port publishing and the container type network mode"
-} else if set(&config.exposed_ports) {"port exposing and the container type network mode"
-} else {return Ok(());
-};
+    let conflict = if mode == "host" && set(&host.links) {
+        "host type networking can't be used with links. This would result in undefined behavior"
+    } else if !mode.starts_with("container:") {
+        return Ok(());
+    } else if mode == "container:" {
+        return Err(Error::invalid(
+            "invalid network mode: invalid container format container:<name|id>",
+        ));
+    } else if config.hostname.as_deref().is_some_and(|name| !name.is_empty()) {
+        "hostname and the network mode"
+    } else if set(&host.links) {
+        "container type network can't be used with links. This would result in undefined behavior"
+    } else if set(&host.dns) {
+        "dns and the network mode"
+    } else if set(&host.extra_hosts) {
+        "custom host-to-IP mapping and the network mode"
+    } else if publishes {
+        "port publishing and the container type network mode"
+    } else if set(&config.exposed_ports) {
+        "port exposing and the container type network mode"
+    } else {
+        return Ok(());
+    };
     Err(Error::invalid(format!("conflicting options: {conflict}")))
 }
 
@@ -166,15 +180,23 @@ fn check_memory(host: &HostConfig) -> Result<()> {
     let reservation = host.memory_reservation.unwrap_or(0);
     let swap = host.memory_swap.unwrap_or(0);
     check_memory_minimum(memory)?;
-    let message = if host.shm_size.is_some_and(|size| size < 0) {"SHM size can not be less than 0"
-} else if memory < 0 || reservation < 0 {"Memory limits can't be negative"
-} else if swap > 0 && memory == 0 {"You should always set the Memory limit when using Memoryswap limit, see usage"
-} else if swap > 0 && swap < memory {"Minimum memoryswap limit should be larger than memory limit, see usage"
-} else if reservation > 0 && reservation < MEMORY_BYTES_MIN {"Minimum memory reservation allowed is 6MB"
-} else if memory > 0 && memory < reservation {"Minimum memory limit can not be less than memory reservation limit, see usage"
-} else if host.memory_swappiness.is_some_and(|s| !(-1..=100).contains(&s)) {"invalid value: memory swappiness, valid memory swappiness range is 0-100"
-} else {return Ok(());
-};
+    let message = if host.shm_size.is_some_and(|size| size < 0) {
+        "SHM size can not be less than 0"
+    } else if memory < 0 || reservation < 0 {
+        "Memory limits can't be negative"
+    } else if swap > 0 && memory == 0 {
+        "You should always set the Memory limit when using Memoryswap limit, see usage"
+    } else if swap > 0 && swap < memory {
+        "Minimum memoryswap limit should be larger than memory limit, see usage"
+    } else if reservation > 0 && reservation < MEMORY_BYTES_MIN {
+        "Minimum memory reservation allowed is 6MB"
+    } else if memory > 0 && memory < reservation {
+        "Minimum memory limit can not be less than memory reservation limit, see usage"
+    } else if host.memory_swappiness.is_some_and(|s| !(-1..=100).contains(&s)) {
+        "invalid value: memory swappiness, valid memory swappiness range is 0-100"
+    } else {
+        return Ok(());
+    };
     Err(Error::invalid(message))
 }
 
@@ -306,9 +328,11 @@ fn check_restart(host: &HostConfig) -> Result<()> {
 
 /// Rejects what the engine does not support, by the name of the field.
 fn check_unsupported(host: &HostConfig) -> Result<()> {
-    if host.storage_opt.as_ref().is_some_and(|options| !options.is_empty()) {Err(Error::unsupported("StorageOpt"))
-} else {Ok(())
-}
+    if host.storage_opt.as_ref().is_some_and(|options| !options.is_empty()) {
+        Err(Error::unsupported("StorageOpt"))
+    } else {
+        Ok(())
+    }
 }
 
 #[cfg(test)]

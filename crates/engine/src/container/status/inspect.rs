@@ -162,7 +162,7 @@ fn ports(record: &Record) -> HashMap<String, Option<Vec<PortBinding>>> {
 /// The total size of the files below a folder in bytes.
 pub(crate) fn folder_size(folder: &Path) -> u64 {
     let mut total = 0_u64;
-let mut folders = vec![folder.to_owned()];
+    let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in folder.read_dir().into_iter().flatten().flatten() {
             match entry.metadata() {

@@ -153,9 +153,9 @@ fn summary(record: &Record, mut endpoints: HashMap<String, EndpointSettings>) ->
 
 /// A program with its arguments, which are quoted if they contain spaces.
 fn command_line(args: &[String]) -> String {
-    let quoted = |(index, arg): (usize, &String)| if index > 0 && arg.contains(' ') {format!("'{arg}'")
-} else {arg.clone()
-};
+    let quoted = |(index, arg): (usize, &String)| {
+        if index > 0 && arg.contains(' ') { format!("'{arg}'") } else { arg.clone() }
+    };
     args.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
 }
 

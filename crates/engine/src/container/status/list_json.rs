@@ -33,7 +33,7 @@ impl Engine {
             return serde_json::to_vec(&self.list(options)?).map_err(not_serializable);
         }
         let now = timestamp::now_nanos();
-let mut fresh = Vec::new();
+        let mut fresh = Vec::new();
         let entries = self.select(options, |container, record, surroundings| {
             let entry = match container.list_entry() {
                 Some(entry) if entry.surroundings == surroundings => entry,
@@ -64,7 +64,7 @@ impl ListedJson {
         summary.status.clone_from(&summary.id);
         let text = serde_json::to_string(&summary).map_err(not_serializable)?;
         let key = r#""Status":""#;
-let id = summary.id.unwrap_or_default();
+        let id = summary.id.unwrap_or_default();
         let place = text.find(&format!("{key}{id}")).map(|at| at + key.len());
         let place = place.ok_or_else(|| Error::system("a container's summary has no status"))?;
         Ok(Self {

@@ -135,7 +135,9 @@ impl Engine {
 
     /// The IDs of the images that these names refer to, and of their descendants. Unknown names match nothing.
     fn ancestors(&self, names: &[String]) -> Option<Vec<String>> {
-        (!names.is_empty()).then(|| self.images().with_descendants(names).iter().map(ToString::to_string).collect())
+        (!names.is_empty()).then(|| {
+            self.images().with_descendants(names).iter().map(ToString::to_string).collect()
+        })
     }
 
     /// The given names, and the names of the networks whose IDs begin with one of them.
@@ -212,9 +214,7 @@ impl PortFilter {
     }
 
     fn matches(&self, port: &PortSummary) -> bool {
-        let number = if self.published {port.public_port.unwrap_or(0)
-} else {port.private_port
-};
+        let number = if self.published { port.public_port.unwrap_or(0) } else { port.private_port };
         self.ports.contains(&number)
             && port.typ.is_some_and(|protocol| protocol.to_string() == self.protocol)
     }

@@ -40,27 +40,33 @@ impl Engine {
         let folder = |controller| self.inner.cgroups.directory(controller, &cgroup);
         let is_unified = self.inner.cgroups.is_unified();
         let cpu = folder("cpu");
-let memory = folder("memory");
-let pids = folder("pids");
-        let mut cpu_stats = if is_unified {cpu_v2(&text(cpu.as_deref(), "cpu.stat"))
-} else {cpu_v1(cpu.as_deref(), folder("cpuacct").as_deref())
-};
+        let memory = folder("memory");
+        let pids = folder("pids");
+        let mut cpu_stats = if is_unified {
+            cpu_v2(&text(cpu.as_deref(), "cpu.stat"))
+        } else {
+            cpu_v1(cpu.as_deref(), folder("cpuacct").as_deref())
+        };
         let machine = text(Some(Path::new("/proc")), "stat");
         cpu_stats.system_cpu_usage = Some(machine_cpu(&machine));
         cpu_stats.online_cpus = u32::try_from(online_cpus(&machine)).ok();
         Ok(ContainerStatsResponse {
             read: Some(timestamp::now()),
             cpu_stats: Some(cpu_stats),
-            memory_stats: Some(if is_unified {memory_v2(memory.as_deref())
-} else {memory_v1(memory.as_deref())
-}),
+            memory_stats: Some(if is_unified {
+                memory_v2(memory.as_deref())
+            } else {
+                memory_v1(memory.as_deref())
+            }),
             pids_stats: Some(ContainerPidsStats {
                 current: number(pids.as_deref(), "pids.current"),
                 limit: number(pids.as_deref(), "pids.max"),
             }),
-            blkio_stats: Some(if is_unified {io_v2(&text(folder("io").as_deref(), "io.stat"))
-} else {io_v1(folder("blkio").as_deref())
-}),
+            blkio_stats: Some(if is_unified {
+                io_v2(&text(folder("io").as_deref(), "io.stat"))
+            } else {
+                io_v1(folder("blkio").as_deref())
+            }),
             num_procs: Some(0),
             networks: networks(&container),
             ..sample
@@ -201,7 +207,7 @@ fn io_entries(text: &str) -> Vec<ContainerBlkioStatEntry> {
         let mut words = line.split_ascii_whitespace();
         let (major, minor) = words.next()?.split_once(':')?;
         let second = words.next()?;
-let third = words.next();
+        let third = words.next();
         let (op, value) = third.map_or(("", second), |value| (second, value));
         io_entry(major, minor, op, value)
     };

@@ -70,7 +70,7 @@ impl Volumes {
         for (driver, (list, is_global)) in lists {
             for reported in list {
                 let name = reported.name.clone();
-let driver = driver.clone();
+                let driver = driver.clone();
                 let record = match self.of_plugins.get(&name) {
                     Some(record) if record.driver != driver => continue,
                     Some(record) => record,
@@ -169,7 +169,7 @@ let driver = driver.clone();
         let found = self.survey(|driver| async move {
             let reported = driver.get(name).await.ok()?;
             let name = name.to_owned();
-let is_global = driver.is_global().await;
+            let is_global = driver.is_global().await;
             let driver = driver.0.name().to_owned();
             Some((Record { name, driver, is_global, ..Record::default() }, reported))
         });
