@@ -115,7 +115,7 @@ struct Part {
 pub(crate) fn run(part: &str) -> Result<()> {
     let part: Part = serde_json::from_str(part)?;
     // In memory, because real nodes have a disk each.
-    let folder = tempfile::tempdir_in("/dev/shm")?;
+    let directory = tempfile::tempdir_in("/dev/shm")?;
     netns::run_in(part.network.clone(), || {
         let runtime = tokio::runtime::Runtime::new()?;
         let end = CancellationToken::new();
@@ -125,11 +125,11 @@ pub(crate) fn run(part: &str) -> Result<()> {
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
             ended.cancel();
         });
-        runtime.block_on(crowd(part, folder.path(), end))
+        runtime.block_on(crowd(part, directory.path(), end))
     })?
 }
 
-async fn crowd(part: Part, folder: &Path, stop: CancellationToken) -> Result<()> {
+async fn crowd(part: Part, directory: &Path, stop: CancellationToken) -> Result<()> {
     let root = download_root_ca(&part.managers[0], JoinToken::parse(&part.token)?.digest()).await?;
     let join_permits = Arc::new(Semaphore::new(JOINING_MAX));
     let mut followers = Vec::new();
@@ -139,7 +139,7 @@ async fn crowd(part: Part, folder: &Path, stop: CancellationToken) -> Result<()>
         let node = SimulatedNode {
             number,
             managers: part.managers.clone(),
-            folder: folder.join(number.to_string()),
+            directory: directory.join(number.to_string()),
             root: root.clone(),
             token: part.token.clone(),
             join_permits: join_permits.clone(),
@@ -164,7 +164,7 @@ async fn crowd(part: Part, folder: &Path, stop: CancellationToken) -> Result<()>
 struct SimulatedNode {
     number: usize,
     managers: Vec<String>,
-    folder: PathBuf,
+    directory: PathBuf,
     root: RootCa,
     token: String,
     join_permits: Arc<Semaphore>,
@@ -184,14 +184,14 @@ impl SimulatedNode {
             let issued = request_certificate(channel, &self.root, &request).await?;
             TlsMaterials::new(self.root, issued.certificate)?
         };
-        std::fs::create_dir_all(&self.folder)?;
+        std::fs::create_dir_all(&self.directory)?;
         let (messages, mut received) = mpsc::channel(1);
         tokio::spawn(async move { while received.recv().await.is_some() {} });
         let executor =
             IdleExecutor { hostname: format!("crowd{}", self.number), arrivals: self.arrivals };
         let agent = Agent::open(AgentConfig {
             node_id: materials.identity().node_id.into(),
-            folder: self.folder,
+            directory: self.directory,
             executor: Arc::new(executor),
             connector: Arc::new(Managers {
                 managers: self.managers,

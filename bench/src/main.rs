@@ -49,7 +49,7 @@ struct Arguments {
     /// Simulate engines. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true, num_args = 1)]
     engines: Option<String>,
-    /// Run a node's overlay networks in this folder. For internal use: the benchmark starts itself with this flag
+    /// Run a node's overlay networks in this directory. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true)]
     overlay_node: Option<PathBuf>,
     /// Run that node's DNS server. For internal use: the benchmark starts itself with this flag
@@ -75,8 +75,8 @@ fn main() -> Result<()> {
         let engines = number()?;
         return simulated::run(words.next().unwrap_or_default(), engines, containers);
     }
-    if let Some(folder) = &arguments.overlay_node {
-        return changes::run_node(folder);
+    if let Some(directory) = &arguments.overlay_node {
+        return changes::run_node(directory);
     }
     if arguments.overlay_dns {
         return changes::run_dns();

@@ -87,19 +87,19 @@ impl Pool {
     }
 
     fn socket(&self) -> std::path::PathBuf {
-        self.host.folder().join("docker.sock")
+        self.host.directory().join("docker.sock")
     }
 
     fn manage(&mut self) -> Result<()> {
         let addresses: Vec<String> =
             (0..ENGINES).map(|number| simulated::address(number).to_string()).collect();
-        let file = self.host.folder().join("engines");
+        let file = self.host.directory().join("engines");
         std::fs::write(&file, addresses.join("\n"))?;
         let mut command = self.host.command(swarm_binary());
         command.args(["--log-level", "error", "manage"]);
         command.arg("-H").arg(format!("unix://{}", self.socket().display()));
         command.arg(format!("file://{}", file.display()));
-        command.stdout(std::fs::File::create(self.host.folder().join("manager.log"))?);
+        command.stdout(std::fs::File::create(self.host.directory().join("manager.log"))?);
         self.manager = Some(command.spawn().context("start the manager")?);
         wait("the manager's socket", TIMEOUT, POLL, || Ok(self.client().ok().map(drop)))
     }

@@ -34,7 +34,7 @@ pub(crate) fn measure() -> Result<Vec<Samples>> {
     let _engines = Engines::start(&host, AGENTS, 1)?;
     let start = Instant::now();
     let _processes = Processes::start(&host, &etcd.url())?;
-    let socket = host.folder().join("docker.sock");
+    let socket = host.directory().join("docker.sock");
     wait("the manager's socket", TIMEOUT, POLL, || Ok(Client::open(&socket).ok().map(drop)))?;
     let mut client = Client::open(&socket)?;
     wait("engines to be healthy", TIMEOUT, POLL, || {
@@ -116,7 +116,7 @@ struct Processes(Vec<Child>);
 impl Processes {
     fn start(host: &Host, store: &str) -> Result<Self> {
         let mut all = Self(Vec::new());
-        let socket = format!("unix://{}", host.folder().join("docker.sock").display());
+        let socket = format!("unix://{}", host.directory().join("docker.sock").display());
         all.run(host, &["manage", "-H", &socket, store])?;
         for number in 0..AGENTS {
             check()?;

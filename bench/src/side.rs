@@ -45,7 +45,7 @@ impl Side {
         let members = layout.managers + layout.workers;
         let count = members + layout.spares;
         let machines: Vec<Machine> = (1..=count).map(|number| start(host(number))).collect();
-        let archive = lab.folder().join("image.tar");
+        let archive = lab.directory().join("image.tar");
         std::fs::write(&archive, busybox_image_tar(IMAGE))?;
         let address = machines[0].host().address().to_string();
         machines[0].docker(&["swarm", "init", "--advertise-addr", &address]).ok();
@@ -125,7 +125,7 @@ impl Side {
 
     /// Returns all processes of an engine's daemon, since dockerd has its own containerd.
     pub(crate) fn processes(&self, index: usize) -> Result<Vec<Process>> {
-        let daemon = Process::of_file(&self.engine(index).host().folder().join("pid"))?;
+        let daemon = Process::of_file(&self.engine(index).host().directory().join("pid"))?;
         let mut processes = vec![daemon];
         processes
             .extend(daemon.children()?.into_iter().filter(|child| child.name() == "containerd"));
@@ -135,8 +135,8 @@ impl Side {
 
 /// Mounts a tmpfs on a host's directory for runtime data, because `/run` is in memory on real machines too.
 fn with_runtime_directory(host: Host) -> Host {
-    let folder = host.folder().join("exec");
-    std::fs::create_dir_all(&folder).expect("create a directory");
-    Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs"]).arg(folder)).ok();
+    let directory = host.directory().join("exec");
+    std::fs::create_dir_all(&directory).expect("create a directory");
+    Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs"]).arg(directory)).ok();
     host
 }

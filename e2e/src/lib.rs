@@ -51,7 +51,7 @@ pub fn allow_slow_restarts(manager: &impl Engine) {
 
 /// Loads the image into an engine that is not part of a [`Cluster`].
 pub fn load_image(engine: &impl Engine) {
-    let path = engine.host().folder().join("image.tar");
+    let path = engine.host().directory().join("image.tar");
     std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
     engine.docker(&["load", "--input", &path.to_string_lossy()]).ok();
 }
@@ -216,14 +216,14 @@ pub fn processes(daemon: &Daemon) -> BTreeMap<String, String> {
 
 /// Writes a file into the lab's directory and returns its path.
 pub fn file(cluster: &Cluster, name: &str, content: &[u8]) -> PathBuf {
-    let path = cluster.lab().folder().join(name);
+    let path = cluster.lab().directory().join(name);
     std::fs::write(&path, content).expect("write a file of the lab");
     path
 }
 
 /// Writes a file into the directory of a daemon's host and returns its path.
 pub fn file_on(daemon: &Daemon, name: &str, content: &[u8]) -> PathBuf {
-    let path = daemon.host().folder().join(name);
+    let path = daemon.host().directory().join(name);
     std::fs::write(&path, content).expect("write a file of the host");
     path
 }

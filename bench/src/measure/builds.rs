@@ -15,27 +15,27 @@ const ROUNDS: usize = 3;
 const STEPS: usize = 30;
 const CACHED_ROUNDS: usize = 20;
 const FILES: usize = 20_000;
-const FILES_PER_FOLDER: usize = 100;
+const FILES_PER_DIRECTORY: usize = 100;
 const FILE_BYTES: usize = 25_000;
 
 /// Builds a Dockerfile of small commands without the cache, then repeats one request that the cache has in full.
 pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
     ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
     let engine = side.engine(0);
-    let folder = side.engine(0).host().folder().join("steps");
+    let directory = side.engine(0).host().directory().join("steps");
     let steps: String = (0..STEPS).map(|step| format!("RUN echo {step} > /step{step}\n")).collect();
-    fs::create_dir(&folder)?;
-    fs::write(folder.join("Dockerfile"), format!("{}{steps}", from(side)))?;
+    fs::create_dir(&directory)?;
+    fs::write(directory.join("Dockerfile"), format!("{}{steps}", from(side)))?;
     let mut fresh = Vec::new();
     for _ in 0..setting("BENCH_IMAGE_ROUNDS", ROUNDS)? {
-        fresh.push(build(engine, &["--no-cache"], &folder)?);
+        fresh.push(build(engine, &["--no-cache"], &directory)?);
         ensure!(run(engine, "ls /step* | wc -l") == STEPS.to_string(), "the image lacks files");
     }
 
     // The command line takes longer to start than a cached build, so the same bytes are sent again and again.
-    let archive = folder.with_extension("tar");
+    let archive = directory.with_extension("tar");
     Output::of(
-        engine.host().command("tar").arg("-cf").arg(&archive).arg("-C").arg(&folder).arg("."),
+        engine.host().command("tar").arg("-cf").arg(&archive).arg("-C").arg(&directory).arg("."),
     )
     .ok();
     let archive = bytes::Bytes::from(fs::read(archive)?);
@@ -61,27 +61,27 @@ pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
 pub(super) fn context(side: &mut Side) -> Result<Vec<Samples>> {
     ensure!(require_buildkit_client(), "this needs Docker's command line 20.10");
     let engine = side.engine(0);
-    let folder = side.engine(0).host().folder().join("context");
+    let directory = side.engine(0).host().directory().join("context");
     let files = setting("BENCH_CONTEXT_FILES", FILES)?;
     for file in 0..files {
-        let path = folder.join(format!("{}/{file}", file / FILES_PER_FOLDER));
-        fs::create_dir_all(path.parent().unwrap_or(&folder))?;
+        let path = directory.join(format!("{}/{file}", file / FILES_PER_DIRECTORY));
+        fs::create_dir_all(path.parent().unwrap_or(&directory))?;
         fs::write(path, format!("{file:9}\n").repeat(FILE_BYTES / 10))?;
     }
-    fs::write(folder.join("Dockerfile"), format!("{}COPY . /app\n", from(side)))?;
+    fs::write(directory.join("Dockerfile"), format!("{}COPY . /app\n", from(side)))?;
     let mut first = Vec::new();
     let mut changed = Vec::new();
     for round in 0..setting("BENCH_IMAGE_ROUNDS", ROUNDS)? {
-        first.push(build(engine, &[], &folder)?);
-        fs::write(folder.join("0/0"), format!("round {round}\n"))?;
-        changed.push(build(engine, &[], &folder)?);
+        first.push(build(engine, &[], &directory)?);
+        fs::write(directory.join("0/0"), format!("round {round}\n"))?;
+        changed.push(build(engine, &[], &directory)?);
         let found = run(engine, "cat /app/0/0; find /app -type f | wc -l");
         ensure!(found == format!("round {round}\n{}", files + 1), "the image has {found}");
         engine.docker(&["rmi", "built"]).ok();
         engine.docker(&["image", "prune", "--force"]).ok();
         engine.docker(&["builder", "prune", "--all", "--force"]).ok();
     }
-    fs::remove_dir_all(folder)?;
+    fs::remove_dir_all(directory)?;
     let peak = vec![side.processes(0)?[0].peak_mb()?];
     Ok(vec![
         Samples::new("build a context of 20,000 files", Goal::ShareOfDocker(0.7), first),
@@ -100,8 +100,8 @@ fn from(side: &Side) -> &'static str {
     "FROM base\n"
 }
 
-fn build(engine: &dyn Engine, flags: &[&str], folder: &Path) -> Result<f64> {
-    time_command(engine.buildkit_command(&["build", "--tag", "built"]).args(flags).arg(folder))
+fn build(engine: &dyn Engine, flags: &[&str], directory: &Path) -> Result<f64> {
+    time_command(engine.buildkit_command(&["build", "--tag", "built"]).args(flags).arg(directory))
 }
 
 fn run(engine: &dyn Engine, script: &str) -> String {

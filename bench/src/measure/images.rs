@@ -23,7 +23,7 @@ pub(super) fn transfer(side: &mut Side) -> Result<Vec<Samples>> {
     let engine = side.engine(0);
     let name = format!("127.0.0.1:{PORT}/large:1");
     let megabytes = setting("BENCH_IMAGE_MB", IMAGE_MEGABYTES)?;
-    let archive = engine.host().folder().join("large.tar");
+    let archive = engine.host().directory().join("large.tar");
     write_large_image(&archive, &name, LAYERS, (megabytes << 20) / LAYERS);
     let content = start_registry(engine.host(), PORT, None);
     let id = || engine.docker(&["image", "inspect", "--format", "{{.Id}}", &name]).ok();

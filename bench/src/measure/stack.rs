@@ -18,7 +18,7 @@ const POLL: Duration = Duration::from_millis(15);
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
-    let path = side.engine(0).host().folder().join("stack.yml");
+    let path = side.engine(0).host().directory().join("stack.yml");
     std::fs::write(&path, stack_file(&side.image).to_string())?;
     let path = path.display().to_string();
     let mut nodes = (0..side.len()).map(|node| side.client(node)).collect::<Result<Vec<_>>>()?;

@@ -76,15 +76,15 @@ pub(super) fn summary(number: usize, container: &Container) -> Value {
 /// The answer to an inspection of a container.
 pub(super) fn details(number: usize, container: &Container) -> Value {
     let Container { id: own, name, labels, runs } = container;
-    let folder = format!("/var/lib/docker/containers/{own}");
+    let directory = format!("/var/lib/docker/containers/{own}");
     let layers = format!("/var/lib/docker/overlay2/{own}");
     json!({
         "Id": own, "Created": CREATED, "Path": "sleep", "Args": ["1000"],
         "State": state(*runs),
         "Image": format!("sha256:{}", id("alpine")),
-        "ResolvConfPath": format!("{folder}/resolv.conf"),
-        "HostnamePath": format!("{folder}/hostname"), "HostsPath": format!("{folder}/hosts"),
-        "LogPath": format!("{folder}/{own}-json.log"), "Name": format!("/{name}"),
+        "ResolvConfPath": format!("{directory}/resolv.conf"),
+        "HostnamePath": format!("{directory}/hostname"), "HostsPath": format!("{directory}/hosts"),
+        "LogPath": format!("{directory}/{own}-json.log"), "Name": format!("/{name}"),
         "RestartCount": 0, "Driver": "overlay2", "Platform": "linux", "MountLabel": "",
         "ProcessLabel": "", "AppArmorProfile": "docker-default", "ExecIDs": null,
         "HostConfig": host_config(),

@@ -44,7 +44,7 @@ impl Agent {
         config.executor.join();
         let reporter = Arc::new(Reporter::default());
         let worker =
-            Worker::open(&config.folder, config.executor.clone(), reporter.clone()).await?;
+            Worker::open(&config.directory, config.executor.clone(), reporter.clone()).await?;
         let heartbeat_sender = Sender::start(&config.node_id);
         let heartbeat_sender =
             heartbeat_sender.inspect_err(|error| warn!(%error, "no datagram heartbeats"));

@@ -15,7 +15,7 @@ pub struct AgentConfig {
     /// This node's ID.
     pub node_id: NodeId,
     /// The directory of the task records.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Runs tasks.
     pub executor: Arc<dyn Executor>,
     /// Provides connections to managers.

@@ -23,19 +23,19 @@ const MODE: u32 = 0o600;
 /// The task records on disk.
 #[derive(Debug, Clone)]
 pub(crate) struct Database {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Database {
-    pub(crate) fn open(folder: &Path) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        Ok(Self { folder: folder.to_owned() })
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        Ok(Self { directory: directory.to_owned() })
     }
 
     /// All readable tasks. An unreadable file is logged and removed, and the manager sends the task again.
     pub(crate) fn load(&self) -> io::Result<Vec<Task>> {
         let mut tasks = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
             match fs::read(&path)?.split_first() {
                 Some((&FORMAT_VERSION, body)) if Task::decode(body).is_ok() => {
@@ -51,7 +51,7 @@ impl Database {
     }
 
     pub(crate) fn put(&self, task: &Task) {
-        let path = self.folder.join(&task.id);
+        let path = self.directory.join(&task.id);
         let mut body = vec![FORMAT_VERSION];
         // Encoding into a vector cannot fail, since it grows as needed.
         let _ = task.encode(&mut body);
@@ -62,7 +62,7 @@ impl Database {
     }
 
     pub(crate) fn delete(&self, id: &str) {
-        if let Err(error) = fs::remove_file(self.folder.join(id))
+        if let Err(error) = fs::remove_file(self.directory.join(id))
             && error.kind() != io::ErrorKind::NotFound
         {
             warn!(task.id = id, %error, "failed to remove a task record");
@@ -76,17 +76,17 @@ mod tests {
 
     #[test]
     fn keeps_tasks_and_removes_unreadable_files() {
-        let folder = std::env::temp_dir().join(format!("swarm-agent-{}", std::process::id()));
-        let database = Database::open(&folder).expect("a temporary directory");
+        let directory = std::env::temp_dir().join(format!("swarm-agent-{}", std::process::id()));
+        let database = Database::open(&directory).expect("a temporary directory");
         let task = Task { id: "one".into(), slot: 3, ..Task::default() };
         database.put(&task);
         database.put(&Task { id: "two".into(), ..Task::default() });
         database.delete("two");
         database.delete("never");
-        fs::write(folder.join("torn"), [FORMAT_VERSION, 0xff]).expect("a file");
-        fs::write(folder.join("newer"), [9, 1]).expect("a file");
+        fs::write(directory.join("torn"), [FORMAT_VERSION, 0xff]).expect("a file");
+        fs::write(directory.join("newer"), [9, 1]).expect("a file");
         assert_eq!(database.load().expect("readable"), [task]);
-        assert_eq!(fs::read_dir(&folder).expect("there").count(), 1);
-        fs::remove_dir_all(folder).expect("removed");
+        assert_eq!(fs::read_dir(&directory).expect("there").count(), 1);
+        fs::remove_dir_all(directory).expect("removed");
     }
 }

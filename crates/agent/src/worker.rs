@@ -37,11 +37,11 @@ pub(crate) struct Worker {
 impl Worker {
     /// Resumes the tasks that were assigned before a restart.
     pub(crate) async fn open(
-        folder: &Path,
+        directory: &Path,
         executor: Arc<dyn Executor>,
         reporter: Arc<Reporter>,
     ) -> io::Result<Self> {
-        let database = Database::open(folder)?;
+        let database = Database::open(directory)?;
         let worker = Self {
             executor,
             database,

@@ -1,4 +1,4 @@
-//! Layers: unpacks a tar stream into a folder that overlayfs can stack.
+//! Layers: unpacks a tar stream into a directory that overlayfs can stack.
 //!
 //! The store decides where layers live and tracks their users; this module handles one layer at a time.
 
@@ -11,7 +11,7 @@ mod unpack;
 mod whiteout;
 
 pub use attributes::apply as apply_attributes;
-pub use beneath::{Place, is_folder};
+pub use beneath::{Place, is_directory};
 pub use merge::merge;
 pub use sys::copy_xattrs;
 pub use sys::start_writeback;

@@ -1,6 +1,6 @@
 //! Writes a tar archive of files that a container may be changing: a copy, an export or a layer.
 //!
-//! Each entry is opened once, relative to its folder and without following a link. Everything else goes through that
+//! Each entry is opened once, relative to its directory and without following a link. Everything else goes through that
 //! descriptor, so nothing can be swapped for a link or a device between the check and the read.
 
 mod marks;
@@ -28,7 +28,7 @@ use super::layer::{OPAQUE, WHITEOUT_PREFIX};
 use super::tarball::{COPY_BYTES, copy_with};
 
 const BLOCK: u64 = 512;
-/// No client can unpack longer names (PATH_MAX). This also limits the depth of folders.
+/// No client can unpack longer names (PATH_MAX). This also limits the depth of directories.
 const NAME_BYTES_MAX: usize = 4096;
 /// The memory for names of files with several links. Beyond it, further links are packed as files of their own.
 const LINK_BYTES_MAX: usize = 32 << 20;
@@ -60,10 +60,10 @@ pub struct Packer<'a, W> {
     is_layer: bool,
 }
 
-/// Writes a complete archive of a folder's content. The same files always give the same archive.
-pub fn pack_folder(folder: &File, source: Source<'_>, output: impl Write) -> Result<()> {
+/// Writes a complete archive of a directory's content. The same files always give the same archive.
+pub fn pack_directory(directory: &File, source: Source<'_>, output: impl Write) -> Result<()> {
     let mut packer = Packer::new(output, source);
-    packer.add_children(folder, b"")?;
+    packer.add_children(directory, b"")?;
     packer.finish().map_err(failed(b"/"))
 }
 
@@ -78,17 +78,17 @@ impl<'a, W: Write> Packer<'a, W> {
 
     /// Adds a file that was opened with `O_PATH`, and everything below it.
     pub fn add(&mut self, file: &File, name: &[u8]) -> Result<()> {
-        let folder = self.add_one(file.try_clone().map_err(failed(name))?, name)?;
-        self.descend(folder)
+        let directory = self.add_one(file.try_clone().map_err(failed(name))?, name)?;
+        self.descend(directory)
     }
 
-    /// Adds the content of a folder. What disappears in the meantime is left out.
-    pub fn add_children(&mut self, folder: &File, prefix: &[u8]) -> Result<()> {
-        let folder = folder.try_clone().map_err(failed(prefix))?;
-        self.descend(Level::open(folder, prefix.to_vec(), self.source)?)
+    /// Adds the content of a directory. What disappears in the meantime is left out.
+    pub fn add_children(&mut self, directory: &File, prefix: &[u8]) -> Result<()> {
+        let directory = directory.try_clone().map_err(failed(prefix))?;
+        self.descend(Level::open(directory, prefix.to_vec(), self.source)?)
     }
 
-    /// Does not recurse, since a container chooses how deep its folders are.
+    /// Does not recurse, since a container chooses how deep its directories are.
     fn descend(&mut self, top: Option<Level<'a>>) -> Result<()> {
         let source = self.source;
         let mut levels = Vec::from_iter(top);
@@ -106,7 +106,7 @@ impl<'a, W: Write> Packer<'a, W> {
             }
             self.source = level.source;
             let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-            match openat(&level.folder, name.as_os_str(), flags, Mode::empty()) {
+            match openat(&level.directory, name.as_os_str(), flags, Mode::empty()) {
                 Ok(file) => levels.extend(self.add_one(file.into(), &path)?),
                 Err(Errno::ENOENT) => {}
                 Err(error) => return Err(failed(&path)(error.into())),
@@ -116,7 +116,7 @@ impl<'a, W: Write> Packer<'a, W> {
         Ok(())
     }
 
-    /// Adds a file. If it is a folder, returns the content to add.
+    /// Adds a file. If it is a directory, returns the content to add.
     fn add_one(&mut self, file: File, name: &[u8]) -> Result<Option<Level<'a>>> {
         let status = file.metadata().map_err(failed(name))?;
         let is_plain = matches!(self.source, Source::Files);
@@ -147,7 +147,8 @@ impl<'a, W: Write> Packer<'a, W> {
         if !marks.is_elsewhere {
             return Level::open(file, name, self.source);
         }
-        self.merged(&name)?.map_or(Ok(None), |folder| Level::open(folder, name, Source::Files))
+        self.merged(&name)?
+            .map_or(Ok(None), |directory| Level::open(directory, name, Source::Files))
     }
 
     /// What the container sees at `name`.
@@ -189,9 +190,9 @@ impl<'a, W: Write> Packer<'a, W> {
         }
         let (kind, target) = match status.mode() & libc::S_IFMT {
             libc::S_IFCHR if status.rdev() == 0 && !matches!(self.source, Source::Files) => {
-                let folder = name.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1);
-                let (folder, deleted) = name.split_at(folder);
-                return self.marker(status, &[folder, WHITEOUT_PREFIX, deleted].concat());
+                let directory = name.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1);
+                let (directory, deleted) = name.split_at(directory);
+                return self.marker(status, &[directory, WHITEOUT_PREFIX, deleted].concat());
             }
             libc::S_IFLNK => (EntryType::Symlink, readlinkat(file, "")?.into_vec()),
             libc::S_IFDIR => (EntryType::Directory, Vec::new()),

@@ -78,16 +78,16 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes changes of names in the folder of `path` durable.
+/// Makes changes of names in the directory of `path` durable.
 ///
 /// # Errors
 /// The I/O error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let folder = match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+    let directory = match path.parent() {
+        Some(directory) if !directory.as_os_str().is_empty() => directory,
         _ => Path::new("."),
     };
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
 /// Where the new content is until it is complete.
@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn a_power_cut_leaves_the_old_content() {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("state.json");
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("state.json");
         replace(&path, b"old", 0o600, Durability::Synced).expect("writes");
         for steps in 0..4 {
             let mut left = steps;
@@ -132,17 +132,17 @@ mod tests {
 
     #[test]
     fn a_failed_write_leaves_nothing_behind() {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("taken");
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("taken");
         fs::create_dir_all(path.join("by a folder")).expect("creates");
         assert!(replace(&path, b"new", 0o600, Durability::Synced).is_err());
-        assert_eq!(fs::read_dir(folder.path()).expect("lists").count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).expect("lists").count(), 1);
     }
 
     #[test]
     fn what_a_crash_left_behind_does_not_decide_the_mode() {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("key");
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("key");
         fs::write(unfinished(&path), b"half").expect("writes");
         replace(&path, b"new", 0o600, Durability::ProcessCrash).expect("replaces");
         let mode = fs::metadata(&path).expect("exists").permissions().mode();

@@ -82,7 +82,7 @@ impl Builder {
 
     /// The entries of the cache, most recently used first.
     pub async fn usage(&self) -> Result<Vec<Usage>> {
-        if !self.0.engine.builder_folder().exists() {
+        if !self.0.engine.builder_directory().exists() {
             return Ok(Vec::new());
         }
         let cache = self.cache().await?;

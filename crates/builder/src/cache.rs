@@ -1,11 +1,11 @@
 //! The build cache: the snapshots of steps, downloads, checkouts, copies of contexts and cache mounts.
 //!
-//! Each entry is a folder `builder/cache/ID` in the data root, with a `record` and its files in `diff`. `export` moves a
-//! snapshot's files to the image store, and `import` makes snapshots of its layers. `folders` has the entries that
-//! change. `maintenance` saves records, flushes files and applies the rules of `prune`.
+//! Each entry is a directory `builder/cache/ID` in the data root, with a `record` and its files in `diff`. `export`
+//! moves a snapshot's files to the image store, and `import` makes snapshots of its layers. `directories` has the
+//! entries that change. `maintenance` saves records, flushes files and applies the rules of `prune`.
 
+mod directories;
 mod export;
-mod folders;
 mod import;
 mod load;
 mod maintenance;
@@ -32,7 +32,7 @@ use tokio::sync::OwnedMutexGuard;
 use self::prune::Prune;
 use self::record::Record;
 
-/// The name of the folder with an entry's files.
+/// The name of the directory with an entry's files.
 const FILES: &str = "diff";
 /// A step keeps the aliases of this many builds of the stages that it reads.
 const ALIASES_MAX: usize = 8;
@@ -43,7 +43,7 @@ pub(crate) struct Cache(Arc<Inner>);
 
 struct Inner {
     engine: Engine,
-    folder: PathBuf,
+    directory: PathBuf,
     /// Identifies this boot of the machine.
     boot: String,
     rules: Vec<Prune>,
@@ -73,7 +73,7 @@ struct Entry {
     is_unsaved: bool,
     /// The files may have changed since `record.size_bytes` was measured.
     is_unmeasured: bool,
-    /// For the entries of `folders`.
+    /// For the entries of `directories`.
     lock: Arc<tokio::sync::RwLock<()>>,
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Holding {
     pub(crate) is_empty: bool,
 }
 
-/// The folder of an entry that is being made.
+/// The directory of an entry that is being made.
 pub(crate) struct Draft(Scratch);
 
 impl Cache {
@@ -140,7 +140,7 @@ impl Cache {
         let failed = |error| io_error("adding to the build cache")(error);
         let id = hex::encode(rand::random::<[u8; 12]>());
         record.save(draft.0.path()).map_err(failed)?;
-        fs::rename(draft.0.path(), self.0.folder.join(&id)).map_err(failed)?;
+        fs::rename(draft.0.path(), self.0.directory.join(&id)).map_err(failed)?;
         let mut state = self.state();
         state.add(id.clone(), record);
         self.hold(&mut state, &id).ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))
@@ -192,9 +192,9 @@ impl State {
 }
 
 impl Holding {
-    /// The folder of an entry that is no snapshot, or that has not moved.
-    pub(crate) fn own_folder(&self) -> PathBuf {
-        self.cache.0.folder.join(&self.id).join(FILES)
+    /// The directory of an entry that is no snapshot, or that has not moved.
+    pub(crate) fn own_directory(&self) -> PathBuf {
+        self.cache.0.directory.join(&self.id).join(FILES)
     }
 
     /// Makes the entry findable by another key.
@@ -228,8 +228,8 @@ impl Holding {
     }
 
     /// Where a snapshot's files are, and whether that is in the cache. The caller must keep it from moving.
-    fn folder(&self) -> (PathBuf, bool) {
-        let own = self.own_folder();
+    fn directory(&self) -> (PathBuf, bool) {
+        let own = self.own_directory();
         match self.with_entry(|entry| entry.record.layer.clone()).flatten() {
             Some(layer) if !own.exists() => {
                 (self.cache.engine().images().layer_files(&layer.chain), false)
@@ -244,10 +244,10 @@ impl Holding {
 }
 
 impl Held {
-    /// Opens the folder of a snapshot, wherever it is.
+    /// Opens the directory of a snapshot, wherever it is.
     pub(crate) fn open(&self) -> Result<File> {
         let _still = self.cache.0.moving.read();
-        File::open(self.folder().0).map_err(io_error("opening a snapshot of the build cache"))
+        File::open(self.directory().0).map_err(io_error("opening a snapshot of the build cache"))
     }
 }
 

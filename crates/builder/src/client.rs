@@ -1,4 +1,4 @@
-//! What a build asks of its client: folders, secrets, SSH agents and credentials.
+//! What a build asks of its client: directories, secrets, SSH agents and credentials.
 
 use std::path::Path;
 
@@ -10,12 +10,12 @@ use tokio::net::UnixStream;
 /// The client of a build. Dropping a future cancels its call.
 #[async_trait]
 pub trait Client: Send + Sync {
-    /// A text that is the same whenever this client builds from the same folder, so that its copy can be reused.
-    fn folder_key(&self, name: &str) -> String;
+    /// A text that is the same whenever this client builds from the same directory, so that its copy can be reused.
+    fn directory_key(&self, name: &str) -> String;
 
-    /// Makes `copy` equal to the selected part of a folder, and reports the bytes received so far. `copy` has what an
-    /// earlier call left there. Files that it writes should get their [digest](crate::remember_digest).
-    async fn sync_folder(
+    /// Makes `copy` equal to the selected part of a directory, and reports the bytes received so far. `copy` has what
+    /// an earlier call left there. Files that it writes should get their [digest](crate::remember_digest).
+    async fn sync_directory(
         &self,
         selection: &Selection,
         copy: &Path,
@@ -35,10 +35,10 @@ pub trait Client: Send + Sync {
     async fn credentials(&self, registry: &str) -> Result<RegistryAuth>;
 }
 
-/// A part of a client's folder.
+/// A part of a client's directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// The folder's name at the client.
+    /// The directory's name at the client.
     pub name: String,
     /// Only these paths, and what links among them lead to. They may have wildcards. Empty for everything.
     pub paths: Vec<String>,

@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_dockerfile::graph::{Copy, Folder};
+use swarm_dockerfile::graph::{Copy, Directory};
 use swarm_dockerfile::{Patterns, wildcard};
 use swarm_engine::build::{is_archive, unpack};
 use swarm_image::Digest;
@@ -42,7 +42,7 @@ pub(crate) fn digest(
                 let status = fs::symlink_metadata(path).map_err(failed)?;
                 hasher.add(name, path, &status, false).map_err(failed)?;
             }
-            // Of a folder, only the content is copied, and the root's own mode is the builder's choice.
+            // Of a directory, only the content is copied, and the root's own mode is the builder's choice.
             if !item.name.as_os_str().is_empty() {
                 hasher
                     .add(&item.name, &item.path, &item.status, view.has_digests)
@@ -80,7 +80,7 @@ pub(crate) fn copy(
             let destination =
                 resolve(root, Path::new(&copy.destination)).map_err(at_destination)?;
             if let Some(archive) = archive(&item).filter(|_| source.unpacks) {
-                writer.create_folders(&destination).map_err(at_destination)?;
+                writer.create_directories(&destination).map_err(at_destination)?;
                 unpack(archive, &root.join(&destination), owner, cancel)?;
                 continue;
             }
@@ -100,7 +100,9 @@ pub(crate) fn copy(
             if item.status.is_dir() {
                 writer.copy_content(&item.path, &target, &item.exclude).map_err(below(&item))?;
                 if copy.keeps_parents && !item.name.as_os_str().is_empty() {
-                    writer.end_folder(&item.path, &item.status, &target).map_err(at_destination)?;
+                    writer
+                        .end_directory(&item.path, &item.status, &target)
+                        .map_err(at_destination)?;
                 }
             } else {
                 let copied = writer.copy_file(&item.path, &item.status, &target);
@@ -111,37 +113,40 @@ pub(crate) fn copy(
     Ok(())
 }
 
-/// Like [`copy`], into a new folder.
+/// Like [`copy`], into a new directory.
 pub(crate) fn into_empty(
     what: &Copy,
     views: &[DirectoryView],
-    folder: &Path,
+    directory: &Path,
     cancel: &CancellationToken,
 ) -> Result<()> {
-    create_root(folder)?;
-    copy(what, views, folder, cancel)
+    create_root(directory)?;
+    copy(what, views, directory, cancel)
 }
 
 /// Creates the root of a file system, with the usual mode whatever the umask is.
-pub(crate) fn create_root(folder: &Path) -> Result<()> {
-    let made = fs::create_dir(folder);
-    made.and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o755)))
+pub(crate) fn create_root(directory: &Path) -> Result<()> {
+    let made = fs::create_dir(directory);
+    made.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(0o755)))
         .map_err(io_error("creating a folder for the build"))
 }
 
-/// Creates a folder and its missing parents in the file system at `root`.
-pub(crate) fn create_folder(folder: &Folder, root: &Path) -> Result<()> {
-    let failed = |error| io_error(format!("mkdir {}", folder.path))(error);
-    let path = resolve(root, Path::new(&folder.path)).map_err(failed)?;
+/// Creates a directory and its missing parents in the file system at `root`.
+pub(crate) fn create_directory(directory: &Directory, root: &Path) -> Result<()> {
+    let failed = |error| io_error(format!("mkdir {}", directory.path))(error);
+    let path = resolve(root, Path::new(&directory.path)).map_err(failed)?;
     if status(&root.join(&path)).map_err(failed)?.is_some_and(|status| status.is_dir()) {
         return Ok(());
     }
-    let owner =
-        (!folder.owner.is_empty()).then(|| owner::look_up(root, &folder.owner)).transpose()?;
-    Writer::new(root, owner, None, &CancellationToken::new()).create_folders(&path).map_err(failed)
+    let owner = (!directory.owner.is_empty())
+        .then(|| owner::look_up(root, &directory.owner))
+        .transpose()?;
+    Writer::new(root, owner, None, &CancellationToken::new())
+        .create_directories(&path)
+        .map_err(failed)
 }
 
-/// Creates the folders above an item. Returns the path of a file, or the folder for the content of a folder.
+/// Creates the directories above an item. Returns the path of a file, or the directory for the content of a directory.
 fn place(
     copy: &Copy,
     item: &Item,
@@ -149,26 +154,26 @@ fn place(
     root: &Path,
     writer: &mut Writer<'_>,
 ) -> io::Result<PathBuf> {
-    let is_folder = item.status.is_dir();
-    let is_into = is_folder
+    let is_directory = item.status.is_dir();
+    let is_into = is_directory
         || copy.keeps_parents
         || copy.destination.ends_with('/')
         || status(&root.join(&destination))?.is_some_and(|status| status.is_dir());
     if !is_into {
-        writer.create_folders(destination.parent().unwrap_or(Path::new("")))?;
+        writer.create_directories(destination.parent().unwrap_or(Path::new("")))?;
         return Ok(destination);
     }
-    if is_folder && !copy.keeps_parents {
+    if is_directory && !copy.keeps_parents {
         writer.create_destination(&destination)?;
         return Ok(destination);
     }
-    writer.create_folders(&destination)?;
-    let mut folder = destination;
+    writer.create_directories(&destination)?;
+    let mut directory = destination;
     for (name, path) in &item.parents {
-        folder = writer.copy_parent(path, &folder.join(name))?;
+        directory = writer.copy_parent(path, &directory.join(name))?;
     }
-    let target = folder.join(&item.name);
-    if is_folder { Ok(writer.begin_folder(&target)?.0) } else { Ok(target) }
+    let target = directory.join(&item.name);
+    if is_directory { Ok(writer.begin_directory(&target)?.0) } else { Ok(target) }
 }
 
 /// The open file, if the item is a tar archive.

@@ -1,4 +1,4 @@
-//! The file system that a step yields: a stack of layers, or a plain folder.
+//! The file system that a step yields: a stack of layers, or a plain directory.
 
 use std::any::Any;
 use std::fs::File;
@@ -18,7 +18,7 @@ pub(crate) type Owner = Arc<dyn Any + Send + Sync>;
 #[derive(Clone)]
 pub(crate) enum Files {
     Stack(Stack),
-    Folder(Folder),
+    Directory(Directory),
 }
 
 /// An image, and the snapshots of steps on top of it.
@@ -33,13 +33,13 @@ pub(crate) struct Stack {
 
 /// A context, a download or a checkout.
 #[derive(Clone)]
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     pub(crate) view: DirectoryView,
     /// Identifies the content, if that is known without reading it.
     pub(crate) key: Option<Digest>,
 }
 
-/// A folder with files to read, which stays until this is dropped.
+/// A directory with files to read, which stays until this is dropped.
 #[derive(Clone)]
 pub struct DirectoryView {
     path: PathBuf,
@@ -52,7 +52,7 @@ impl Files {
     pub(crate) fn key(&self) -> Option<&Digest> {
         match self {
             Self::Stack(stack) => Some(&stack.key),
-            Self::Folder(folder) => folder.key.as_ref(),
+            Self::Directory(directory) => directory.key.as_ref(),
         }
     }
 
@@ -60,7 +60,7 @@ impl Files {
     pub(crate) fn view(&self, cache: &Cache) -> Result<DirectoryView> {
         match self {
             Self::Stack(stack) => stack.view(cache),
-            Self::Folder(folder) => Ok(folder.view.clone()),
+            Self::Directory(directory) => Ok(directory.view.clone()),
         }
     }
 
@@ -109,14 +109,15 @@ impl Stack {
         self.base_layers().len() + self.layers().count()
     }
 
-    /// Mounts the stack for writing, with the folder `lowest` below it. This blocks.
+    /// Mounts the stack for writing, with the directory `lowest` below it. This blocks.
     pub(crate) fn mount(&self, cache: &Cache, lowest: Option<&Path>) -> Result<Overlay> {
-        let mut folders: Vec<File> = self.layers().rev().map(Held::open).collect::<Result<_>>()?;
-        let of_base = self.base.iter().flat_map(|base| base.folders().into_iter().rev());
+        let mut directories: Vec<File> =
+            self.layers().rev().map(Held::open).collect::<Result<_>>()?;
+        let of_base = self.base.iter().flat_map(|base| base.directories().into_iter().rev());
         for path in of_base.chain(lowest.map(Path::to_owned)) {
-            folders.push(File::open(path).map_err(io_error("opening a layer"))?);
+            directories.push(File::open(path).map_err(io_error("opening a layer"))?);
         }
-        Overlay::mount(cache.engine(), &folders)
+        Overlay::mount(cache.engine(), &directories)
     }
 
     /// This blocks.
@@ -127,7 +128,7 @@ impl Stack {
 }
 
 impl DirectoryView {
-    /// The content of a small regular file, if it exists. No link leads out of the folder. This blocks.
+    /// The content of a small regular file, if it exists. No link leads out of the directory. This blocks.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>> {
         crate::frontend::read_small(&self.path, path)
     }
@@ -136,7 +137,7 @@ impl DirectoryView {
         Self { path, has_digests: false, _owner: Arc::new(owner) }
     }
 
-    /// The folder.
+    /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -150,7 +151,7 @@ impl AsRef<Path> for DirectoryView {
 
 impl From<DirectoryView> for Files {
     fn from(view: DirectoryView) -> Self {
-        Self::Folder(Folder { view, key: None })
+        Self::Directory(Directory { view, key: None })
     }
 }
 
@@ -158,6 +159,6 @@ impl From<DirectoryView> for Files {
 impl From<Held> for Files {
     fn from(held: Held) -> Self {
         let key = Some(Digest::of(held.id.as_bytes()));
-        Self::Folder(Folder { view: DirectoryView::new(held.own_folder(), held), key })
+        Self::Directory(Directory { view: DirectoryView::new(held.own_directory(), held), key })
     }
 }

@@ -145,9 +145,9 @@ impl Job {
         }
         let ignore_file = format!("{name}{IGNORE_FILE}");
         let view = match source {
-            Origin::Client(folder) => {
+            Origin::Client(directory) => {
                 let paths = [&names[..], std::slice::from_ref(&ignore_file)].concat();
-                self.fetch(folder, paths, "dockerfile", reporter).await?
+                self.fetch(directory, paths, "dockerfile", reporter).await?
             }
             Origin::Files(files) => self.view(files).await?,
         };

@@ -128,7 +128,7 @@ fn other_stages(plan: &Plan, mut results: Vec<Option<Files>>) -> Vec<Stack> {
     }
     let stacks = results.into_iter().filter_map(|result| match result? {
         Files::Stack(stack) => Some(stack),
-        Files::Folder(_) => None,
+        Files::Directory(_) => None,
     });
     stacks.collect()
 }

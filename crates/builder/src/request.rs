@@ -45,8 +45,8 @@ pub struct Request {
 /// A source of files.
 #[derive(Clone)]
 pub enum Context {
-    /// A folder of the client, by its name there.
-    Folder(String),
+    /// A directory of the client, by its name there.
+    Directory(String),
     /// What the client has uploaded.
     Upload(Arc<Upload>),
     /// A Git repository, or the URL of an archive or of a Dockerfile.

@@ -31,8 +31,8 @@ const HOSTNAME: &str = "buildkitsandbox";
 const PIECES_MAX: usize = 4;
 
 impl Job {
-    /// Puts the command's changes into the new folder `layer`. `views` has the files of the mounts' sources. The future
-    /// must run to its end.
+    /// Puts the command's changes into the new directory `layer`. `views` has the files of the mounts' sources. The
+    /// future must run to its end.
     pub(crate) async fn run_command(
         self: &Arc<Self>,
         run: &Run,

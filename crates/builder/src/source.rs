@@ -19,20 +19,20 @@ use swarm_dockerfile::graph::{Git, InlineFile};
 use swarm_registry::web;
 
 use self::upload::Upload;
-use crate::files::{Files, Folder, Stack};
+use crate::files::{Directory, Files, Stack};
 use crate::job::Job;
 use crate::{Context, DirectoryView, copy, step};
 
 /// A context or a base, once the build knows its config.
 #[derive(Clone)]
 pub(crate) enum Origin {
-    /// A folder of the client. The plan says which part of it is needed.
+    /// A directory of the client. The plan says which part of it is needed.
     Client(String),
     Files(Files),
 }
 
 impl Job {
-    /// Gets a context, except for a folder of the client. `platform` overrides that of the build.
+    /// Gets a context, except for a directory of the client. `platform` overrides that of the build.
     pub(crate) async fn origin(
         &self,
         context: &Context,
@@ -40,7 +40,9 @@ impl Job {
     ) -> Result<(Origin, ImageConfig)> {
         let plain = |files| (files, ImageConfig::new());
         let (files, config) = match context {
-            Context::Folder(name) => return Ok((Origin::Client(name.clone()), ImageConfig::new())),
+            Context::Directory(name) => {
+                return Ok((Origin::Client(name.clone()), ImageConfig::new()));
+            }
             Context::Upload(upload) => plain(uploaded(upload.clone())),
             Context::Built(built) => (Files::Stack(built.stack.clone()), built.config.clone()),
             Context::Image(name) => {
@@ -53,19 +55,19 @@ impl Job {
         Ok((Origin::Files(files), config))
     }
 
-    /// A folder with files of the Dockerfile.
+    /// A directory with files of the Dockerfile.
     pub(crate) fn write_inline(&self, files: &[InlineFile]) -> Result<Files> {
         let scratch = self.engine.scratch()?;
-        let folder = scratch.path().join("files");
-        copy::create_root(&folder)?;
+        let directory = scratch.path().join("files");
+        copy::create_root(&directory)?;
         for file in files {
-            let path = folder.join(single_name(&file.name));
+            let path = directory.join(single_name(&file.name));
             fs::write(&path, &file.content)
                 .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(file.mode)))
                 .map_err(io_error(format!("writing {}", file.name)))?;
         }
-        Ok(Files::Folder(Folder {
-            view: DirectoryView::new(folder, scratch),
+        Ok(Files::Directory(Directory {
+            view: DirectoryView::new(directory, scratch),
             key: Some(step::key(&files)?),
         }))
     }
@@ -74,7 +76,8 @@ impl Job {
         let shown = web::without_password(url);
         if let Some(mut git) = Git::read(url).map_err(|error| Error::invalid(error.to_string()))? {
             let keeps = self.request.arguments.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR");
-            git.keeps_git_folder |= keeps.and_then(|text| swarm_base::boolean(text)) == Some(true);
+            git.keeps_git_directory |=
+                keeps.and_then(|text| swarm_base::boolean(text)) == Some(true);
             let title = format!("[internal] load git source {shown}");
             return self.progress.task(title, |_| self.check_out(&git)).await;
         }
@@ -89,7 +92,7 @@ fn uploaded(upload: Arc<Upload>) -> Files {
     DirectoryView::new(upload.files(), upload).into()
 }
 
-/// The planner gives names without a slash. This keeps any other name inside its folder too.
+/// The planner gives names without a slash. This keeps any other name inside its directory too.
 fn single_name(name: &str) -> &std::ffi::OsStr {
     std::path::Path::new(name).file_name().unwrap_or("download".as_ref())
 }

@@ -29,7 +29,9 @@ const COPY_VERSION: u32 = 2;
 pub(crate) enum Work {
     Run(Box<Run>),
     Copy(Box<Copy>),
-    Folder(graph::Folder),
+    /// The serialized name is part of the keys of cached steps.
+    #[serde(rename = "Folder")]
+    Directory(graph::Directory),
 }
 
 impl Work {
@@ -38,7 +40,7 @@ impl Work {
         match operation {
             Operation::Run(_, run) => Some(Self::Run(run.clone())),
             Operation::Copy(_, copy) => Some(Self::Copy(copy.clone())),
-            Operation::Folder(_, folder) => Some(Self::Folder(folder.clone())),
+            Operation::Directory(_, directory) => Some(Self::Directory(directory.clone())),
             _ => None,
         }
     }
@@ -118,22 +120,22 @@ pub(crate) async fn take(
     let draft = job.cache.draft()?;
     let own = job.clone();
     let stack = base.clone();
-    let folder = draft.files();
+    let directory = draft.files();
     match work {
-        Work::Run(run) => job.run_command(&run, &base, views, &folder, reporter).await?,
+        Work::Run(run) => job.run_command(&run, &base, views, &directory, reporter).await?,
         Work::Copy(copy) => {
             blocking(move || {
                 let overlay = stack.mount(&own.cache, None)?;
                 copy::copy(&copy, &views, overlay.root(), &own.cancel)?;
-                overlay.finish(&folder)
+                overlay.finish(&directory)
             })
             .await?;
         }
-        Work::Folder(new) => {
+        Work::Directory(new) => {
             blocking(move || {
                 let overlay = stack.mount(&own.cache, None)?;
-                copy::create_folder(&new, overlay.root())?;
-                overlay.finish(&folder)
+                copy::create_directory(&new, overlay.root())?;
+                overlay.finish(&directory)
             })
             .await?;
         }
@@ -155,7 +157,7 @@ pub(crate) fn description(reporter: &Reporter) -> &str {
     reporter.title().split_once("] ").map_or(reporter.title(), |(_, rest)| rest)
 }
 
-/// Files to build on. A plain folder is copied into a snapshot first.
+/// Files to build on. A plain directory is copied into a snapshot first.
 pub(crate) async fn as_stack(job: &Arc<Job>, files: &Files) -> std::result::Result<Stack, Failure> {
     if let Files::Stack(stack) = files {
         return Ok(stack.clone());
@@ -209,7 +211,7 @@ pub(crate) async fn read_sources(
                 });
                 digests.collect::<Result<_>>()?
             }
-            Work::Folder(_) => Vec::new(),
+            Work::Directory(_) => Vec::new(),
         };
         Ok((views, digests))
     };

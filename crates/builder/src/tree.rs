@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn no_path_leaves_the_root() {
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         fs::create_dir_all(root.path().join("a/b")).expect("created");
         for (link, target) in
             [("abs", "/etc"), ("a/up", "../../../etc"), ("a/near", "b"), ("loop", "loop")]

@@ -25,8 +25,8 @@ pub(crate) enum Export {
     Image { names: Vec<Reference>, pushes: bool },
     /// Sends the image as `docker save` does.
     Saved { names: Vec<Reference> },
-    /// Sends the files into a folder.
-    Folder,
+    /// Sends the files into a directory.
+    Directory,
     /// Sends the files as an archive.
     Tar,
 }
@@ -44,7 +44,7 @@ impl Export {
         let export = match kind {
             "moby" | "image" => Self::Image { names: names()?, pushes: is_on("push")? },
             "docker" | "oci" => Self::Saved { names: names()? },
-            "local" => Self::Folder,
+            "local" => Self::Directory,
             "tar" => Self::Tar,
             _ => return Err(unsupported(format_args!("the exporter {kind:?}"))),
         };
@@ -77,7 +77,7 @@ impl Export {
         match self {
             Self::Image { .. } => TO_IMAGE,
             Self::Saved { .. } => "exporting to docker image format",
-            Self::Folder => "exporting to client directory",
+            Self::Directory => "exporting to client directory",
             Self::Tar => "exporting to client tarball",
         }
     }
@@ -123,8 +123,9 @@ pub(crate) async fn run(
                     let sent = caller.session()?.send_archive(index, archive).await?;
                     ("sending tarball", sent, describe(&id, names))
                 }
-                Export::Folder => {
-                    let sent = caller.session()?.send_folder(index, built.mount().await?).await?;
+                Export::Directory => {
+                    let sent =
+                        caller.session()?.send_directory(index, built.mount().await?).await?;
                     ("copying files", sent, Response::new())
                 }
                 Export::Tar => {

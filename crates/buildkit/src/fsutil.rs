@@ -1,4 +1,4 @@
-//! fsutil's protocol, with which BuildKit copies a folder in either direction.
+//! fsutil's protocol, with which BuildKit copies a directory in either direction.
 //!
 //! The sender describes each entry in a `Stat` packet, depth first and sorted by name. The receiver asks for the files
 //! that it lacks by their position in that list, and gets `Data` packets, the last of them empty. `Finish` goes both

@@ -13,19 +13,19 @@ pub type Target = fn(&[u8]);
 
 /// The targets by name.
 pub const TARGETS: &[(&str, Target)] =
-    &[("build_folder", build_folder), ("build_options", build_options)];
+    &[("build_directory", build_directory), ("build_options", build_options)];
 
 /// Packets with their lengths in front never change anything beside the copy, even when they come twice.
-fn build_folder(data: &[u8]) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let copy = folder.path().join("copy");
-    fs::create_dir(&copy).expect("a new folder");
+fn build_directory(data: &[u8]) {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let copy = directory.path().join("copy");
+    fs::create_dir(&copy).expect("a new directory");
     for _ in 0..2 {
         let mut rest = data;
         let packets =
             std::iter::from_fn(|| Packet::decode_length_delimited(&mut rest).ok().map(Ok));
         let _ = receive(&copy, packets, drop);
-        assert_eq!(fs::read_dir(folder.path()).expect("a readable folder").count(), 1);
+        assert_eq!(fs::read_dir(directory.path()).expect("a readable directory").count(), 1);
     }
 }
 

@@ -1,8 +1,8 @@
 //! The protocols of `docker build`, in front of the builder.
 //!
 //! The buildx plugin speaks BuildKit's gRPC API (`grpc`). Other clients send `POST /build` (`post`). BuildKit's clients
-//! also open a `session`, over which the daemon calls them for folders (`fsutil`), secrets and credentials. Both ways
-//! end in a request to the builder and an `export` of its result.
+//! also open a `session`, over which the daemon calls them for directories (`fsutil`), secrets and credentials. Both
+//! ways end in a request to the builder and an `export` of its result.
 
 mod cache;
 mod export;

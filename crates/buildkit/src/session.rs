@@ -42,7 +42,7 @@ const FRAME_BYTES_MAX: u32 = 256 << 10;
 #[derive(Clone)]
 pub(crate) struct Session {
     sender: SendRequest<tonic::body::Body>,
-    /// The same for all builds of one folder by one client.
+    /// The same for all builds of one directory by one client.
     shared_key: Arc<str>,
     pub(crate) closed: CancellationToken,
 }

@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn keys_are_whole_files_without_the_last_newline() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("key");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("key");
         for (text, expect) in [
             ("secret\n", Some("secret")),
             ("secret\r\n", Some("secret")),
@@ -178,7 +178,7 @@ mod tests {
             std::fs::write(&path, text).expect("written");
             assert_eq!(read_key(&path).ok().as_deref(), expect, "{text:?}");
         }
-        let error = read_key(&folder.path().join("none")).expect_err("is missing");
+        let error = read_key(&directory.path().join("none")).expect_err("is missing");
         assert!(format!("{error:#}").contains("none: No such file"), "{error:#}");
     }
 

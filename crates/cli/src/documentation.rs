@@ -20,13 +20,13 @@ pub(crate) fn completion(shell: Shell) -> String {
     String::from_utf8_lossy(&script).into_owned()
 }
 
-/// Writes a man page for each command into `folder`.
-pub(crate) fn write_man_pages(folder: &Path) -> anyhow::Result<()> {
-    let written = |folder: &Path| -> io::Result<()> {
-        fs::create_dir_all(folder)?;
-        clap_mangen::generate_to(whole(), folder)
+/// Writes a man page for each command into `directory`.
+pub(crate) fn write_man_pages(directory: &Path) -> anyhow::Result<()> {
+    let written = |directory: &Path| -> io::Result<()> {
+        fs::create_dir_all(directory)?;
+        clap_mangen::generate_to(whole(), directory)
     };
-    written(folder).with_context(|| format!("writing man pages to {}", folder.display()))
+    written(directory).with_context(|| format!("writing man pages to {}", directory.display()))
 }
 
 fn whole() -> Command {

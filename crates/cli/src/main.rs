@@ -77,7 +77,7 @@ enum Inner {
     #[command(name = swarm_demo::hello::COMMAND)]
     HelloWeb(swarm_demo::hello::Flags),
     /// Writes a man page for each command
-    ManPages { folder: PathBuf },
+    ManPages { directory: PathBuf },
     /// Writes the archive of the image `swarm`
     ImageArchive { file: PathBuf },
 }
@@ -101,7 +101,7 @@ fn main() -> ExitCode {
         Some(word) if Inner::has_subcommand(word) => match Inner::parse() {
             Inner::DemoInit => swarm_demo::init::run(),
             Inner::HelloWeb(flags) => swarm_demo::hello::run(&flags),
-            Inner::ManPages { folder } => documentation::write_man_pages(&folder),
+            Inner::ManPages { directory } => documentation::write_man_pages(&directory),
             Inner::ImageArchive { file } => image::write(&file),
         }
         .map(|()| ExitCode::SUCCESS),

@@ -82,8 +82,8 @@ fn errors_name_unknown_flags_and_commands() {
 /// prevent.
 #[test]
 fn refuses_unsupported_options_that_confine() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("daemon.json");
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("daemon.json");
     for (flag, key, value) in [
         ("--userns-remap=default", "userns-remap", r#""default""#),
         ("--authorization-plugin=x", "authorization-plugins", r#"["x"]"#),
@@ -102,8 +102,8 @@ fn refuses_unsupported_options_that_confine() {
 
 #[test]
 fn refuses_an_invalid_configuration_file() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("daemon.json");
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("daemon.json");
     let file = file.to_str().expect("a plain path");
     for (content, arguments, expect) in [
         (r#"{"nope": 1}"#, &[][..], "don't match any configuration option: nope"),
@@ -145,8 +145,8 @@ fn completes_commands_in_each_shell() {
 
 #[test]
 fn writes_a_man_page_for_each_command() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let output = swarm(&["man-pages", folder.path().to_str().expect("a plain path")]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let output = swarm(&["man-pages", directory.path().to_str().expect("a plain path")]);
     assert!(output.status.success(), "{}", output_text(&output));
     for (page, text) in [
         ("swarm", "swarm\\-manage(1)"),
@@ -154,7 +154,7 @@ fn writes_a_man_page_for_each_command() {
         ("swarm-join", "SWARM_DISCOVERY"),
         ("swarm-interlock", "\\-\\-swarm\\-url"),
     ] {
-        let page = folder.path().join(format!("{page}.1"));
+        let page = directory.path().join(format!("{page}.1"));
         let page = std::fs::read_to_string(page).expect("a page");
         assert!(page.contains(text), "{text}: {page}");
     }

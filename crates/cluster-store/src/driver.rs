@@ -45,7 +45,7 @@ pub struct Config {
     pub store: Arc<dyn DocumentStore>,
     /// The beginning of all keys. It is empty or ends with a slash.
     pub prefix: String,
-    /// The folder where the daemon registers its API's address, for `swarm manage`.
+    /// The directory where the daemon registers its API's address, for `swarm manage`.
     pub nodes_path: String,
     /// The API's address. Tunnels end at its IP address.
     pub advertise: Option<SocketAddr>,

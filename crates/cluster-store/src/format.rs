@@ -18,9 +18,9 @@ const DOCUMENT_BYTES_MAX: usize = 500 << 10;
 /// The keys of one cluster.
 #[derive(Debug)]
 pub(crate) struct Keys {
-    /// The folder of the documents.
+    /// The directory of the documents.
     pub(crate) documents: String,
-    /// The folder of the claims by which daemons show that they run.
+    /// The directory of the claims by which daemons show that they run.
     pub(crate) alive: String,
 }
 

@@ -70,15 +70,15 @@ mod tests {
 
     #[test]
     fn only_sockets_with_dockers_names_are_plugins() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         for socket in ["a.sock", "a/a.sock", "b/b.sock", "c/other.sock", "d.socket"] {
-            let path = folder.path().join(socket);
-            fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+            let path = directory.path().join(socket);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
             UnixListener::bind(path).expect("a socket");
         }
-        fs::write(folder.path().join("file.sock"), "").expect("a file");
-        let found: Vec<_> = sockets_in(folder.path()).into_iter().map(|it| it.socket).collect();
-        assert_eq!(found, ["a.sock", "b/b.sock"].map(|socket| folder.path().join(socket)));
-        assert_eq!(sockets_in(&folder.path().join("missing")), []);
+        fs::write(directory.path().join("file.sock"), "").expect("a file");
+        let found: Vec<_> = sockets_in(directory.path()).into_iter().map(|it| it.socket).collect();
+        assert_eq!(found, ["a.sock", "b/b.sock"].map(|socket| directory.path().join(socket)));
+        assert_eq!(sockets_in(&directory.path().join("missing")), []);
     }
 }

@@ -13,11 +13,11 @@ use super::flags::Flags;
 /// Any value but an empty one enables the verification of clients.
 pub(crate) const VERIFY_VARIABLE: &str = "DOCKER_TLS_VERIFY";
 /// The directory of the TLS files that no flag names.
-const FOLDER_VARIABLE: &str = "DOCKER_CERT_PATH";
-const DAEMON_FOLDER: &str = "/etc/docker";
+const DIRECTORY_VARIABLE: &str = "DOCKER_CERT_PATH";
+const DAEMON_DIRECTORY: &str = "/etc/docker";
 /// The client's directory, which dockerd searches as well.
 const CONFIG_VARIABLE: &str = "DOCKER_CONFIG";
-const CONFIG_FOLDER: &str = ".docker";
+const CONFIG_DIRECTORY: &str = ".docker";
 const FILES: [&str; 3] = ["ca.pem", "cert.pem", "key.pem"];
 
 /// Which clients may connect over TCP.
@@ -74,9 +74,9 @@ pub(crate) fn files(
     env: impl Fn(&str) -> Option<OsString>,
     is_there: impl Fn(&Path) -> bool,
 ) -> TlsFiles {
-    let folder = folder(env, is_there);
+    let directory = directory(env, is_there);
     let file =
-        |given: &Option<PathBuf>, name: &str| given.clone().unwrap_or_else(|| folder.join(name));
+        |given: &Option<PathBuf>, name: &str| given.clone().unwrap_or_else(|| directory.join(name));
     let [ca_cert, cert, key] = FILES;
     TlsFiles {
         ca_cert: file(&flags.tlscacert, ca_cert),
@@ -87,17 +87,17 @@ pub(crate) fn files(
 
 /// The directory of the TLS files. All three come from the same one: one directory's CA with another's certificate
 /// could admit unintended clients.
-fn folder(env: impl Fn(&str) -> Option<OsString>, is_there: impl Fn(&Path) -> bool) -> PathBuf {
+fn directory(env: impl Fn(&str) -> Option<OsString>, is_there: impl Fn(&Path) -> bool) -> PathBuf {
     let path = |name: &str| env(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let daemons = || {
-        let folder = PathBuf::from(DAEMON_FOLDER);
-        FILES.iter().any(|name| is_there(&folder.join(name))).then_some(folder)
+        let directory = PathBuf::from(DAEMON_DIRECTORY);
+        FILES.iter().any(|name| is_there(&directory.join(name))).then_some(directory)
     };
     let clients = || {
         let home = || path("HOME").or_else(std::env::home_dir).unwrap_or_else(|| "/".into());
-        path(CONFIG_VARIABLE).unwrap_or_else(|| home().join(CONFIG_FOLDER))
+        path(CONFIG_VARIABLE).unwrap_or_else(|| home().join(CONFIG_DIRECTORY))
     };
-    path(FOLDER_VARIABLE).or_else(daemons).unwrap_or_else(clients)
+    path(DIRECTORY_VARIABLE).or_else(daemons).unwrap_or_else(clients)
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn files_come_from_one_folder() {
+    fn files_come_from_one_directory() {
         for (arguments, variables, existing, expect) in [
             (
                 "",

@@ -25,19 +25,19 @@ const PRIVATE: [&str; 2] = ["swarm", "network"];
 pub(crate) fn prepare(data_root: &Path, exec_root: &Path) -> anyhow::Result<()> {
     check_not_dockers(data_root)?;
     umask(UMASK);
-    for (folder, mode) in [(exec_root, EXEC_ROOT), (data_root, DATA_ROOT)] {
+    for (directory, mode) in [(exec_root, EXEC_ROOT), (data_root, DATA_ROOT)] {
         DirBuilder::new()
             .recursive(true)
             .mode(mode)
-            .create(folder)
-            .with_context(|| format!("creating {}", folder.display()))?;
-        restrict(folder, mode)
-            .with_context(|| format!("restricting access to {}", folder.display()))?;
+            .create(directory)
+            .with_context(|| format!("creating {}", directory.display()))?;
+        restrict(directory, mode)
+            .with_context(|| format!("restricting access to {}", directory.display()))?;
     }
     for name in PRIVATE {
-        let folder = data_root.join(name);
-        restrict_all(&folder)
-            .with_context(|| format!("restricting access to {}", folder.display()))?;
+        let directory = data_root.join(name);
+        restrict_all(&directory)
+            .with_context(|| format!("restricting access to {}", directory.display()))?;
     }
     Ok(())
 }
@@ -64,12 +64,12 @@ fn restrict(path: &Path, permitted: u32) -> io::Result<()> {
 }
 
 /// Restricts a directory and its contents to its owner; does nothing if it does not exist.
-fn restrict_all(folder: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(folder) {
+fn restrict_all(directory: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    restrict(folder, 0o700)?;
+    restrict(directory, 0o700)?;
     for entry in entries {
         let entry = entry?;
         let kind = entry.file_type()?;
@@ -88,9 +88,9 @@ mod tests {
 
     #[test]
     fn restricts_access_to_existing_data() {
-        let folder = tempfile::tempdir().expect("folder");
-        let data = folder.path().join("data");
-        let exec = folder.path().join("exec");
+        let directory = tempfile::tempdir().expect("directory");
+        let data = directory.path().join("data");
+        let exec = directory.path().join("exec");
         let tasks = data.join("swarm/tasks");
         fs::create_dir_all(&tasks).expect("tasks");
         fs::create_dir(&exec).expect("exec");

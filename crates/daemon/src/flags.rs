@@ -15,7 +15,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches as _};
 use ipnet::Ipv4Net;
-use swarm_node::BackupFolder;
+use swarm_node::BackupDirectory;
 
 use super::{config_file, mirror};
 
@@ -290,7 +290,7 @@ impl Flags {
     }
 
     /// The directory and the schedule of automatic backups.
-    pub(crate) fn backups(&self) -> anyhow::Result<Option<BackupFolder>> {
+    pub(crate) fn backups(&self) -> anyhow::Result<Option<BackupDirectory>> {
         let interval = duration(&self.backup_interval)
             .filter(|interval| *interval >= BACKUP_INTERVAL_MIN)
             .with_context(|| {
@@ -300,7 +300,7 @@ impl Flags {
                 )
             })?;
         let keep = usize::try_from(self.backup_keep)?;
-        Ok(self.backup_dir.clone().map(|path| BackupFolder { path, interval, keep }))
+        Ok(self.backup_dir.clone().map(|path| BackupDirectory { path, interval, keep }))
     }
 
     /// Names and paths of additional runtimes.
@@ -422,7 +422,8 @@ mod tests {
             let found = parse(arguments).expect("flags").backups();
             match (found, expect) {
                 (Ok(found), Ok(expect)) => {
-                    let found = found.map(|folder| (folder.interval.as_secs(), folder.keep));
+                    let found =
+                        found.map(|directory| (directory.interval.as_secs(), directory.keep));
                     assert_eq!(found, expect);
                 }
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),

@@ -118,8 +118,8 @@ async fn serve(
         .transpose()?;
     runtimes::install(&flags)?;
     let is_router = flags.networks.leaves_forward_policy();
-    let folder = flags.exec_root.clone();
-    forwarding::configure(forwarding::Settings { is_router, folder });
+    let directory = flags.exec_root.clone();
+    forwarding::configure(forwarding::Settings { is_router, directory });
     if let Some(score) = flags.oom_score_adjust
         && let Err(error) = std::fs::write("/proc/self/oom_score_adj", score.to_string())
     {
@@ -162,7 +162,7 @@ async fn serve(
     tasks.spawn(publish_changes(changes, engine.events().clone()));
     let engine_of_node = engine.clone();
     let node = Node::open(NodeConfig {
-        folder: flags.data_root.join("swarm"),
+        directory: flags.data_root.join("swarm"),
         executor: executor.clone(),
         default_advertise: flags.swarm_default_advertise_addr.clone(),
         managed_subnets: Box::new(move || engine_of_node.networks().subnets()),

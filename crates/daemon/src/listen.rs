@@ -240,8 +240,9 @@ async fn bind_new(path: &Path) -> anyhow::Result<UnixListener> {
     remove_stale_socket(path).await?;
     // If the link is still in use, it belongs to the containers of another daemon.
     let _ = remove_stale_socket(&ApiSocket::hidden_link(path)).await;
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)
+            .with_context(|| format!("creating {}", directory.display()))?;
     }
     // No client may connect before the group and the mode are set.
     let mask = umask(Mode::S_IRWXG | Mode::S_IRWXO);

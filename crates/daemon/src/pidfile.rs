@@ -22,8 +22,9 @@ pub(crate) struct PidFile {
 impl PidFile {
     /// Writes this process's PID, unless the daemon that wrote the file is still running.
     pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
+        if let Some(directory) = path.parent() {
+            fs::create_dir_all(directory)
+                .with_context(|| format!("creating {}", directory.display()))?;
         }
         let mut lock = try_lock(path)?;
         if lock.is_none() && !is_held_by_its_writer(path) {
@@ -82,8 +83,8 @@ mod tests {
 
     #[test]
     fn refuses_a_second_daemon_and_replaces_the_file_of_a_dead_one() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("run").join("pid");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("run").join("pid");
         let first = PidFile::create(&path).expect("free");
         let refused = PidFile::create(&path).expect_err("held").to_string();
         assert!(refused.contains(&std::process::id().to_string()), "{refused}");
@@ -97,8 +98,8 @@ mod tests {
 
     #[test]
     fn the_lock_of_a_reader_does_not_count() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("pid");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("pid");
         fs::write(&path, std::process::id().to_string()).expect("what a killed daemon leaves");
         let reader = fs::File::open(&path).expect("open");
         let _held = Flock::lock(reader, FlockArg::LockExclusiveNonblock).expect("free");

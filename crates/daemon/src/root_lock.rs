@@ -18,15 +18,15 @@ pub(crate) struct RootLock {
 
 impl RootLock {
     /// Locks a directory. `flag` is the flag that selects it, for the error message.
-    pub(crate) fn take(folder: &Path, flag: &str) -> anyhow::Result<Self> {
-        let path = folder.join(FILE);
+    pub(crate) fn take(directory: &Path, flag: &str) -> anyhow::Result<Self> {
+        let path = directory.join(FILE);
         let opened = swarm_base::file::open_lock(&path);
         let file = opened.with_context(|| format!("opening {}", path.display()))?;
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => Ok(Self { _lock: lock }),
             Err((_, Errno::EWOULDBLOCK)) => bail!(
                 "another daemon uses {}: stop it, or choose another directory with {flag}",
-                folder.display()
+                directory.display()
             ),
             Err((_, error)) => Err(error).with_context(|| format!("locking {}", path.display())),
         }
@@ -39,12 +39,13 @@ mod tests {
 
     #[test]
     fn allows_one_daemon_per_directory() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let first = RootLock::take(folder.path(), "--data-root").expect("free");
-        let refused = RootLock::take(folder.path(), "--data-root").expect_err("held").to_string();
+        let directory = tempfile::tempdir().expect("a directory");
+        let first = RootLock::take(directory.path(), "--data-root").expect("free");
+        let refused =
+            RootLock::take(directory.path(), "--data-root").expect_err("held").to_string();
         assert!(refused.starts_with("another daemon uses "), "{refused}");
         assert!(refused.ends_with("with --data-root"), "{refused}");
         drop(first);
-        RootLock::take(folder.path(), "--data-root").expect("free again");
+        RootLock::take(directory.path(), "--data-root").expect("free again");
     }
 }

@@ -51,7 +51,10 @@ pub fn take_over(flags: &TakeoverFlags) -> anyhow::Result<ExitCode> {
     let data_root = std::path::absolute(&flags.data_root)?;
     let from = flags.from.canonicalize().with_context(|| flags.from.display().to_string())?;
     // Before anything is created there.
-    if data_root.ancestors().any(|folder| folder.canonicalize().is_ok_and(|real| real == from)) {
+    if data_root
+        .ancestors()
+        .any(|directory| directory.canonicalize().is_ok_and(|real| real == from))
+    {
         bail!("--data-root must be outside of {}", from.display());
     }
     directories::prepare(&data_root, &data_root)?;

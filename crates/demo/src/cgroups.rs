@@ -9,9 +9,9 @@ pub(crate) fn remove(path: &Path) -> bool {
     let inside = path.strip_prefix("/").unwrap_or(path);
     let mut gone = true;
     for mount in hierarchies(&mountinfo) {
-        let folder = mount.join(inside);
-        remove_tree(&folder);
-        gone &= !folder.exists();
+        let directory = mount.join(inside);
+        remove_tree(&directory);
+        gone &= !directory.exists();
     }
     gone
 }
@@ -34,15 +34,15 @@ fn hierarchies(mountinfo: &str) -> Vec<PathBuf> {
 
 /// Removes a cgroup and its children. Files in a cgroup can't be removed, and do not prevent the removal of its
 /// directory.
-fn remove_tree(folder: &Path) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
+fn remove_tree(directory: &Path) {
+    let Ok(entries) = fs::read_dir(directory) else { return };
     for entry in entries.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             remove_tree(&entry.path());
         }
     }
     // This fails if the cgroup is in use. The caller checks the result.
-    let _ = fs::remove_dir(folder);
+    let _ = fs::remove_dir(directory);
 }
 
 #[cfg(test)]

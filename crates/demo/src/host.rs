@@ -25,7 +25,7 @@ const LOG_TAIL: usize = 10;
 pub(crate) struct Host {
     name: String,
     address: Ipv4Addr,
-    folder: PathBuf,
+    directory: PathBuf,
     socket: PathBuf,
     daemon: Child,
 }
@@ -39,14 +39,14 @@ impl Host {
         number: u8,
     ) -> anyhow::Result<Self> {
         let name = format!("demo{number}");
-        let folder = workspace.folder().join(&name);
-        fs::create_dir(&folder).with_context(|| format!("creating {}", folder.display()))?;
-        let socket = workspace.folder().join(format!("{name}.sock"));
-        let mut command = daemon(&folder, &socket, &workspace.cgroup().join(&name))?;
+        let directory = workspace.directory().join(&name);
+        fs::create_dir(&directory).with_context(|| format!("creating {}", directory.display()))?;
+        let socket = workspace.directory().join(format!("{name}.sock"));
+        let mut command = daemon(&directory, &socket, &workspace.cgroup().join(&name))?;
         sys::start_on_host(&mut command, network.host(number)?, init.mounts()?, name.clone());
         let daemon =
             init.spawn(&mut command).with_context(|| format!("starting the daemon of {name}"))?;
-        Ok(Self { name, address: network.address(number), folder, socket, daemon })
+        Ok(Self { name, address: network.address(number), directory, socket, daemon })
     }
 
     /// Waits until the daemon's API answers.
@@ -95,7 +95,7 @@ impl Host {
     }
 
     fn log_tail(&self) -> String {
-        let log = fs::read_to_string(log_path(&self.folder)).unwrap_or_default();
+        let log = fs::read_to_string(log_path(&self.directory)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n")
     }
@@ -109,19 +109,19 @@ impl Drop for Host {
     }
 }
 
-fn daemon(folder: &Path, socket: &Path, cgroup: &Path) -> anyhow::Result<Command> {
-    let log = File::create(log_path(folder))?;
+fn daemon(directory: &Path, socket: &Path, cgroup: &Path) -> anyhow::Result<Command> {
+    let log = File::create(log_path(directory))?;
     let mut command = Command::new(std::env::current_exe()?);
     command
         .arg("daemon")
         .arg("--data-root")
-        .arg(folder.join("data"))
+        .arg(directory.join("data"))
         .arg("--exec-root")
-        .arg(folder.join("exec"))
+        .arg(directory.join("exec"))
         .arg("--plugin-dir")
-        .arg(folder.join("plugins"))
+        .arg(directory.join("plugins"))
         .arg("--pidfile")
-        .arg(folder.join("pid"))
+        .arg(directory.join("pid"))
         .arg("--cgroup-parent")
         .arg(cgroup)
         .arg("--host")
@@ -135,6 +135,6 @@ fn daemon(folder: &Path, socket: &Path, cgroup: &Path) -> anyhow::Result<Command
     Ok(command)
 }
 
-fn log_path(folder: &Path) -> PathBuf {
-    folder.join("daemon.log")
+fn log_path(directory: &Path) -> PathBuf {
+    directory.join("daemon.log")
 }

@@ -108,7 +108,7 @@ fn mapped_files(maps: &str) -> Vec<PathBuf> {
 /// `libc-2.31.so`.
 fn names(library: &Path) -> Vec<String> {
     let own = library.file_name().map(|name| name.to_string_lossy().into_owned());
-    let neighbours = library.parent().and_then(|folder| fs::read_dir(folder).ok());
+    let neighbours = library.parent().and_then(|directory| fs::read_dir(directory).ok());
     let links = neighbours.into_iter().flatten().flatten().filter(|entry| {
         entry.file_type().is_ok_and(|kind| kind.is_symlink())
             && fs::canonicalize(entry.path()).is_ok_and(|target| target == library)
@@ -120,13 +120,17 @@ fn names(library: &Path) -> Vec<String> {
 
 fn layer(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Vec<u8>> {
     let mut layer = Builder::new(Vec::new());
-    let mut folders: Vec<&Path> = ["etc", "dev", "proc", "sys", "tmp"].map(Path::new).to_vec();
+    let mut directories: Vec<&Path> = ["etc", "dev", "proc", "sys", "tmp"].map(Path::new).to_vec();
     let parents = files.keys().flat_map(|path| Path::new(path).ancestors().skip(1));
-    folders.extend(parents.filter(|path| !path.as_os_str().is_empty()));
-    folders.sort_unstable();
-    folders.dedup();
-    for folder in folders {
-        layer.append_data(&mut header(EntryType::Directory, 0o755, 0), folder, std::io::empty())?;
+    directories.extend(parents.filter(|path| !path.as_os_str().is_empty()));
+    directories.sort_unstable();
+    directories.dedup();
+    for directory in directories {
+        layer.append_data(
+            &mut header(EntryType::Directory, 0o755, 0),
+            directory,
+            std::io::empty(),
+        )?;
     }
     for (path, content) in files {
         file(&mut layer, path, 0o755, content)?;
@@ -180,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn layer_has_files_and_their_folders() {
+    fn layer_has_files_and_their_directories() {
         let files = BTreeMap::from([("usr/lib/x".to_owned(), b"x".to_vec())]);
         let layer = layer(&files).expect("a layer");
         let mut archive = tar::Archive::new(layer.as_slice());

@@ -69,28 +69,28 @@ fn packet_rules() -> anyhow::Result<()> {
 /// Tests whether the directory for temporary files supports overlays, in a temporary mount namespace.
 fn overlay() -> anyhow::Result<()> {
     let parent = std::env::temp_dir();
-    let folder = nix::unistd::mkdtemp(&parent.join("swarm-probe-XXXXXX"))?;
+    let directory = nix::unistd::mkdtemp(&parent.join("swarm-probe-XXXXXX"))?;
     let mounted = on_temporary_thread(|| {
         // By default, threads share their root and working directories.
         unshare(CloneFlags::CLONE_FS | CloneFlags::CLONE_NEWNS)?;
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
         for name in ["lower", "upper", "work", "merged"] {
-            fs::create_dir(folder.join(name))?;
+            fs::create_dir(directory.join(name))?;
         }
-        let at = |name: &str| folder.join(name).display().to_string();
+        let at = |name: &str| directory.join(name).display().to_string();
         let options =
             format!("lowerdir={},upperdir={},workdir={}", at("lower"), at("upper"), at("work"));
         mount(
             Some("overlay"),
-            &folder.join("merged"),
+            &directory.join("merged"),
             Some("overlay"),
             MsFlags::empty(),
             Some(options.as_str()),
         )?;
         Ok(())
     });
-    let removed = fs::remove_dir_all(&folder);
+    let removed = fs::remove_dir_all(&directory);
     mounted.with_context(|| {
         format!(
             "an overlay can't be mounted in {} (set TMPDIR to use another directory)",

@@ -24,7 +24,7 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(20);
 /// The locked directory. Dropping it removes the directory and its cgroups.
 #[derive(Debug)]
 pub(crate) struct Workspace {
-    folder: PathBuf,
+    directory: PathBuf,
     _lock: Flock<File>,
 }
 
@@ -32,31 +32,31 @@ impl Workspace {
     /// Creates a new directory.
     pub(crate) fn create() -> anyhow::Result<Self> {
         let template = std::env::temp_dir().join(format!("{PREFIX}XXXXXX"));
-        let folder = nix::unistd::mkdtemp(&template).with_context(|| {
+        let directory = nix::unistd::mkdtemp(&template).with_context(|| {
             format!("creating a directory in {}", std::env::temp_dir().display())
         })?;
-        let mut file = File::create(folder.join(LOCK))?;
+        let mut file = File::create(directory.join(LOCK))?;
         write!(file, "{}", std::process::id())?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| error)
             .context("locking the directory")?;
-        Ok(Self { folder, _lock: lock })
+        Ok(Self { directory, _lock: lock })
     }
 
     /// The path of the directory.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// The parent cgroup of all its containers.
     pub(crate) fn cgroup(&self) -> PathBuf {
-        cgroup(&self.folder)
+        cgroup(&self.directory)
     }
 }
 
 impl Drop for Workspace {
     fn drop(&mut self) {
-        if let Err(error) = remove(&self.folder) {
+        if let Err(error) = remove(&self.directory) {
             swarm_base::terminal::error(&error);
         }
     }
@@ -76,38 +76,38 @@ pub(crate) fn remove_leftovers() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn remove_leftover(folder: &Path) -> anyhow::Result<()> {
-    if let Ok(file) = File::open(folder.join(LOCK)) {
+fn remove_leftover(directory: &Path) -> anyhow::Result<()> {
+    if let Ok(file) = File::open(directory.join(LOCK)) {
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(_lock) => {}
             Err((_, Errno::EWOULDBLOCK)) => {
-                let process = fs::read_to_string(folder.join(LOCK)).unwrap_or_default();
+                let process = fs::read_to_string(directory.join(LOCK)).unwrap_or_default();
                 bail!("a demonstration is already running (process {process}): end it with Ctrl-C");
             }
             Err((_, error)) => return Err(error).context("looking for an earlier demonstration"),
         }
     }
-    remove(folder)
+    remove(directory)
 }
 
-fn remove(folder: &Path) -> anyhow::Result<()> {
+fn remove(directory: &Path) -> anyhow::Result<()> {
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let gone = cgroups::remove(&cgroup(folder));
-        let removed = fs::remove_dir_all(folder);
-        let finished = gone && (removed.is_ok() || !folder.exists());
+        let gone = cgroups::remove(&cgroup(directory));
+        let removed = fs::remove_dir_all(directory);
+        let finished = gone && (removed.is_ok() || !directory.exists());
         if finished {
             return Ok(());
         }
         if attempt == REMOVAL_ATTEMPTS {
-            removed.with_context(|| format!("removing {}", folder.display()))?;
-            bail!("the cgroup {} is still in use", cgroup(folder).display());
+            removed.with_context(|| format!("removing {}", directory.display()))?;
+            bail!("the cgroup {} is still in use", cgroup(directory).display());
         }
         std::thread::sleep(REMOVAL_PAUSE);
     }
 }
 
-fn cgroup(folder: &Path) -> PathBuf {
-    Path::new("/").join(folder.file_name().unwrap_or_default())
+fn cgroup(directory: &Path) -> PathBuf {
+    Path::new("/").join(directory.file_name().unwrap_or_default())
 }

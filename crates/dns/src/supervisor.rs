@@ -25,12 +25,12 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Takes over the server whose socket is in `folder`, and makes it serve exactly these sandboxes. If there is none,
-    /// `launch` starts one when it is needed. The folder must be closed to other users.
-    pub fn start(folder: PathBuf, sandboxes: BTreeMap<String, Sandbox>, launch: Launch) -> Self {
+    /// Takes over the server whose socket is in `directory`, and makes it serve exactly these sandboxes. If there is
+    /// none, `launch` starts one when it is needed. The directory must be closed to other users.
+    pub fn start(directory: PathBuf, sandboxes: BTreeMap<String, Sandbox>, launch: Launch) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
         let zones = BTreeMap::new();
-        tokio::spawn(Driver { folder, launch, sandboxes, zones, connection: None }.run(queue));
+        tokio::spawn(Driver { directory, launch, sandboxes, zones, connection: None }.run(queue));
         Self { requests }
     }
 
@@ -66,7 +66,7 @@ impl Supervisor {
 }
 
 struct Driver {
-    folder: PathBuf,
+    directory: PathBuf,
     launch: Launch,
     sandboxes: BTreeMap<String, Sandbox>,
     zones: BTreeMap<String, Zone>,
@@ -175,7 +175,8 @@ impl Driver {
     /// Connects to the running server, or to a new one if containers need it.
     async fn connect(&self) -> io::Result<Option<Connection>> {
         let launch = Some(&self.launch).filter(|_| !self.sandboxes.is_empty());
-        let server = swarm_node_server::Connection::open(&self.folder, SOCKET_FILE, launch).await?;
+        let server =
+            swarm_node_server::Connection::open(&self.directory, SOCKET_FILE, launch).await?;
         Ok(server.map(|server| Connection { server, refused: Default::default() }))
     }
 }

@@ -16,11 +16,11 @@ fn zone(records: &[(&str, u8)]) -> Zone {
 
 #[tokio::test]
 async fn differences_are_named_and_repaired() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let socket = UnixListener::bind(folder.path().join("1.sock")).expect("a socket");
+    let directory = tempfile::tempdir().expect("a directory");
+    let socket = UnixListener::bind(directory.path().join("1.sock")).expect("a socket");
     std::thread::spawn(move || serve(socket));
     let launch = Box::new(|_| Err(ErrorKind::Unsupported.into()));
-    let dns = Supervisor::start(folder.path().into(), Default::default(), launch);
+    let dns = Supervisor::start(directory.path().into(), Default::default(), launch);
     let replace = |records| {
         dns.change(ZoneChange { zone: "net".into(), is_complete: true, removed: vec![], records })
     };

@@ -12,7 +12,7 @@ impl Git {
         Self::read(text).ok().flatten()
     }
 
-    /// Parses `REMOTE[?QUERY][#REF[:FOLDER]]`. Returns none if the text is not meant as a Git URL.
+    /// Parses `REMOTE[?QUERY][#REF[:DIRECTORY]]`. Returns none if the text is not meant as a Git URL.
     pub fn read(text: &str) -> Result<Option<Self>> {
         let (text, fragment) = text.split_once('#').unwrap_or((text, ""));
         let (remote, query) = text.split_once('?').unwrap_or((text, ""));
@@ -22,14 +22,18 @@ impl Git {
             _ => return Ok(None),
         };
         let fragment = decode(fragment);
-        let (reference, folder) = fragment.split_once(':').unwrap_or((&fragment, ""));
-        let mut git =
-            Self { remote, reference: reference.into(), folder: folder.into(), ..Self::default() };
+        let (reference, directory) = fragment.split_once(':').unwrap_or((&fragment, ""));
+        let mut git = Self {
+            remote,
+            reference: reference.into(),
+            directory: directory.into(),
+            ..Self::default()
+        };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             git.set(key, &decode(value))?;
         }
-        git.folder = path::absolute("/", &git.folder).split_off(1);
+        git.directory = path::absolute("/", &git.directory).split_off(1);
         git.check()?;
         Ok(Some(git))
     }
@@ -42,7 +46,7 @@ impl Git {
         };
         let below = |prefix| format!("{prefix}{}", value.strip_prefix(prefix).unwrap_or(value));
         match key {
-            "keep-git-dir" => self.keeps_git_folder = boolean()?,
+            "keep-git-dir" => self.keeps_git_directory = boolean()?,
             "submodules" => self.skips_submodules = !boolean()?,
             // It only selects how the same files are fetched.
             "fetch-by-commit" => _ = boolean()?,
@@ -51,7 +55,7 @@ impl Git {
             "ref" => set_once("ref", &mut self.reference, value.into())?,
             "tag" => set_once("ref", &mut self.reference, below("refs/tags/"))?,
             "branch" => set_once("ref", &mut self.reference, below("refs/heads/"))?,
-            "subdir" => set_once("subdir", &mut self.folder, value.into())?,
+            "subdir" => set_once("subdir", &mut self.directory, value.into())?,
             "checksum" | "commit" if value.chars().all(|c| c.is_ascii_hexdigit()) => {
                 set_once("checksum", self.checksum.get_or_insert_default(), value.to_lowercase())?;
             }
@@ -133,7 +137,7 @@ mod tests {
             ("git://h/a?x=1", "unexpected query \"x\""),
         ] {
             let got = match Git::read(text) {
-                Ok(Some(git)) => format!("{}|{}|{}", git.remote, git.reference, git.folder),
+                Ok(Some(git)) => format!("{}|{}|{}", git.remote, git.reference, git.directory),
                 Ok(None) => "none".to_owned(),
                 Err(error) => error.message,
             };

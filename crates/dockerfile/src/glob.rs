@@ -44,13 +44,13 @@ impl Token {
     }
 }
 
-/// Parses the syntax of Go's `filepath.Match`. With `spans_folders`, `**` matches any number of folders.
-pub(crate) fn parse(pattern: &str, spans_folders: bool) -> Option<Vec<Token>> {
+/// Parses the syntax of Go's `filepath.Match`. With `spans_directories`, `**` matches any number of directories.
+pub(crate) fn parse(pattern: &str, spans_directories: bool) -> Option<Vec<Token>> {
     let mut tokens = Vec::new();
     let mut rest = pattern.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
-            '*' if spans_folders && rest.next_if_eq(&'*').is_some() => {
+            '*' if spans_directories && rest.next_if_eq(&'*').is_some() => {
                 let has_slash = rest.next_if_eq(&'/').is_some();
                 // Docker reads `**.go` as a suffix, but only if the rest has no wildcards.
                 let is_suffix = tokens.is_empty()

@@ -47,8 +47,8 @@ pub enum Operation {
     Run(NodeId, Box<Run>),
     /// `COPY` or `ADD` on top of a node.
     Copy(NodeId, Box<Copy>),
-    /// `WORKDIR` on top of a node: creates the folder and its missing parents.
-    Folder(NodeId, Folder),
+    /// `WORKDIR` on top of a node: creates the directory and its missing parents.
+    Directory(NodeId, Directory),
 }
 
 /// A file system with an image config that comes from outside the Dockerfile.
@@ -83,10 +83,12 @@ pub struct Git {
     pub remote: String,
     /// A branch, a tag or a commit; empty for the default branch.
     pub reference: String,
-    /// The folder of the checkout that is the result; empty for all of it.
-    pub folder: String,
+    /// The directory of the checkout that is the result; empty for all of it.
+    #[serde(rename = "folder")]
+    pub directory: String,
     /// Whether `.git` stays.
-    pub keeps_git_folder: bool,
+    #[serde(rename = "keeps_git_folder")]
+    pub keeps_git_directory: bool,
     /// Whether submodules are left out.
     pub skips_submodules: bool,
     /// The commit that the reference must lead to, or a prefix of it.
@@ -152,19 +154,19 @@ pub enum Mount {
         /// Whether the command may write.
         is_writable: bool,
     },
-    /// A folder that stays from one build to the next.
+    /// A directory that stays from one build to the next.
     Cache {
         /// Where the command sees it.
         target: String,
-        /// Mounts with the same ID get the same folder.
+        /// Mounts with the same ID get the same directory.
         id: String,
         /// What happens if another step uses it.
         sharing: Sharing,
         /// Whether the command may write.
         is_writable: bool,
-        /// The first content of a new folder.
+        /// The first content of a new directory.
         seed: Option<Source>,
-        /// The owner and mode of a new folder.
+        /// The owner and mode of a new directory.
         access: Access,
     },
     /// A file system in memory.
@@ -200,12 +202,12 @@ pub enum Mount {
     },
 }
 
-/// How steps that run at the same time share a cache folder.
+/// How steps that run at the same time share a cache directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Sharing {
-    /// All use the same folder.
+    /// All use the same directory.
     Shared,
-    /// A second step gets another folder.
+    /// A second step gets another directory.
     Private,
     /// A second step waits.
     Locked,
@@ -237,7 +239,7 @@ pub struct Source {
 pub struct Copy {
     /// What to copy, in order.
     pub sources: Vec<CopySource>,
-    /// Where to. It ends with a slash if it was written as a folder.
+    /// Where to. It ends with a slash if it was written as a directory.
     pub destination: String,
     /// `USER[:GROUP]` of `--chown`.
     pub owner: Option<String>,
@@ -245,7 +247,7 @@ pub struct Copy {
     pub mode: Option<Mode>,
     /// The patterns of `--exclude`.
     pub exclude: Vec<String>,
-    /// `--parents`: the files keep the folders above them.
+    /// `--parents`: the files keep the directories above them.
     pub keeps_parents: bool,
     /// `--link`. It only enters the cache key: as in dockerd with overlay2, the files are copied onto the layers below,
     /// since a layer of their own would replace the modes, owners and links of the directories above them.
@@ -263,12 +265,12 @@ pub struct CopySource {
     pub unpacks: bool,
 }
 
-/// A folder to create.
+/// A directory to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Folder {
+pub struct Directory {
     /// Its path.
     pub path: String,
-    /// `USER[:GROUP]` of the folders that are created; empty for root.
+    /// `USER[:GROUP]` of the directories that are created; empty for root.
     pub owner: String,
 }
 
@@ -276,7 +278,7 @@ impl Operation {
     /// The nodes that it needs. The one that it builds on comes first.
     pub fn inputs(&self) -> Vec<NodeId> {
         let base = match self {
-            Self::Run(base, _) | Self::Copy(base, _) | Self::Folder(base, _) => Some(*base),
+            Self::Run(base, _) | Self::Copy(base, _) | Self::Directory(base, _) => Some(*base),
             _ => None,
         };
         base.into_iter().chain(self.sources().iter().map(|source| source.node)).collect()

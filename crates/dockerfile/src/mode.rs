@@ -22,7 +22,7 @@ struct Action {
     /// `+`, `-` or `=`.
     operator: char,
     bits: u32,
-    /// `X`: folders and executable files get the bits for execution.
+    /// `X`: directories and executable files get the bits for execution.
     searches: bool,
     /// The position of the three bits that `g=u` and the like copy.
     copies: Option<u32>,
@@ -51,8 +51,8 @@ impl Mode {
     }
 
     /// The 12 permission bits that a file with `mode` gets.
-    pub fn apply(&self, mode: u32, is_folder: bool) -> u32 {
-        let is_searchable = is_folder || mode & 0o111 != 0;
+    pub fn apply(&self, mode: u32, is_directory: bool) -> u32 {
+        let is_searchable = is_directory || mode & 0o111 != 0;
         self.actions.iter().fold(mode & ALL, |mode, action| {
             let copied = action.copies.map_or(0, |shift| (mode >> shift & 0o7) * 0o111);
             let search = if action.searches && is_searchable { 0o111 } else { 0 };
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn changes_permissions_as_chmod_does() {
-        for (text, before, is_folder, after) in [
+        for (text, before, is_directory, after) in [
             ("0640", 0o4755, false, 0o640),
             ("4755", 0o600, false, 0o4755),
             ("+x", 0o644, false, 0o755),
@@ -113,7 +113,7 @@ mod tests {
             ("g=u,o=", 0o705, false, 0o770),
             ("u+s-w,+t", 0o755, false, 0o5555),
         ] {
-            assert_eq!(Mode::parse(text).unwrap().apply(before, is_folder), after, "{text}");
+            assert_eq!(Mode::parse(text).unwrap().apply(before, is_directory), after, "{text}");
         }
         for text in ["", "10000", "888", "u", "u+q", "rwx", "u+x,"] {
             assert!(Mode::parse(text).is_err(), "{text}");

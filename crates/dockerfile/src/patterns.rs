@@ -55,11 +55,11 @@ impl Patterns {
         })
     }
 
-    /// The same patterns, for paths that are relative to `folder`.
+    /// The same patterns, for paths that are relative to `directory`.
     #[must_use]
-    pub fn below(&self, folder: &Path) -> Self {
+    pub fn below(&self, directory: &Path) -> Self {
         let mut below = self.clone();
-        folder.iter().for_each(|name| below.prefix.extend([&*name.to_string_lossy(), "/"]));
+        directory.iter().for_each(|name| below.prefix.extend([&*name.to_string_lossy(), "/"]));
         below
     }
 
@@ -78,7 +78,7 @@ impl Patterns {
         self.list.iter().rev().find(|it| it.matches(&path)).is_some_and(|it| !it.is_exception())
     }
 
-    /// Whether a folder that matches may contain a file that does not.
+    /// Whether a directory that matches may contain a file that does not.
     pub fn has_exceptions(&self) -> bool {
         self.list.iter().any(Pattern::is_exception)
     }

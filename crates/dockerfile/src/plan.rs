@@ -46,7 +46,7 @@ pub struct Plan {
     pub output: NodeId,
     /// The result's config. Its `history`, `rootfs` and `created` are still those of the base.
     pub config: ImageConfig,
-    /// The entries to add to that history. Each `Run`, `Copy` and `Folder` between base and output has exactly one.
+    /// The entries to add to that history. Each `Run`, `Copy` and `Directory` between base and output has exactly one.
     pub history: Vec<HistoryEntry>,
     /// The instructions of the stages that are built, in the order of the file.
     pub instructions: Vec<Instruction>,

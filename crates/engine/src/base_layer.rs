@@ -10,8 +10,8 @@ use std::path::Path;
 use swarm_archive::tarball::inside;
 use swarm_files::root::Root;
 
-const FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
-const KERNEL_FOLDERS: [&str; 3] = ["dev", "proc", "sys"];
+const DIRECTORIES: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
+const KERNEL_DIRECTORIES: [&str; 3] = ["dev", "proc", "sys"];
 /// Mostly mount points. Programs recognise Docker containers by the first one.
 const FILES: [&str; 5] =
     [".dockerenv", "dev/console", "etc/hostname", "etc/hosts", "etc/resolv.conf"];
@@ -19,17 +19,17 @@ const FILES: [&str; 5] =
 const MTAB: (&str, &str) = ("/proc/mounts", "etc/mtab");
 
 /// Creates the parts of the layer that are missing.
-pub(crate) fn create(folder: &Path) -> io::Result<()> {
-    let inside = FOLDERS.iter().map(|name| folder.join(name));
-    for path in [folder.to_owned()].into_iter().chain(inside) {
+pub(crate) fn create(directory: &Path) -> io::Result<()> {
+    let inside = DIRECTORIES.iter().map(|name| directory.join(name));
+    for path in [directory.to_owned()].into_iter().chain(inside) {
         DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o755))?;
     }
     for name in FILES {
-        let file = File::options().create(true).append(true).open(folder.join(name))?;
+        let file = File::options().create(true).append(true).open(directory.join(name))?;
         file.set_permissions(Permissions::from_mode(0o755))?;
     }
-    match symlink(MTAB.0, folder.join(MTAB.1)) {
+    match symlink(MTAB.0, directory.join(MTAB.1)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
@@ -38,7 +38,7 @@ pub(crate) fn create(folder: &Path) -> io::Result<()> {
 /// Removes what a root has in the way of the mounts of every container, as Docker does. A runtime would follow a link at
 /// `/dev` on the host. Links in `/etc` stay unless they lead into the kernel's file systems. The container must not run.
 pub(crate) fn clear_mount_points(rootfs: &Path) -> io::Result<()> {
-    for name in KERNEL_FOLDERS.into_iter().chain(["etc"]) {
+    for name in KERNEL_DIRECTORIES.into_iter().chain(["etc"]) {
         let path = rootfs.join(name);
         let is_in_way = |kind: Metadata| !(kind.is_dir() || (name == "etc" && kind.is_symlink()));
         if path.symlink_metadata().is_ok_and(is_in_way) {
@@ -50,7 +50,9 @@ pub(crate) fn clear_mount_points(rootfs: &Path) -> io::Result<()> {
     for path in FILES.iter().filter(|name| name.starts_with("etc/")).map(Path::new) {
         let target =
             root.read_link(path).ok().flatten().map(|it| inside(&Path::new("etc").join(it)));
-        if target.is_some_and(|target| KERNEL_FOLDERS.iter().any(|name| target.starts_with(name))) {
+        if target
+            .is_some_and(|target| KERNEL_DIRECTORIES.iter().any(|name| target.starts_with(name)))
+        {
             root.remove_file(path)?;
         }
     }

@@ -1,4 +1,4 @@
-//! What a builder needs of the engine: folders for its work, overlays, archives, and images made of folders.
+//! What a builder needs of the engine: directories for its work, overlays, archives, and images made of directories.
 //!
 //! [`Engine::run_step`](crate::Engine::run_step) runs its commands. The builder itself is in a crate of its own.
 

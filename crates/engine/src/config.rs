@@ -62,7 +62,7 @@ pub struct EngineConfig {
     pub network_options: HashMap<String, HashMap<String, String>>,
     /// Defaults of the options of containers.
     pub defaults: ContainerDefaults,
-    /// The folders with specifications of CDI devices. Later ones take precedence.
+    /// The directories with specifications of CDI devices. Later ones take precedence.
     pub cdi_spec_dirs: Vec<PathBuf>,
     /// Whether containers get SELinux labels. The kernel must have SELinux.
     pub selinux: bool,
@@ -167,22 +167,22 @@ impl EngineConfig {
             || (runtime == DOCKERS_RUNTIME && !self.runtimes.contains_key(runtime))
     }
 
-    /// Folder of the layer below every image.
+    /// Directory of the layer below every image.
     pub(crate) fn base_layer(&self) -> PathBuf {
         self.data_root.join("base-layer")
     }
 
-    /// Folder of one container's durable state.
+    /// Directory of one container's durable state.
     pub fn container_dir(&self, id: &str) -> PathBuf {
         self.data_root.join("containers").join(id)
     }
 
-    /// Folder of one container's overlay.
+    /// Directory of one container's overlay.
     pub fn overlay_dir(&self, id: &str) -> PathBuf {
         self.data_root.join("overlay").join(id)
     }
 
-    /// Folder of one container's bundle.
+    /// Directory of one container's bundle.
     pub(crate) fn bundle_dir(&self, id: &str) -> PathBuf {
         self.exec_root.join("containers").join(id)
     }
@@ -192,7 +192,7 @@ impl EngineConfig {
         self.exec_root.join("netns").join(id)
     }
 
-    /// Folder of the DNS server's socket.
+    /// Directory of the DNS server's socket.
     pub(crate) fn dns_dir(&self) -> PathBuf {
         self.exec_root.join("dns")
     }
@@ -215,8 +215,8 @@ mod tests {
     #[test]
     fn invalid_settings_are_rejected() {
         let refusal = |change: &dyn Fn(&mut EngineConfig)| {
-            let folder = PathBuf::from("/nowhere");
-            let mut engine = EngineConfig::new(folder.clone(), folder.clone(), folder);
+            let directory = PathBuf::from("/nowhere");
+            let mut engine = EngineConfig::new(directory.clone(), directory.clone(), directory);
             change(&mut engine);
             engine.check().err().map(|error| error.to_string())
         };

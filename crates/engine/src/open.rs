@@ -1,4 +1,4 @@
-//! Opens the engine: creates its folders, and takes over what a former daemon left.
+//! Opens the engine: creates its directories, and takes over what a former daemon left.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -22,11 +22,11 @@ use crate::plugin::Plugins;
 use crate::volume::Volumes;
 
 impl Engine {
-    /// Opens the engine on its data folders, adopts the containers that still run, and starts those whose restart
+    /// Opens the engine on its data directories, adopts the containers that still run, and starts those whose restart
     /// policy asks for it. Without a bridge, containers can only use the networks `host` and `none`.
     pub async fn open(config: EngineConfig, bridge: Option<Bridge>) -> Result<Self> {
         config.check()?;
-        for (folder, mode) in [
+        for (directory, mode) in [
             // Records and bundles contain the containers' environment variables.
             (config.data_root.join("containers"), 0o700),
             (config.exec_root.join("containers"), 0o700),
@@ -37,7 +37,7 @@ impl Engine {
             (config.dns_dir(), 0o700),
             (config.routers_dir(), 0o700),
         ] {
-            create_folder(&folder, mode)?;
+            create_directory(&directory, mode)?;
         }
         let base_layer = config.base_layer();
         base_layer::create(&base_layer).map_err(io_error(base_layer.display()))?;
@@ -86,19 +86,19 @@ impl Engine {
     }
 }
 
-/// Creates a folder and its parents. An existing folder loses the permissions that `mode` does not include.
-fn create_folder(folder: &Path, mode: u32) -> Result<()> {
+/// Creates a directory and its parents. An existing directory loses the permissions that `mode` does not include.
+fn create_directory(directory: &Path, mode: u32) -> Result<()> {
     use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-    if let Some(parent) = folder.parent() {
+    if let Some(parent) = directory.parent() {
         let mut builder = std::fs::DirBuilder::new();
         builder.recursive(true).mode(0o711).create(parent).map_err(io_error(parent.display()))?;
     }
     let mut builder = std::fs::DirBuilder::new();
-    let made = builder.recursive(true).mode(mode).create(folder);
+    let made = builder.recursive(true).mode(mode).create(directory);
     made.and_then(|()| {
-        let permissions = std::fs::metadata(folder)?.permissions();
+        let permissions = std::fs::metadata(directory)?.permissions();
         let permitted = std::fs::Permissions::from_mode(permissions.mode() & mode);
-        std::fs::set_permissions(folder, permitted)
+        std::fs::set_permissions(directory, permitted)
     })
-    .map_err(io_error(folder.display()))
+    .map_err(io_error(directory.display()))
 }

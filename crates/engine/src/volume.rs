@@ -1,7 +1,7 @@
-//! Volumes: folders that outlive containers, and the mounts that the local driver makes on them.
+//! Volumes: directories that outlive containers, and the mounts that the local driver makes on them.
 //!
-//! On disk, in the store's folder: `<name>/volume.json` and `<name>/_data`. [`store`](mod@store) manages the volumes,
-//! `mount` mounts them for containers, and `copy_up` fills a new one from an image. That is Docker's `local`
+//! On disk, in the store's directory: `<name>/volume.json` and `<name>/_data`. [`store`](mod@store) manages the
+//! volumes, `mount` mounts them for containers, and `copy_up` fills a new one from an image. That is Docker's `local`
 //! driver; `plugin` has the volumes of all others. [`Volumes`] has the operations that cover both.
 
 pub(crate) mod copy_up;

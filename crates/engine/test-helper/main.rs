@@ -29,13 +29,13 @@ fn write_to_itself() -> std::process::ExitCode {
     std::process::ExitCode::SUCCESS
 }
 
-/// Opens an engine on `<folder>/data` and `<folder>/exec`, starts the container `<name>`, creates the file `started`,
-/// and waits to be killed.
+/// Opens an engine on `<directory>/data` and `<directory>/exec`, starts the container `<name>`, creates the file
+/// `started`, and waits to be killed.
 fn daemon(args: &[String]) -> std::process::ExitCode {
-    let [folder, name] = args else { return std::process::ExitCode::from(2) };
-    serve(folder, async |engine: Engine, folder: &Path| -> Outcome {
+    let [directory, name] = args else { return std::process::ExitCode::from(2) };
+    serve(directory, async |engine: Engine, directory: &Path| -> Outcome {
         engine.start(name).await?;
-        std::fs::write(folder.join("started"), "")?;
+        std::fs::write(directory.join("started"), "")?;
         std::future::pending().await
     })
 }
@@ -43,9 +43,9 @@ fn daemon(args: &[String]) -> std::process::ExitCode {
 /// Opens an engine like [`daemon`], creates the file `started`, and starts one container after another until it is
 /// killed.
 fn busy_daemon(args: &[String]) -> std::process::ExitCode {
-    let [folder] = args else { return std::process::ExitCode::from(2) };
-    serve(folder, async |engine: Engine, folder: &Path| -> Outcome {
-        std::fs::write(folder.join("started"), "")?;
+    let [directory] = args else { return std::process::ExitCode::from(2) };
+    serve(directory, async |engine: Engine, directory: &Path| -> Outcome {
+        std::fs::write(directory.join("started"), "")?;
         loop {
             let host = HostConfig { network_mode: Some("none".to_owned()), ..Default::default() };
             let body = ContainerCreateBody {
@@ -63,19 +63,22 @@ fn busy_daemon(args: &[String]) -> std::process::ExitCode {
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
-/// Opens an engine below `folder` and does `work` with it. An error is written to the file `failed`.
-fn serve(folder: &str, work: impl AsyncFnOnce(Engine, &Path) -> Outcome) -> std::process::ExitCode {
-    let folder = PathBuf::from(folder);
+/// Opens an engine below `directory` and does `work` with it. An error is written to the file `failed`.
+fn serve(
+    directory: &str,
+    work: impl AsyncFnOnce(Engine, &Path) -> Outcome,
+) -> std::process::ExitCode {
+    let directory = PathBuf::from(directory);
     let open_and_work = async {
         let exe = std::env::current_exe()?;
-        let mut config = EngineConfig::new(folder.join("data"), folder.join("exec"), exe);
+        let mut config = EngineConfig::new(directory.join("data"), directory.join("exec"), exe);
         // This is the cgroup of the test's own engine.
-        let name = folder.to_string_lossy().trim_start_matches('/').replace('/', "-");
+        let name = directory.to_string_lossy().trim_start_matches('/').replace('/', "-");
         config.cgroup_parent = Path::new("/").join(name);
-        work(Engine::open(config, None).await?, &folder).await
+        work(Engine::open(config, None).await?, &directory).await
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let done = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(open_and_work));
-    let _ = std::fs::write(folder.join("failed"), format!("{done:?}"));
+    let _ = std::fs::write(directory.join("failed"), format!("{done:?}"));
     std::process::ExitCode::FAILURE
 }

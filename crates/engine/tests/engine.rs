@@ -28,7 +28,7 @@ use swarm_image::{ImportOptions, Platform, Reference, RemoveOptions};
 use swarm_testkit::{Cgroup, require, require_root};
 
 const HELPER: &str = env!("CARGO_BIN_EXE_engine-test-helper");
-/// The beginning of the name of a fixture's folder.
+/// The beginning of the name of a fixture's directory.
 const PREFIX: &str = "swarm-engine-";
 const BUSYBOX: &str = "/bin/busybox";
 /// How long a test waits for anything.
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// An engine for one test. Dropping it removes its containers and files.
 struct Fixture {
     engine: Engine,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Fixture {
@@ -49,11 +49,11 @@ impl Fixture {
         if !(require_root() && require(Path::new(BUSYBOX).exists(), "needs a static busybox")) {
             return None;
         }
-        let folder = tempfile::TempDir::with_prefix(PREFIX).expect("temporary folder");
-        let bridge = if bridge { Some(open_bridge(folder.path()).await) } else { None };
-        let engine = open_with(folder.path(), bridge).await;
+        let directory = tempfile::TempDir::with_prefix(PREFIX).expect("temporary directory");
+        let bridge = if bridge { Some(open_bridge(directory.path()).await) } else { None };
+        let engine = open_with(directory.path(), bridge).await;
         import_busybox(&engine).await;
-        Some(Self { engine, folder })
+        Some(Self { engine, directory })
     }
 
     /// Creates a container that runs a shell script.
@@ -89,45 +89,45 @@ impl Drop for Fixture {
             }
         };
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(clean));
-        cgroup_of(self.folder.path()).destroy();
+        cgroup_of(self.directory.path()).destroy();
     }
 }
 
-/// The cgroup of the fixture that a folder is in. The helper's daemons choose the same one.
-fn cgroup_of(folder: &Path) -> Cgroup {
+/// The cgroup of the fixture that a directory is in. The helper's daemons choose the same one.
+fn cgroup_of(directory: &Path) -> Cgroup {
     let is_fixture = |path: &&Path| {
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
     };
-    Cgroup::of_directory(folder.ancestors().find(is_fixture).expect("a fixture's folder"))
+    Cgroup::of_directory(directory.ancestors().find(is_fixture).expect("a fixture's directory"))
 }
 
-async fn open(folder: &Path) -> Engine {
-    open_with(folder, None).await
+async fn open(directory: &Path) -> Engine {
+    open_with(directory, None).await
 }
 
-async fn open_with(folder: &Path, bridge: Option<swarm_network::Bridge>) -> Engine {
-    let config = EngineConfig::new(folder.join("data"), folder.join("exec"), HELPER.into());
+async fn open_with(directory: &Path, bridge: Option<swarm_network::Bridge>) -> Engine {
+    let config = EngineConfig::new(directory.join("data"), directory.join("exec"), HELPER.into());
     let config = EngineConfig {
-        cgroup_parent: cgroup_of(folder).path().to_owned(),
+        cgroup_parent: cgroup_of(directory).path().to_owned(),
         runtimes: HashMap::from([("runc".to_owned(), PathBuf::from("/usr/sbin/runc"))]),
         ..config
     };
     Engine::open(config, bridge).await.expect("open")
 }
 
-async fn open_bridge(folder: &Path) -> swarm_network::Bridge {
-    let config = swarm_network::BridgeConfig::new(folder.join("network"));
+async fn open_bridge(directory: &Path) -> swarm_network::Bridge {
+    let config = swarm_network::BridgeConfig::new(directory.join("network"));
     swarm_network::Bridge::open(config).await.expect("bridge")
 }
 
 async fn import_busybox(engine: &Engine) {
     let mut tar = tar::Builder::new(Vec::new());
-    for folder in ["bin", "etc", "tmp", "data"] {
+    for directory in ["bin", "etc", "tmp", "data"] {
         let mut header = header();
         header.set_entry_type(tar::EntryType::Directory);
         header.set_size(0);
         header.set_mode(0o755);
-        tar.append_data(&mut header, folder, std::io::empty()).expect("tar");
+        tar.append_data(&mut header, directory, std::io::empty()).expect("tar");
     }
     let mut file = |path: &str, mode: u32, content: &[u8]| {
         let mut header = header();
@@ -373,8 +373,8 @@ async fn enforces_limits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn mounts_binds_volumes_and_tmpfs() {
     let Some(fixture) = Fixture::open().await else { return };
-    let shared = fixture.folder.path().join("shared");
-    std::fs::create_dir(&shared).expect("folder");
+    let shared = fixture.directory.path().join("shared");
+    std::fs::create_dir(&shared).expect("directory");
     std::fs::write(shared.join("file"), "host").expect("file");
     let host = HostConfig {
         binds: Some(vec![format!("{}:/shared:ro", shared.display()), "named:/data".to_owned()]),
@@ -410,7 +410,7 @@ struct Disk(PathBuf);
 
 impl Disk {
     fn new(path: PathBuf, propagation: MsFlags) -> Self {
-        std::fs::create_dir(&path).expect("folder");
+        std::fs::create_dir(&path).expect("directory");
         mount_tmpfs(&path);
         let disk = Self(path);
         mount(None::<&str>, &disk.0, None::<&str>, propagation, None::<&str>).expect("propagation");
@@ -425,8 +425,8 @@ impl Disk {
         disk
     }
 
-    fn folders(&self, names: &[&str]) {
-        names.iter().for_each(|name| std::fs::create_dir(self.0.join(name)).expect("folder"));
+    fn directories(&self, names: &[&str]) {
+        names.iter().for_each(|name| std::fs::create_dir(self.0.join(name)).expect("directory"));
     }
 
     fn has(&self, name: &str) -> bool {
@@ -452,11 +452,11 @@ fn mount_tmpfs(path: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn removes_containers_and_images_on_a_full_disk() {
     let Some(fixture) = Fixture::open().await else { return };
-    let folder = fixture.folder.path().join("small");
-    std::fs::create_dir(&folder).expect("folder");
-    let disk = Disk::small(folder.join("data"));
+    let directory = fixture.directory.path().join("small");
+    std::fs::create_dir(&directory).expect("directory");
+    let disk = Disk::small(directory.join("data"));
     let fill = || std::io::copy(&mut std::io::repeat(0), &mut append(&disk.0.join("filler")));
-    let engine = open(&folder).await;
+    let engine = open(&directory).await;
     import_busybox(&engine).await;
     for name in ["stopped", "killed", "removed"] {
         let policy = RestartPolicy {
@@ -483,7 +483,7 @@ async fn removes_containers_and_images_on_a_full_disk() {
         assert!(engine.inspect("killed").is_err() && engine.inspect("removed").is_err());
     };
     is_gone(&engine);
-    is_gone(&open(&folder).await);
+    is_gone(&open(&directory).await);
 
     std::fs::remove_file(disk.0.join("filler")).expect("remove");
     let id = engine.inspect("stopped").expect("inspect").id.expect("an ID");
@@ -506,8 +506,8 @@ async fn mounts_propagate_as_configured() {
     let runtimes = ["swarm", "runc"];
     let present = |runtime: &&str| *runtime != "runc" || Path::new("/usr/sbin/runc").exists();
     for runtime in runtimes.into_iter().filter(present) {
-        let disk = Disk::new(fixture.folder.path().join(runtime), MsFlags::MS_SHARED);
-        disk.folders(&["late", "default", "rslave", "rshared"]);
+        let disk = Disk::new(fixture.directory.path().join(runtime), MsFlags::MS_SHARED);
+        disk.directories(&["late", "default", "rslave", "rshared"]);
         let name = |kind: &str| format!("{runtime}-{kind}");
         for (kind, target) in
             [("default", "/disk"), ("rslave", "/disk:rslave"), ("rshared", "/disk:rshared")]
@@ -541,8 +541,8 @@ async fn mounts_propagate_as_configured() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_shared_binds_propagate_mounts_to_the_host() {
     let Some(fixture) = Fixture::open().await else { return };
-    let disk = Disk::new(fixture.folder.path().join("disk"), MsFlags::MS_SHARED);
-    disk.folders(&["shared", "shared/below", "shared/own", "plain", "plain/below", "other"]);
+    let disk = Disk::new(fixture.directory.path().join("disk"), MsFlags::MS_SHARED);
+    disk.directories(&["shared", "shared/below", "shared/own", "plain", "plain/below", "other"]);
     std::fs::write(disk.0.join("other/file"), "").expect("file");
     let binds = vec![
         disk.bind("shared", "/shared:rshared"),
@@ -567,9 +567,9 @@ async fn only_shared_binds_propagate_mounts_to_the_host() {
 
 /// Otherwise a container that sees the whole disk would keep other containers' mounts after they end.
 #[tokio::test(flavor = "multi_thread")]
-async fn binds_of_the_engine_s_own_folder_follow_its_mounts() {
+async fn binds_of_the_engine_s_own_directory_follow_its_mounts() {
     let Some(fixture) = Fixture::open().await else { return };
-    let disk = Disk::new(fixture.folder.path().join("disk"), MsFlags::MS_SHARED);
+    let disk = Disk::new(fixture.directory.path().join("disk"), MsFlags::MS_SHARED);
     let engine = open(&disk.0).await;
     import_busybox(&engine).await;
     for (name, source, expect) in [
@@ -595,8 +595,8 @@ async fn binds_of_the_engine_s_own_folder_follow_its_mounts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn propagation_requires_a_source_that_supports_it() {
     let Some(fixture) = Fixture::open().await else { return };
-    let disk = Disk::new(fixture.folder.path().join("a disk"), MsFlags::MS_PRIVATE);
-    disk.folders(&["folder"]);
+    let disk = Disk::new(fixture.directory.path().join("a disk"), MsFlags::MS_PRIVATE);
+    disk.directories(&["folder"]);
     for (mode, lack) in [("rshared", "shared"), ("slave", "shared or slave")] {
         let binds = Some(vec![disk.bind("folder", &format!("/disk:{mode}"))]);
         fixture.create(mode, "true", HostConfig { binds, ..HostConfig::default() }).await;
@@ -730,47 +730,47 @@ async fn containers_survive_the_daemon() {
     let Some(fixture) = Fixture::open().await else { return };
     let script = "echo started; while [ ! -e /tmp/end ]; do sleep 0.05; done; echo ending; exit 5";
     fixture.create("survivor", script, HostConfig::default()).await;
-    let folder = fixture.folder.path();
+    let directory = fixture.directory.path();
     let mut daemon = std::process::Command::new(HELPER)
         .arg("daemon")
-        .args([folder.as_os_str(), "survivor".as_ref()])
+        .args([directory.as_os_str(), "survivor".as_ref()])
         .spawn()
         .expect("spawn");
     until("the daemon", || {
-        assert!(!folder.join("failed").exists(), "the daemon failed");
-        folder.join("started").exists().then_some(())
+        assert!(!directory.join("failed").exists(), "the daemon failed");
+        directory.join("started").exists().then_some(())
     })
     .await;
     daemon.kill().expect("kill -9");
     daemon.wait().expect("wait");
-    let successor = open(folder).await;
+    let successor = open(directory).await;
     let first = pid(&successor, "survivor");
     assert!(first > 0 && Path::new(&format!("/proc/{first}")).exists());
     drop(successor);
-    let third = open(folder).await;
+    let third = open(directory).await;
     assert_eq!(pid(&third, "survivor"), first);
     measure_shim(first);
     let merged = third.inspect("survivor").expect("inspect").graph_driver.expect("driver");
     std::fs::write(Path::new(&merged.data["MergedDir"]).join("tmp/end"), "").expect("write");
     assert_eq!(wait(&third, "survivor").await, 5);
     assert_eq!(logs(&third, "survivor", LogSource::Stdout).await, "started\nending\n");
-    ends_without_a_daemon(folder).await;
+    ends_without_a_daemon(directory).await;
     third.remove("survivor", true, true).await.expect("remove");
     fixture.engine.remove("survivor", true, true).await.ok();
 }
 
 /// The engines above still know the container, but none of them watches its second run.
-async fn ends_without_a_daemon(folder: &Path) {
-    std::fs::remove_file(folder.join("started")).expect("remove");
+async fn ends_without_a_daemon(directory: &Path) {
+    std::fs::remove_file(directory.join("started")).expect("remove");
     let mut daemon = std::process::Command::new(HELPER)
         .arg("daemon")
-        .args([folder.as_os_str(), "survivor".as_ref()])
+        .args([directory.as_os_str(), "survivor".as_ref()])
         .spawn()
         .expect("spawn");
-    until("the daemon", || folder.join("started").exists().then_some(())).await;
+    until("the daemon", || directory.join("started").exists().then_some(())).await;
     daemon.kill().expect("kill -9");
     daemon.wait().expect("wait");
-    let engine = open(folder).await;
+    let engine = open(directory).await;
     let state = engine.inspect("survivor").expect("inspect").state.expect("state");
     // /tmp/end still exists, so the container ended by itself, either before or after the adoption.
     let code = if state.running == Some(true) {
@@ -1042,7 +1042,8 @@ async fn starts_and_removes_many_containers_at_once() {
     futures::future::join_all(ends).await;
     let all = swarm_engine::ListOptions { all: true, ..Default::default() };
     assert!(fixture.engine.list(&all).expect("list").is_empty());
-    let overlays = std::fs::read_dir(fixture.folder.path().join("data/overlay")).expect("overlays");
+    let overlays =
+        std::fs::read_dir(fixture.directory.path().join("data/overlay")).expect("overlays");
     assert_eq!(overlays.count(), 0);
 }
 
@@ -1061,11 +1062,12 @@ async fn containers_cannot_reach_the_daemon_s_executable_or_files() {
     assert!(out.contains("/engine-test-helper"), "{out}");
     assert!(out.contains("Read-only file system"), "{out}");
     assert!(!out.contains("Text file busy"), "{out}");
-    // Each process has the standard streams, and `ls` also has the folder that it reads.
+    // Each process has the standard streams, and `ls` also has the directory that it reads.
     let files = |text: &str| text.lines().filter(|line| line.parse::<u32>().is_ok()).count();
     assert_eq!(files(&out), 4 + 3, "{out}");
     // An image can run our executable as the container's program, with its own loader.
-    let libraries = ["/lib", "/lib64", "/usr/lib"].map(|folder| format!("{folder}:{folder}:ro"));
+    let libraries =
+        ["/lib", "/lib64", "/usr/lib"].map(|directory| format!("{directory}:{directory}:ro"));
     let host = HostConfig { binds: Some(libraries.to_vec()), ..Default::default() };
     let cmd = strings(&["/proc/self/exe", "write-to-itself"]);
     fixture.create_with("itself", ContainerCreateBody { cmd, ..body(host) }).await;

@@ -11,7 +11,7 @@ use swarm_engine::volume::{CreateVolume, VolumeStore};
 use tempfile::TempDir;
 
 fn store() -> (TempDir, VolumeStore) {
-    let root = TempDir::new().expect("temporary folder");
+    let root = TempDir::new().expect("temporary directory");
     let store = VolumeStore::open(root.path()).expect("open");
     (root, store)
 }
@@ -144,7 +144,7 @@ fn a_mount_exists_while_it_is_in_use() {
     assert!(!data.join("file").exists());
     reopened.remove("memory", false, &no_users).expect("remove");
 
-    let source = TempDir::new().expect("temporary folder");
+    let source = TempDir::new().expect("temporary directory");
     std::fs::write(source.path().join("f"), "host").expect("write");
     let device = source.path().display().to_string();
     let options = map(&[("type", "none"), ("device", &device), ("o", "bind,ro")]);
@@ -170,9 +170,9 @@ fn a_mount_exists_while_it_is_in_use() {
 fn a_new_volume_gets_the_images_content() {
     let (_root, store) = store();
     store.create(named("data")).expect("create");
-    let rootfs = TempDir::new().expect("temporary folder");
+    let rootfs = TempDir::new().expect("temporary directory");
     let inside = rootfs.path().join("var/lib/app");
-    std::fs::create_dir_all(inside.join("sub")).expect("folders");
+    std::fs::create_dir_all(inside.join("sub")).expect("directories");
     std::fs::write(inside.join("sub/file"), "content").expect("write");
     std::fs::set_permissions(inside.join("sub/file"), std::fs::Permissions::from_mode(0o4711))
         .expect("mode");
@@ -213,22 +213,22 @@ fn a_new_volume_gets_the_images_content() {
 #[test]
 fn filling_a_volume_follows_no_link_that_appears_in_it() {
     let (_root, store) = store();
-    let [rootfs, outside] = [(); 2].map(|()| TempDir::new().expect("temporary folder"));
-    std::fs::create_dir(rootfs.path().join("folder")).expect("a folder");
+    let [rootfs, outside] = [(); 2].map(|()| TempDir::new().expect("temporary directory"));
+    std::fs::create_dir(rootfs.path().join("folder")).expect("a directory");
     for number in 0..2000 {
         std::fs::write(rootfs.path().join(format!("folder/{number}")), "").expect("write");
     }
     let before = outside.path().metadata().expect("status");
     store.create(named("data")).expect("create");
     let data = store.mount("data", "other").expect("mount");
-    let folder = data.join("folder");
+    let directory = data.join("folder");
     let link = outside.path().with_extension("link");
     symlink(outside.path(), &link).expect("symlink");
     std::thread::scope(|scope| {
         let copy = scope.spawn(|| store.copy_up("data", rootfs.path(), "/".as_ref()));
-        while !folder.exists() && !copy.is_finished() {}
+        while !directory.exists() && !copy.is_finished() {}
         let flags = rustix::fs::RenameFlags::EXCHANGE;
-        rustix::fs::renameat_with(rustix::fs::CWD, &link, rustix::fs::CWD, &folder, flags)
+        rustix::fs::renameat_with(rustix::fs::CWD, &link, rustix::fs::CWD, &directory, flags)
             .expect("swap");
     });
     std::fs::remove_dir_all(link).expect("remove");

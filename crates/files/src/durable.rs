@@ -1,4 +1,4 @@
-//! Writes that survive a power cut whole or not at all: temporary file, fsync, rename, fsync of the folder.
+//! Writes that survive a power cut whole or not at all: temporary file, fsync, rename, fsync of the directory.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -8,7 +8,7 @@ use crate::tree_removal::remove_tree;
 use nix::fcntl::AT_FDCWD;
 use nix::unistd::syncfs;
 
-/// Writes `bytes` to `dest` atomically; `scratch` is a folder on the same file system.
+/// Writes `bytes` to `dest` atomically; `scratch` is a directory on the same file system.
 pub fn write(scratch: &Path, dest: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = scratch_path(scratch);
     let outcome = write_synced(&temporary, bytes).and_then(|()| fs::rename(&temporary, dest));
@@ -16,7 +16,7 @@ pub fn write(scratch: &Path, dest: &Path, bytes: &[u8]) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
         return outcome;
     }
-    sync_folder(dest.parent().unwrap_or(dest))
+    sync_directory(dest.parent().unwrap_or(dest))
 }
 
 /// Waits until everything on the file system of `path` has reached the disk.
@@ -24,15 +24,15 @@ pub fn flush_file_system(path: &Path) -> io::Result<()> {
     Ok(syncfs(File::open(path)?)?)
 }
 
-/// Moves a finished folder to `dest`; see [`move_folder`].
-pub fn publish_folder(from: &Path, dest: &Path) -> io::Result<bool> {
+/// Moves a finished directory to `dest`; see [`move_directory`].
+pub fn publish_directory(from: &Path, dest: &Path) -> io::Result<bool> {
     flush_file_system(from)?;
-    move_folder(from, dest)
+    move_directory(from, dest)
 }
 
-/// Moves a folder whose content has reached the disk to `dest`. Returns whether `dest` was free: an existing folder
-/// stays, as both have the same content.
-pub fn move_folder(from: &Path, dest: &Path) -> io::Result<bool> {
+/// Moves a directory whose content has reached the disk to `dest`. Returns whether `dest` was free: an existing
+/// directory stays, as both have the same content.
+pub fn move_directory(from: &Path, dest: &Path) -> io::Result<bool> {
     match nix::fcntl::renameat2(
         AT_FDCWD,
         from,
@@ -47,16 +47,17 @@ pub fn move_folder(from: &Path, dest: &Path) -> io::Result<bool> {
         }
         Err(error) => return Err(error.into()),
     }
-    sync_folder(dest.parent().unwrap_or(dest))?;
+    sync_directory(dest.parent().unwrap_or(dest))?;
     Ok(true)
 }
 
-/// Removes a folder atomically: a crash midway leaves only scratch files. After an error the folder is still complete.
-pub fn remove_folder(scratch: &Path, folder: &Path) -> io::Result<()> {
+/// Removes a directory atomically: a crash midway leaves only scratch files. After an error the directory is still
+/// complete.
+pub fn remove_directory(scratch: &Path, directory: &Path) -> io::Result<()> {
     let removed = scratch_path(scratch);
-    match fs::rename(folder, &removed) {
+    match fs::rename(directory, &removed) {
         Ok(()) => {
-            drop(ScratchFolder(removed));
+            drop(ScratchDirectory(removed));
             Ok(())
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -64,15 +65,15 @@ pub fn remove_folder(scratch: &Path, folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns an unused path in the scratch folder.
+/// Returns an unused path in the scratch directory.
 pub fn scratch_path(scratch: &Path) -> PathBuf {
     scratch.join(hex::encode(rand::random::<[u8; 16]>()))
 }
 
-/// A folder in scratch that is removed on drop, unless it was moved away.
-pub struct ScratchFolder(PathBuf);
+/// A directory in scratch that is removed on drop, unless it was moved away.
+pub struct ScratchDirectory(PathBuf);
 
-impl ScratchFolder {
+impl ScratchDirectory {
     /// Creates an empty directory in `scratch`.
     pub fn new(scratch: &Path) -> io::Result<Self> {
         let path = scratch_path(scratch);
@@ -86,7 +87,7 @@ impl ScratchFolder {
     }
 }
 
-impl Drop for ScratchFolder {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         if let Err(error) = remove_tree(&self.0)
             && error.kind() != io::ErrorKind::NotFound
@@ -107,14 +108,14 @@ pub fn is_host_error(error: &io::Error) -> bool {
     )
 }
 
-/// Creates the scratch folder, or empties it of what a crash left. The folder itself is never removed, as a full disk
-/// might not allow it to be created again.
+/// Creates the scratch directory, or empties it of what a crash left. The directory itself is never removed, as a full
+/// disk might not allow it to be created again.
 pub fn fresh_scratch(scratch: &Path) -> io::Result<()> {
     fs::create_dir_all(scratch)?;
     for entry in fs::read_dir(scratch)?.flatten() {
-        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let path = entry.path();
-        let removed = if is_folder { remove_tree(&path) } else { fs::remove_file(&path) };
+        let removed = if is_directory { remove_tree(&path) } else { fs::remove_file(&path) };
         if let Err(error) = removed {
             tracing::warn!(path = %path.display(), %error, "can't remove scratch file before the next start");
         }
@@ -128,6 +129,6 @@ fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -14,18 +14,18 @@ use crate::tree_removal::remove_tree;
 /// The kernel reads one page of mount options, including the terminating zero.
 const OPTIONS_BYTES_MAX: usize = 4095;
 
-/// The folders of one container's overlay.
+/// The directories of one container's overlay.
 #[derive(Debug, Clone)]
 pub struct Overlay {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Appended to the options of the mount.
     extra_options: String,
 }
 
 impl Overlay {
-    /// The overlay in `folder`.
-    pub fn new(folder: PathBuf) -> Self {
-        Self { folder, extra_options: String::new() }
+    /// The overlay in `directory`.
+    pub fn new(directory: PathBuf) -> Self {
+        Self { directory, extra_options: String::new() }
     }
 
     /// The same overlay, with the mount option that gives all of its files an SELinux label.
@@ -35,23 +35,23 @@ impl Overlay {
 
     /// The mount point of the merged root file system.
     pub fn merged(&self) -> PathBuf {
-        self.folder.join("merged")
+        self.directory.join("merged")
     }
 
     /// The layer that the container writes to.
     pub fn upper(&self) -> PathBuf {
-        self.folder.join("upper")
+        self.directory.join("upper")
     }
 
-    /// The working folder that overlayfs needs.
+    /// The working directory that overlayfs needs.
     pub fn work(&self) -> PathBuf {
-        self.folder.join("work")
+        self.directory.join("work")
     }
 
-    /// Creates the folders.
+    /// Creates the directories.
     pub fn create(&self) -> Result<()> {
-        for folder in [self.upper(), self.work(), self.merged()] {
-            fs::create_dir_all(&folder).map_err(io_error(folder.display()))?;
+        for directory in [self.upper(), self.work(), self.merged()] {
+            fs::create_dir_all(&directory).map_err(io_error(directory.display()))?;
         }
         Ok(())
     }
@@ -68,8 +68,8 @@ impl Overlay {
             mount(kind, &merged, kind, MsFlags::empty(), Some(options.as_str())).map_err(Into::into)
         } else {
             let layers: io::Result<Vec<File>> = layers.iter().map(File::open).collect();
-            let folders = [self.upper(), self.work(), merged.clone()];
-            layers.and_then(|layers| mount_open_layers(&layers, &folders, &self.extra_options))
+            let directories = [self.upper(), self.work(), merged.clone()];
+            layers.and_then(|layers| mount_open_layers(&layers, &directories, &self.extra_options))
         };
         mounted.map_err(io_error(format_args!("mounting {}", merged.display())))?;
         Ok(merged)
@@ -79,24 +79,26 @@ impl Overlay {
     pub fn unmount(&self) -> Result<()> {
         match umount2(&self.merged(), MntFlags::MNT_DETACH) {
             Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-            Err(e) => Err(io_error(format_args!("unmounting {}", self.folder.display()))(e.into())),
+            Err(e) => {
+                Err(io_error(format_args!("unmounting {}", self.directory.display()))(e.into()))
+            }
         }
     }
 
-    /// Unmounts the overlay and removes its folders.
+    /// Unmounts the overlay and removes its directories.
     pub fn remove(&self) -> Result<()> {
         self.unmount()?;
-        match remove_tree(&self.folder) {
+        match remove_tree(&self.directory) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                Err(io_error(self.folder.display())(e))
+                Err(io_error(self.directory.display())(e))
             }
             _ => Ok(()),
         }
     }
 
     fn options(&self, layers: &[PathBuf]) -> String {
-        // An image without layers still needs one lower folder.
-        let own = [self.folder.clone()];
+        // An image without layers still needs one lower directory.
+        let own = [self.directory.clone()];
         let layers = if layers.is_empty() { &own[..] } else { layers };
         let lower: Vec<String> = layers.iter().map(|l| escape(l)).collect();
         let upper = escape(&self.upper());
@@ -109,17 +111,21 @@ impl Overlay {
     }
 }
 
-/// Mounts an overlay of open `layers`, top first, with the upper folder, the work folder and the mount point in
-/// `folders`. `more` is appended to the options.
+/// Mounts an overlay of open `layers`, top first, with the upper directory, the work directory and the mount point in
+/// `directories`. `more` is appended to the options.
 ///
-/// The options must fit in a page. So a thread with a working directory of its own names the folders by their
+/// The options must fit in a page. So a thread with a working directory of its own names the directories by their
 /// descriptors.
-pub fn mount_open_layers(layers: &[File], folders: &[PathBuf; 3], more: &str) -> io::Result<()> {
-    let [upper, work, point] = folders.each_ref().map(File::open);
+pub fn mount_open_layers(
+    layers: &[File],
+    directories: &[PathBuf; 3],
+    more: &str,
+) -> io::Result<()> {
+    let [upper, work, point] = directories.each_ref().map(File::open);
     let upper = upper?;
     let work = work?;
     let point = point?;
-    let number = |folder: &File| folder.as_raw_fd().to_string();
+    let number = |directory: &File| directory.as_raw_fd().to_string();
     let lower = layers.iter().map(number).collect::<Vec<_>>().join(":");
     let options =
         format!("lowerdir={lower},upperdir={},workdir={}{more}", number(&upper), number(&work));
@@ -144,7 +150,7 @@ pub fn escape(path: &Path) -> String {
     text.replace('\\', "\\\\").replace(':', "\\:").replace(',', "\\,")
 }
 
-/// Whether something is mounted on a folder.
+/// Whether something is mounted on a directory.
 pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     use std::os::unix::fs::MetadataExt;
     let parent = path.parent().unwrap_or(path);

@@ -58,7 +58,7 @@ pub fn replace(path: &Path, content: &[u8], durable: bool) -> io::Result<()> {
 /// Makes a record durable that was replaced without waiting for the disk.
 pub fn flush(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
-    sync_folder(path)
+    sync_directory(path)
 }
 
 /// Reserves space, so that a record of this many bytes can be written even if the disk fills up.
@@ -98,7 +98,7 @@ fn write_new(path: &Path, content: &[u8], durable: bool) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
         return written;
     }
-    if durable { sync_folder(path) } else { Ok(()) }
+    if durable { sync_directory(path) } else { Ok(()) }
 }
 
 fn write(path: &Path, content: &[u8], durable: bool) -> io::Result<()> {
@@ -131,7 +131,7 @@ fn write_into_spare(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
         Err(nix::Error::ENOENT | nix::Error::EINVAL) => fs::rename(&spare, path)?,
         exchanged => exchanged?,
     }
-    sync_folder(path)
+    sync_directory(path)
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -155,7 +155,7 @@ fn padded_length(bytes: usize) -> usize {
     (bytes + GROWTH_BYTES).next_multiple_of(BLOCK_BYTES)
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
@@ -169,8 +169,8 @@ mod tests {
 
     #[test]
     fn the_spare_keeps_the_previous_version() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("record.json");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("record.json");
         for (version, before) in [("one", ""), ("two", "one"), ("three", "two")] {
             replace(&path, version.as_bytes(), true).expect("written");
             assert_eq!((text(&path), text(&spare(&path))), (version.to_owned(), before.to_owned()));
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn on_a_full_disk_the_spare_takes_the_next_version() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("record.json");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("record.json");
         replace(&path, b"one", true).expect("written");
         for (version, before) in [("two", "one"), ("three", "two")] {
             write_into_spare(&path, padded(version.as_bytes())).expect("written");
@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn a_spare_that_is_the_record_itself_is_not_overwritten() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("record.json");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("record.json");
         replace(&path, b"one", true).expect("written");
         fs::remove_file(spare(&path)).expect("removed");
         fs::hard_link(&path, spare(&path)).expect("linked");

@@ -49,20 +49,20 @@ pub fn through_proc(file: &impl AsRawFd) -> PathBuf {
 
 /// A container's root, in which paths resolve as they do for the container.
 pub struct Root {
-    folder: OwnedFd,
+    directory: OwnedFd,
 }
 
 impl Root {
     /// Opens the root.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { folder: File::open(path)?.into() })
+        Ok(Self { directory: File::open(path)?.into() })
     }
 
     /// Opens a path in the root.
     pub fn open_in(&self, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
         let inside = path.strip_prefix("/").unwrap_or(path);
         let inside = if inside.as_os_str().is_empty() { Path::new(".") } else { inside };
-        open_in_root(&self.folder, inside, flags)
+        open_in_root(&self.directory, inside, flags)
     }
 
     /// The target of a symbolic link; `None` if the path does not exist or is not a link.
@@ -101,7 +101,7 @@ impl Root {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Whether the path exists and is not a folder.
+    /// Whether the path exists and is not a directory.
     pub fn is_file(&self, path: &Path) -> bool {
         let found = self.open_in(path, OFlag::O_PATH).map(File::from);
         found.and_then(|file| file.metadata()).is_ok_and(|metadata| !metadata.is_dir())
@@ -110,11 +110,11 @@ impl Root {
     /// Removes a file or a link.
     pub fn remove_file(&self, path: &Path) -> io::Result<()> {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(Errno::EISDIR)?;
-        let folder = self.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
-        Ok(unlinkat(&folder, name, UnlinkatFlags::NoRemoveDir)?)
+        let directory = self.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
+        Ok(unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir)?)
     }
 
-    /// Creates a folder and its missing parents.
+    /// Creates a directory and its missing parents.
     pub fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut made = PathBuf::from("/");
         for component in path.components() {
@@ -125,7 +125,7 @@ impl Root {
                 continue;
             }
             match mkdirat(parent.as_fd(), Path::new(name), Mode::from_bits_truncate(0o755)) {
-                // The folder belongs to root even if this process has switched to the container's user.
+                // The directory belongs to root even if this process has switched to the container's user.
                 Ok(()) => {
                     let root = (Uid::from_raw(0), Gid::from_raw(0));
                     let flags = AtFlags::AT_SYMLINK_NOFOLLOW;

@@ -7,20 +7,20 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-/// The folder for damaged records in each store's folder.
-pub(crate) const FOLDER: &str = ".set-aside";
+/// The directory for damaged records in each store's directory.
+pub(crate) const DIRECTORY: &str = ".set-aside";
 
-/// Moves a path in a store's folder into that store's [`FOLDER`] and returns the new path. Never replaces anything
-/// there.
+/// Moves a path in a store's directory into that store's [`DIRECTORY`] and returns the new path. Never replaces
+/// anything there.
 pub fn set_aside(store: &Path, path: &Path) -> io::Result<PathBuf> {
-    let folder = store.join(FOLDER);
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+    let directory = store.join(DIRECTORY);
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     let name = path.strip_prefix(store).unwrap_or(path).to_string_lossy().replace('/', "-");
     let mut number = 0;
     loop {
         let place = match number {
-            0 => folder.join(&name),
-            _ => folder.join(format!("{name}.{number}")),
+            0 => directory.join(&name),
+            _ => directory.join(format!("{name}.{number}")),
         };
         match renameat2(AT_FDCWD, path, AT_FDCWD, &place, RenameFlags::RENAME_NOREPLACE) {
             Err(nix::Error::EEXIST | nix::Error::ENOTEMPTY) => number += 1,
@@ -35,13 +35,13 @@ mod tests {
 
     #[test]
     fn never_replaces_an_earlier_record() {
-        let store = tempfile::tempdir().expect("a folder");
+        let store = tempfile::tempdir().expect("a directory");
         let record = store.path().join("a/record");
-        std::fs::create_dir(store.path().join("a")).expect("a folder");
+        std::fs::create_dir(store.path().join("a")).expect("a directory");
         for (content, name) in [("one", "a-record"), ("two", "a-record.1"), ("six", "a-record.2")] {
             std::fs::write(&record, content).expect("written");
             let place = set_aside(store.path(), &record).expect("moved");
-            assert_eq!(place, store.path().join(FOLDER).join(name));
+            assert_eq!(place, store.path().join(DIRECTORY).join(name));
             assert_eq!(std::fs::read_to_string(place).expect("kept"), content);
             assert!(!record.exists());
         }

@@ -5,14 +5,14 @@ use std::path::Path;
 
 use swarm_base::error::{Result, io};
 use swarm_files::durable;
-use swarm_files::durable::ScratchFolder;
+use swarm_files::durable::ScratchDirectory;
 use swarm_syntax::digest::Digest;
 
 use super::layer_record::{LAYER_VERSION, LayerRecord};
 use super::store::ImageStore;
 
 impl ImageStore {
-    /// Stores the layer that `fill` puts into a folder, as `diff` and the headers of its archive. The caller's lease
+    /// Stores the layer that `fill` puts into a directory, as `diff` and the headers of its archive. The caller's lease
     /// must hold the layer.
     pub fn adopt_layer(
         &self,
@@ -21,7 +21,7 @@ impl ImageStore {
         size_bytes: u64,
         fill: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
-        let scratch = ScratchFolder::new(&self.scratch()).map_err(io("create layer folder"))?;
+        let scratch = ScratchDirectory::new(&self.scratch()).map_err(io("create layer folder"))?;
         fill(scratch.path())?;
         let chain = Digest::chain(parent, diff_id);
         let parent = parent.cloned();
@@ -29,7 +29,7 @@ impl ImageStore {
         let record = LayerRecord { version: LAYER_VERSION, diff_id, parent, size_bytes };
         let publish = || {
             fs::write(scratch.path().join("layer.json"), serde_json::to_vec(&record)?)?;
-            durable::publish_folder(scratch.path(), &self.layer_folder(&chain))
+            durable::publish_directory(scratch.path(), &self.layer_directory(&chain))
         };
         publish().map_err(io("store layer"))?;
         self.state().layers.insert(chain, record);

@@ -30,7 +30,8 @@ use super::platform::Platform;
 use super::progress::{Bar, Message, Progress};
 use super::store::ImageStore;
 
-/// overlayfs' own limit. Each layer costs a folder and a disk flush, and a manifest can list the same layer many times.
+/// overlayfs' own limit. Each layer costs a directory and a disk flush, and a manifest can list the same layer many
+/// times.
 pub const LAYERS_MAX: usize = 500;
 
 /// A layer that the store lacks.

@@ -1,6 +1,6 @@
-//! Makes an image of a base image and the folders of a build's steps.
+//! Makes an image of a base image and the directories of a build's steps.
 //!
-//! A folder becomes a layer without a copy: it is read once for its digest and split data, and then moved into the
+//! A directory becomes a layer without a copy: it is read once for its digest and split data, and then moved into the
 //! store. The layer is *pinned*, so that it stays for the builder's cache when no image has it.
 
 use std::fs::{self, File};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
-use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
 use swarm_archive::transfer::{Archive, Cancellable, produce};
 use swarm_base::error::{Error, Result, io as io_error};
@@ -37,7 +37,7 @@ pub struct Assembly {
     base_layers: usize,
     /// The chain ID of the top layer.
     top: Option<Digest>,
-    /// The layers that the store lacks, each with the folder to move into it.
+    /// The layers that the store lacks, each with the directory to move into it.
     staged: Vec<(StagedLayer, Option<PathBuf>)>,
 }
 
@@ -57,8 +57,8 @@ impl BaseImage {
         self.held.config_json()
     }
 
-    /// The folders of its layers, lowest first.
-    pub fn folders(&self) -> Vec<PathBuf> {
+    /// The directories of its layers, lowest first.
+    pub fn directories(&self) -> Vec<PathBuf> {
         self.image().chain_ids().iter().map(|chain| self.store.layer_files(chain)).collect()
     }
 }
@@ -97,7 +97,7 @@ impl Assembly {
         let layers = chain_ids(&self.diff_ids).into_iter().zip(&self.diff_ids);
         layers
             .skip(self.base_layers)
-            .map(|(chain, diff_id)| OutgoingLayer::of(self.store.layer_folder(&chain), diff_id))
+            .map(|(chain, diff_id)| OutgoingLayer::of(self.store.layer_directory(&chain), diff_id))
             .collect()
     }
 
@@ -112,15 +112,15 @@ impl Assembly {
         is_stored
     }
 
-    /// Adds the layer with the files of `folder`. If it `may_move`, [`store_layers`](Self::store_layers) moves the
-    /// folder; else the files are copied. Returns the layer's diff ID and chain ID.
-    pub fn push_folder(
+    /// Adds the layer with the files of `directory`. If it `may_move`, [`store_layers`](Self::store_layers) moves the
+    /// directory; else the files are copied. Returns the layer's diff ID and chain ID.
+    pub fn push_directory(
         &mut self,
-        folder: &Path,
+        directory: &Path,
         may_move: bool,
         cancel: &CancellationToken,
     ) -> Result<(Digest, Digest)> {
-        let staged = with_archive(folder, |archive| {
+        let staged = with_archive(directory, |archive| {
             let archive = Cancellable(cancel.clone(), archive);
             if may_move {
                 self.store.stage_without_files(self.top.as_ref(), archive)
@@ -133,7 +133,7 @@ impl Assembly {
         if !self.push_stored(&diff_id) {
             self.diff_ids.push(diff_id.clone());
             self.top = Some(chain.clone());
-            self.staged.push((staged, may_move.then(|| folder.to_owned())));
+            self.staged.push((staged, may_move.then(|| directory.to_owned())));
         }
         Ok((diff_id, chain))
     }
@@ -146,11 +146,11 @@ impl Assembly {
         durable::flush_file_system(&self.store.scratch()).map_err(io_error("store layer"))
     }
 
-    /// Moves the [flushed](Self::flush) layers into the store. A folder stays if its layer has arrived otherwise.
+    /// Moves the [flushed](Self::flush) layers into the store. A directory stays if its layer has arrived otherwise.
     pub fn store_layers(&mut self) -> Result<()> {
-        for (layer, folder) in std::mem::take(&mut self.staged) {
-            match folder {
-                Some(folder) => self.store.store_pinned(layer, &folder)?,
+        for (layer, directory) in std::mem::take(&mut self.staged) {
+            match directory {
+                Some(directory) => self.store.store_pinned(layer, &directory)?,
                 None => self.store.store_flushed(layer)?,
             }
         }
@@ -196,23 +196,23 @@ impl Assembly {
     }
 }
 
-/// Lets `read` read the archive of a layer's folder while another thread packs it.
+/// Lets `read` read the archive of a layer's directory while another thread packs it.
 fn with_archive<T>(
-    folder: &Path,
+    directory: &Path,
     read: impl FnOnce(BufReader<PipeReader>) -> Result<T>,
 ) -> Result<T> {
     let failed = |error: io::Error| io_error("packing the layer")(error);
-    let folder = fs::File::open(folder).map_err(failed)?;
+    let directory = fs::File::open(directory).map_err(failed)?;
     let (reader, writer) = io::pipe().map_err(failed)?;
     // With a larger pipe the two threads seldom wait for each other. The usual size works too.
     let _ = nix::fcntl::fcntl(&writer, nix::fcntl::FcntlArg::F_SETPIPE_SZ(1 << 20));
-    let pack = move |folder: &File| {
+    let pack = move |directory: &File| {
         let mut output = BufWriter::with_capacity(COPY_BYTES, writer);
-        pack_folder(folder, Source::Layer, &mut output)?;
+        pack_directory(directory, Source::Layer, &mut output)?;
         output.flush().map_err(failed)
     };
     std::thread::scope(|scope| {
-        let packing = std::thread::Builder::new().spawn_scoped(scope, || pack(&folder));
+        let packing = std::thread::Builder::new().spawn_scoped(scope, || pack(&directory));
         let packing = packing.map_err(failed)?;
         let result = read(BufReader::with_capacity(COPY_BYTES, reader));
         match packing.join().map_err(|_| Error::system("packing was interrupted"))? {

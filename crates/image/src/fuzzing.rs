@@ -29,10 +29,10 @@ pub const TARGETS: &[(&str, Target)] = &[
 
 /// `docker load`: after any input, the store can be opened again and has all images that were reported as loaded.
 fn image_archive(data: &[u8]) {
-    let folder = Folder::make();
-    let store = ImageStore::open(&folder.0).expect("an empty store");
+    let directory = Directory::make();
+    let store = ImageStore::open(&directory.0).expect("an empty store");
     let loaded = store.load_blocking(&*with_valid_checksums(data), &Progress::discard());
-    let reopened = ImageStore::open(&folder.0).expect("a store that was written");
+    let reopened = ImageStore::open(&directory.0).expect("a store that was written");
     for image in loaded.into_iter().flatten() {
         assert!(reopened.resolve(&image.id.to_string()).is_ok(), "{} is missing", image.id);
     }
@@ -63,13 +63,13 @@ fn image_reference(data: &[u8]) {
     }
 }
 
-/// Unpacking a layer, compressed or not, changes nothing outside its folder. Its files and its split data make up the
-/// archive again, unless a member replaced another one.
+/// Unpacking a layer, compressed or not, changes nothing outside its directory. Its files and its split data make up
+/// the archive again, unless a member replaced another one.
 fn unpacked_layer(data: &[u8]) {
-    let folder = Folder::make();
-    let root = folder.0.join("root");
-    let outside = folder.0.join("outside");
-    fs::create_dir(&root).expect("a folder");
+    let directory = Directory::make();
+    let root = directory.0.join("root");
+    let outside = directory.0.join("outside");
+    fs::create_dir(&root).expect("a directory");
     fs::write(&outside, "outside").expect("a file");
     let before = fs::metadata(&outside).expect("a file").permissions();
     let data = with_valid_checksums(data);
@@ -81,19 +81,19 @@ fn unpacked_layer(data: &[u8]) {
         let original = decompress(&*data).and_then(|archive| HashingReader::new(archive).finish());
         assert_eq!(original.ok(), Some(joined.finish()));
     }
-    assert_eq!(fs::read_dir(&folder.0).expect("a folder").count(), 2, "nothing was added");
+    assert_eq!(fs::read_dir(&directory.0).expect("a directory").count(), 2, "nothing was added");
     assert_eq!(fs::read(&outside).expect("a file"), b"outside");
     assert_eq!(fs::metadata(&outside).expect("a file").permissions(), before);
 }
 
 /// The input is uncompressed split data. What it is joined to has the length that it announces.
 fn layer_split(data: &[u8]) {
-    let folder = Folder::make();
-    fs::write(folder.0.join("file"), "content").expect("a file");
+    let directory = Directory::make();
+    fs::write(directory.0.join("file"), "content").expect("a file");
     let mut split = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
     let split = split.write_all(data).and_then(|()| split.finish()).expect("in memory");
     let mut joined = Hashing::new(io::sink());
-    if split::join(&*split, &folder.0, &mut joined).is_ok() {
+    if split::join(&*split, &directory.0, &mut joined).is_ok() {
         assert_eq!(split::length(&*split).ok(), Some(joined.finish().1));
     }
 }
@@ -111,20 +111,20 @@ fn with_valid_checksums(data: &[u8]) -> Vec<u8> {
     archive
 }
 
-/// A temporary folder, removed on drop.
-struct Folder(PathBuf);
+/// A temporary directory, removed on drop.
+struct Directory(PathBuf);
 
-impl Folder {
+impl Directory {
     fn make() -> Self {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = env::temp_dir().join(format!("swarm-fuzz-{}-{number}", process::id()));
-        fs::create_dir(&path).expect("a temporary folder");
+        fs::create_dir(&path).expect("a temporary directory");
         Self(path)
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

@@ -83,9 +83,11 @@ impl ImageStore {
     }
 
     fn graph_driver(&self, image: &Image) -> DriverData {
-        let mut folders = image.chain_ids().into_iter().rev();
+        let mut directories = image.chain_ids().into_iter().rev();
         let mut path = || {
-            folders.next().map(|layer| self.layer_folder(&layer).join("diff").display().to_string())
+            directories
+                .next()
+                .map(|layer| self.layer_directory(&layer).join("diff").display().to_string())
         };
         let mut data = HashMap::new();
         if let Some(upper) = path() {

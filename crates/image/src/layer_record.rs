@@ -20,8 +20,8 @@ pub(crate) struct LayerRecord {
 }
 
 /// Reads a stored layer's record.
-pub(super) fn read_layer(folder: &Path) -> Result<LayerRecord> {
-    let bytes = fs::read(folder.join("layer.json")).map_err(io("read layer record"))?;
+pub(super) fn read_layer(directory: &Path) -> Result<LayerRecord> {
+    let bytes = fs::read(directory.join("layer.json")).map_err(io("read layer record"))?;
     let record: LayerRecord = serde_json::from_slice(&bytes)
         .map_err(|e| Error::system(format!("layer record: {e}")).with_source(e))?;
     if record.version != LAYER_VERSION {

@@ -1,8 +1,8 @@
 //! The store's layers: adding them, keeping those in use, removing the rest.
 //!
-//! A layer is a folder named after its chain ID, so images share common layers. It is staged in the scratch folder,
-//! which needs no other layer, so several can be staged at once. Complete and verified layers are flushed together
-//! and renamed into place.
+//! A layer is a directory named after its chain ID, so images share common layers. It is staged in the scratch
+//! directory, which needs no other layer, so several can be staged at once. Complete and verified layers are flushed
+//! together and renamed into place.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use swarm_archive::layer::{Unpacked, split};
 use swarm_archive::tarball::COPY_BYTES;
 use swarm_base::error::{Error, Result, io};
 use swarm_files::durable;
-use swarm_files::durable::ScratchFolder;
+use swarm_files::durable::ScratchDirectory;
 use swarm_syntax::digest::{Digest, HashingReader};
 
 use super::layer_record::{LAYER_VERSION, LayerRecord};
@@ -27,7 +27,7 @@ const STAGINGS_MAX: usize = 8;
 
 /// A layer that is unpacked but not yet in the store. Dropping it removes it.
 pub struct StagedLayer {
-    folder: ScratchFolder,
+    directory: ScratchDirectory,
     pub(super) record: LayerRecord,
 }
 
@@ -37,8 +37,8 @@ impl StagedLayer {
     }
 
     /// The directory in which it is staged.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     pub(crate) fn chain(&self) -> Digest {
@@ -77,8 +77,8 @@ impl ImageStore {
     ) -> Result<StagedLayer> {
         self.stage(parent, expected, tar, |tar, diff, split| {
             fs::create_dir(diff)?;
-            // If the archive has no entry for the root folder, the folder gets the usual mode, whatever the daemon's
-            // umask is.
+            // If the archive has no entry for the root directory, the directory gets the usual mode, whatever the
+            // daemon's umask is.
             fs::set_permissions(diff, fs::Permissions::from_mode(0o755))?;
             layer::unpack(tar, diff, split)
         })
@@ -101,9 +101,10 @@ impl ImageStore {
         tar: R,
         unpack: impl FnOnce(BufReader<&mut HashingReader<R>>, &Path, File) -> std::io::Result<Unpacked>,
     ) -> Result<StagedLayer> {
-        let folder = ScratchFolder::new(&self.scratch()).map_err(io("create layer folder"))?;
-        let diff = folder.path().join("diff");
-        let split_path = folder.path().join(split::FILE);
+        let directory =
+            ScratchDirectory::new(&self.scratch()).map_err(io("create layer folder"))?;
+        let diff = directory.path().join("diff");
+        let split_path = directory.path().join(split::FILE);
         let split = File::create_new(&split_path).map_err(io("create layer folder"))?;
         let mut reader = HashingReader::new(tar);
         let buffered = BufReader::with_capacity(COPY_BYTES, &mut reader);
@@ -125,8 +126,8 @@ impl ImageStore {
         };
         let json = serde_json::to_vec(&record)
             .map_err(|e| Error::system("encode layer record").with_source(e))?;
-        fs::write(folder.path().join("layer.json"), json).map_err(io("write layer record"))?;
-        Ok(StagedLayer { folder, record })
+        fs::write(directory.path().join("layer.json"), json).map_err(io("write layer record"))?;
+        Ok(StagedLayer { directory, record })
     }
 
     /// Moves staged layers into the store, with one flush for all, and adds them to `lease`.
@@ -145,7 +146,7 @@ impl ImageStore {
     /// Moves a staged layer that has reached the disk into the store. The caller's lease must hold it.
     pub(crate) fn store_flushed(&self, layer: StagedLayer) -> Result<()> {
         let chain = layer.chain();
-        durable::move_folder(layer.folder(), &self.layer_folder(&chain))
+        durable::move_directory(layer.directory(), &self.layer_directory(&chain))
             .map_err(io("store layer"))?;
         self.state().layers.insert(chain, layer.record);
         Ok(())
@@ -161,7 +162,9 @@ impl ImageStore {
     pub(crate) fn collect(&self, state: &mut StoreState) -> Vec<(Digest, u64)> {
         let removed = state.take_unused_layers();
         for (layer, _) in &removed {
-            if let Err(error) = durable::remove_folder(&self.scratch(), &self.layer_folder(layer)) {
+            if let Err(error) =
+                durable::remove_directory(&self.scratch(), &self.layer_directory(layer))
+            {
                 tracing::warn!(%layer, %error, "layer not removed");
             }
         }

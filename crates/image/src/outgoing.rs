@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swarm_archive::layer::split;
-use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::pack::{Source, pack_directory};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_syntax::digest::{Digest, Hasher};
 
@@ -37,7 +37,7 @@ pub struct OutgoingLayer {
     /// The digest of its archive.
     pub diff_id: Digest,
     /// The layer's directory in the store.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The length of its archive, if it is packed again.
     repacked_bytes: Option<u64>,
 }
@@ -66,7 +66,7 @@ impl ImageStore {
     pub fn outgoing(&self, held: &HeldImage) -> Result<OutgoingImage> {
         let stored = &held.image.file.rootfs.diff_ids;
         let layers = held.image.chain_ids().into_iter().zip(stored);
-        let layers = layers.map(|(chain, id)| OutgoingLayer::of(self.layer_folder(&chain), id));
+        let layers = layers.map(|(chain, id)| OutgoingLayer::of(self.layer_directory(&chain), id));
         let layers: Vec<OutgoingLayer> = layers.collect::<Result<_>>()?;
         let diff_ids: Vec<&Digest> = layers.iter().map(|layer| &layer.diff_id).collect();
         if diff_ids.iter().copied().eq(stored) {
@@ -120,14 +120,14 @@ fn includes(whole: &serde_json::Value, part: &serde_json::Value) -> bool {
 }
 
 impl OutgoingLayer {
-    pub(crate) fn of(folder: PathBuf, diff_id: &Digest) -> Result<Self> {
-        if folder.join(split::FILE).try_exists().map_err(unreadable(diff_id))? {
-            return Ok(Self { diff_id: diff_id.clone(), folder, repacked_bytes: None });
+    pub(crate) fn of(directory: PathBuf, diff_id: &Digest) -> Result<Self> {
+        if directory.join(split::FILE).try_exists().map_err(unreadable(diff_id))? {
+            return Ok(Self { diff_id: diff_id.clone(), directory, repacked_bytes: None });
         }
         let mut output = Hashing::new(io::sink());
-        repack(&folder, &mut output)?;
+        repack(&directory, &mut output)?;
         let (diff_id, length) = output.finish();
-        Ok(Self { diff_id, folder, repacked_bytes: Some(length) })
+        Ok(Self { diff_id, directory, repacked_bytes: Some(length) })
     }
 
     /// The length of the archive.
@@ -140,9 +140,9 @@ impl OutgoingLayer {
     pub fn write(&self, output: impl Write) -> Result<()> {
         let mut output = Hashing::new(output);
         if self.repacked_bytes.is_some() {
-            repack(&self.folder, &mut output)?;
+            repack(&self.directory, &mut output)?;
         } else {
-            let join = |split| split::join(split, &self.folder.join("diff"), &mut output);
+            let join = |split| split::join(split, &self.directory.join("diff"), &mut output);
             self.split().and_then(join).map_err(unreadable(&self.diff_id))?;
         }
         match output.finish() {
@@ -150,19 +150,19 @@ impl OutgoingLayer {
             _ => Err(Error::system(format!(
                 "layer {} is damaged: the files in {} have changed",
                 self.diff_id,
-                self.folder.display()
+                self.directory.display()
             ))),
         }
     }
 
     fn split(&self) -> io::Result<File> {
-        File::open(self.folder.join(split::FILE))
+        File::open(self.directory.join(split::FILE))
     }
 }
 
-fn repack(folder: &Path, output: impl Write) -> Result<()> {
-    let diff = folder.join("diff");
-    pack_folder(&File::open(&diff).map_err(io_error(diff.display()))?, Source::Layer, output)
+fn repack(directory: &Path, output: impl Write) -> Result<()> {
+    let diff = directory.join("diff");
+    pack_directory(&File::open(&diff).map_err(io_error(diff.display()))?, Source::Layer, output)
 }
 
 fn unreadable(diff_id: &Digest) -> impl FnOnce(io::Error) -> Error {

@@ -22,7 +22,7 @@ impl ImageStore {
         let mut state = self.state();
         let mut damaged = Vec::new();
         for chain in self.stored("layers")? {
-            match read_layer(&self.layer_folder(&chain)) {
+            match read_layer(&self.layer_directory(&chain)) {
                 Ok(record) => drop(state.layers.insert(chain, record)),
                 Err(error) => {
                     tracing::error!(layer = %chain, %error, "layer is damaged");
@@ -105,7 +105,7 @@ impl ImageStore {
     /// Removes layers and configs that no image uses. If an image was lost, sets them aside instead.
     fn clean(&self, state: &mut StoreState, damaged: Vec<Digest>, is_lost: bool) -> Result<()> {
         let unused = state.take_unused_layers().into_iter().map(|(id, _)| id);
-        let layers = damaged.into_iter().chain(unused).map(|id| self.layer_folder(&id));
+        let layers = damaged.into_iter().chain(unused).map(|id| self.layer_directory(&id));
         let blobs = self.stored("blobs/sha256")?.into_iter();
         let blobs = blobs
             .filter(|id| !state.images.contains_key(id) && !state.removed.contains_key(id))
@@ -116,7 +116,7 @@ impl ImageStore {
                 continue;
             }
             let removed = if path.is_dir() {
-                durable::remove_folder(&self.scratch(), &path)
+                durable::remove_directory(&self.scratch(), &path)
             } else {
                 fs::remove_file(&path)
             };

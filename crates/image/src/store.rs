@@ -1,6 +1,6 @@
-//! The image store: opens its folder, names images, and finds them by the names that users give.
+//! The image store: opens its directory, names images, and finds them by the names that users give.
 //!
-//! On disk, in the store's folder: `blobs/sha256/<hex>` (configs), `layers/<chain ID>/{diff,layer.json}` with the
+//! On disk, in the store's directory: `blobs/sha256/<hex>` (configs), `layers/<chain ID>/{diff,layer.json}` with the
 //! layer's split data and known blobs, `index.json` and `tmp`.
 //! All methods block on the disk; callers on an async runtime use `spawn_blocking` where that matters.
 
@@ -47,11 +47,11 @@ pub(crate) struct StoreState {
 }
 
 impl ImageStore {
-    /// Opens the store in folder `root`, creating it if needed, and removes what an earlier crash left unfinished.
+    /// Opens the store in directory `root`, creating it if needed, and removes what an earlier crash left unfinished.
     pub fn open(root: &Path) -> Result<Self> {
         let root = root.to_owned();
-        for folder in ["blobs/sha256", "layers"] {
-            fs::create_dir_all(root.join(folder))
+        for directory in ["blobs/sha256", "layers"] {
+            fs::create_dir_all(root.join(directory))
                 .map_err(io(format!("create {}", root.display())))?;
         }
         // Images contain set-user-ID programs, which other users of the host must not reach. Mounts work without access
@@ -113,7 +113,7 @@ impl ImageStore {
         Ok(self.resolve(name)?.config())
     }
 
-    /// The layers of a container's image as folders for overlayfs' `lowerdir`, top first. The image may have been
+    /// The layers of a container's image as directories for overlayfs' `lowerdir`, top first. The image may have been
     /// removed since the container was created.
     pub fn lower_dirs(&self, name: &str) -> Result<Vec<PathBuf>> {
         let removed =
@@ -179,7 +179,7 @@ impl ImageStore {
         Ok(true)
     }
 
-    /// A folder for work in progress, on the store's file system.
+    /// A directory for work in progress, on the store's file system.
     pub fn scratch(&self) -> PathBuf {
         self.inner.root.join("tmp")
     }
@@ -190,7 +190,7 @@ impl ImageStore {
     }
 
     /// The directory of the layer with this chain ID.
-    pub fn layer_folder(&self, chain: &Digest) -> PathBuf {
+    pub fn layer_directory(&self, chain: &Digest) -> PathBuf {
         self.inner.root.join("layers").join(chain.hex())
     }
 
@@ -241,9 +241,10 @@ impl ImageStore {
         }
     }
 
-    /// The digests that the entries of a folder are named after.
-    pub(super) fn stored(&self, folder: &str) -> Result<Vec<Digest>> {
-        let entries = fs::read_dir(self.inner.root.join(folder)).map_err(io("read image store"))?;
+    /// The digests that the entries of a directory are named after.
+    pub(super) fn stored(&self, directory: &str) -> Result<Vec<Digest>> {
+        let entries =
+            fs::read_dir(self.inner.root.join(directory)).map_err(io("read image store"))?;
         let names = entries.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.to_owned()));
         Ok(names.filter_map(|name| Digest::parse(&format!("sha256:{name}")).ok()).collect())
     }

@@ -21,7 +21,7 @@ use swarm_image::{
 use tempfile::TempDir;
 
 fn store() -> (TempDir, ImageStore) {
-    let root = TempDir::new().expect("temporary folder");
+    let root = TempDir::new().expect("temporary directory");
     let store = ImageStore::open(root.path()).expect("open");
     (root, store)
 }
@@ -75,7 +75,7 @@ fn an_unnamed_image_is_reported_by_id() {
 fn layers_keep_file_types_and_metadata() {
     let (_root, store) = store();
     let layer = Layer::new()
-        .folder("etc", 0o750)
+        .directory("etc", 0o750)
         .owned_file("etc/secret", b"x", 0o4640, 12, 34)
         .hard_link("etc/same", "etc/secret")
         .symlink("abs", "/etc/secret")
@@ -106,16 +106,16 @@ fn layers_keep_file_types_and_metadata() {
 #[test]
 fn converts_deletions_to_overlayfs_whiteouts() {
     let (_root, store) = store();
-    let lower = Layer::new().file("gone", b"").folder("dir", 0o755).file("dir/old", b"");
+    let lower = Layer::new().file("gone", b"").directory("dir", 0o755).file("dir/old", b"");
     let upper = Layer::new()
         // Some archives have absolute names.
         .file("/.wh.gone", b"")
-        .folder("dir", 0o755)
+        .directory("dir", 0o755)
         .file("dir/.wh..wh..opq", b"")
         .file("dir/new", b"")
         // Deleted and created again in the same layer, in both orders: the new content stays.
         .file(".wh.turned", b"")
-        .folder("turned", 0o755)
+        .directory("turned", 0o755)
         .file("kept", b"kept")
         .file(".wh.kept", b"")
         .file(".wh..wh.plnk", b"");
@@ -138,25 +138,26 @@ fn stacked_layers_show_the_image_s_files() {
     let (root, store) = store();
     let lower = Layer::new()
         .file("gone", b"")
-        .folder("dir", 0o755)
+        .directory("dir", 0o755)
         .file("dir/old", b"")
-        .folder("turned", 0o755)
+        .directory("turned", 0o755)
         .file("turned/old", b"")
         .file("stays", b"lower");
     let middle = Layer::new().file(".wh.gone", b"").file("dir/.wh.old", b"").file("dir/new", b"");
     let upper =
-        Layer::new().file(".wh.turned", b"").folder("turned", 0o755).file("turned/new", b"");
+        Layer::new().file(".wh.turned", b"").directory("turned", 0o755).file("turned/new", b"");
     load(&store, &docker_archive(&[lower, middle, upper], &["stack:1"])).expect("load");
-    let folders = store.lower_dirs("stack:1").expect("image");
-    let folders: Vec<_> = folders.iter().map(|folder| folder.display().to_string()).collect();
+    let directories = store.lower_dirs("stack:1").expect("image");
+    let directories: Vec<_> =
+        directories.iter().map(|directory| directory.display().to_string()).collect();
     let merged = root.path().join("merged");
     std::fs::create_dir(&merged).expect("mount point");
-    let options = format!("lowerdir={}", folders.join(":"));
+    let options = format!("lowerdir={}", directories.join(":"));
     let flags = nix::mount::MsFlags::MS_RDONLY;
     nix::mount::mount(Some("overlay"), &merged, Some("overlay"), flags, Some(options.as_str()))
         .expect("mount overlay");
-    let names = |folder: &str| -> Vec<String> {
-        let entries = std::fs::read_dir(merged.join(folder)).expect("read");
+    let names = |directory: &str| -> Vec<String> {
+        let entries = std::fs::read_dir(merged.join(directory)).expect("read");
         let mut names: Vec<String> =
             entries.map(|entry| entry.expect("entry").file_name().display().to_string()).collect();
         names.sort();
@@ -181,14 +182,14 @@ fn an_archive_cannot_set_overlayfs_attributes() {
 }
 
 #[test]
-fn archive_paths_resolve_within_the_layer_s_folder() {
-    let outside = TempDir::new().expect("temporary folder");
+fn archive_paths_resolve_within_the_layer_s_directory() {
+    let outside = TempDir::new().expect("temporary directory");
     let victim = outside.path().join("victim");
     std::fs::write(&victim, "safe").expect("write");
     let absolute = victim.to_str().expect("UTF-8");
     let up = "../".repeat(30);
     let layer = Layer::new()
-        .folder("usr/lib", 0o755)
+        .directory("usr/lib", 0o755)
         .symlink("lib", "/usr/lib")
         .file("lib/absolute", b"1")
         .symlink("far", &format!("{up}usr/lib"))
@@ -218,10 +219,10 @@ fn archive_paths_resolve_within_the_layer_s_folder() {
 }
 
 #[test]
-fn folders_keep_their_modification_time() {
+fn directories_keep_their_modification_time() {
     let layer = Layer::new()
-        .folder("a", 0o755)
-        .folder("a/b", 0o755)
+        .directory("a", 0o755)
+        .directory("a/b", 0o755)
         .file("a/b/c", b"")
         .file("a/.wh.d", b"")
         .file("a/new/e", b"")
@@ -235,33 +236,39 @@ fn folders_keep_their_modification_time() {
 
 #[test]
 fn bad_archives_leave_nothing_behind() {
-    let outside = TempDir::new().expect("temporary folder");
+    let outside = TempDir::new().expect("temporary directory");
     let victim = outside.path().join("victim");
     std::fs::write(&victim, "safe").expect("write");
     let absolute = victim.to_str().expect("UTF-8");
     let up = "../".repeat(30) + &absolute[1..];
-    let folder = outside.path().to_str().expect("UTF-8");
+    let directory = outside.path().to_str().expect("UTF-8");
     let good = docker_archive(&[Layer::new().file("a", b"one")], &["good:1"]);
     let one = |layer: Layer| docker_archive(&[layer], &["evil:1"]);
     let cases: Vec<(&str, Vec<u8>)> = vec![
         (
             "through an absolute symlink",
-            one(Layer::new().symlink("out", folder).file("out/victim", b"evil")),
+            one(Layer::new().symlink("out", directory).file("out/victim", b"evil")),
         ),
         (
             "through a relative symlink",
             one(Layer::new()
-                .symlink("out", &("../".repeat(30) + &folder[1..]))
+                .symlink("out", &("../".repeat(30) + &directory[1..]))
                 .file("out/victim", b"evil")),
         ),
         ("hard link outside", one(Layer::new().hard_link("link", absolute))),
         ("hard link up", one(Layer::new().hard_link("link", &up))),
         (
             "hard link through a symlink",
-            one(Layer::new().symlink("out", folder).hard_link("link", "out/victim")),
+            one(Layer::new().symlink("out", directory).hard_link("link", "out/victim")),
         ),
-        ("whiteout outside", one(Layer::new().symlink("out", folder).file("out/.wh.victim", b""))),
-        ("opaque outside", one(Layer::new().symlink("out", folder).file("out/.wh..wh..opq", b""))),
+        (
+            "whiteout outside",
+            one(Layer::new().symlink("out", directory).file("out/.wh.victim", b"")),
+        ),
+        (
+            "opaque outside",
+            one(Layer::new().symlink("out", directory).file("out/.wh..wh..opq", b"")),
+        ),
         ("root as a file", one(Layer::new().file("/", b"evil"))),
         ("truncated", good[..good.len() / 2].to_vec()),
         ("truncated layer", support::archive::with_truncated_layer()),
@@ -278,7 +285,10 @@ fn bad_archives_leave_nothing_behind() {
         ),
         (
             "a folder that has become a symlink",
-            one(Layer::new().file("out/a", b"").symlink("out", folder).file("out/victim", b"evil")),
+            one(Layer::new()
+                .file("out/a", b"")
+                .symlink("out", directory)
+                .file("out/victim", b"evil")),
         ),
         ("long names", support::archive::with_long_names()),
         ("one large config for many images", support::archive::with_repeated_config()),
@@ -337,8 +347,8 @@ fn odd_histories_and_repeated_opaque_markers_do_no_harm() {
     assert_eq!(store.history("app:1").expect("a history").len(), 3);
     let add = |layer: Layer, n| layer.file(&format!("d/{n}"), b"").file("d/.wh..wh..opq", b"");
     load(&store, &docker_archive(&[(0..5000).fold(Layer::new(), add)], &["many:1"])).expect("load");
-    let folder = store.lower_dirs("many:1").expect("image").remove(0).join("d");
-    assert_eq!(folder.read_dir().expect("read").count(), 5000);
+    let directory = store.lower_dirs("many:1").expect("image").remove(0).join("d");
+    assert_eq!(directory.read_dir().expect("read").count(), 5000);
 }
 
 #[test]
@@ -363,7 +373,7 @@ fn a_damaged_image_is_dropped() {
     load(&store, &docker_archive(&[Layer::new().file("a", b"one")], &["good:1"])).expect("load");
     let layer = store.lower_dirs("good:1").expect("image").remove(0);
     drop(store);
-    std::fs::remove_dir_all(layer.parent().expect("layer folder")).expect("damage");
+    std::fs::remove_dir_all(layer.parent().expect("layer directory")).expect("damage");
     let store = ImageStore::open(root.path()).expect("open again");
     assert_eq!(store.resolve("good:1").expect_err("damaged").to_string(), "No such image: good:1");
 }

@@ -127,8 +127,8 @@ fn cluster(
     let key = flags.swarm_tls_key.clone();
     let from_env = env("DOCKER_CERT_PATH").filter(|_| env("DOCKER_TLS_VERIFY").is_some());
     let certificates = match (ca, cert, key) {
-        (None, None, None) => from_env.filter(|_| !url.starts_with("unix:")).map(|folder| {
-            let file = |name| PathBuf::from(&folder).join(name);
+        (None, None, None) => from_env.filter(|_| !url.starts_with("unix:")).map(|directory| {
+            let file = |name| PathBuf::from(&directory).join(name);
             let pair = Some((file("cert.pem"), file("key.pem")));
             Certificates { ca: Some(file("ca.pem")), pair, is_verified: true }
         }),

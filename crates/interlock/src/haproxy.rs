@@ -66,7 +66,7 @@ pub(crate) struct Haproxy {
     /// Locks on both files. While they are held, no other Interlock manages the HAProxy that the files refer to.
     _claims: [Claim; 2],
     /// Holds the admin socket, which nobody else may access.
-    folder: TempDir,
+    directory: TempDir,
     child: Option<Child>,
     /// The worker that answered last.
     worker: Option<u32>,
@@ -80,20 +80,20 @@ impl Haproxy {
     pub(crate) fn new(settings: &Settings) -> Result<Self, HaproxyError> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         // A user's PATH may lack the directories of daemons.
-        let folders =
+        let directories =
             std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
-        let mut programs = folders.map(|folder: PathBuf| folder.join(PROGRAM));
+        let mut programs = directories.map(|directory: PathBuf| directory.join(PROGRAM));
         let program = programs.find(|program| program.is_file()).ok_or(HaproxyError::NotFound)?;
         let claims = [Claim::take(&settings.config_path)?, Claim::take(&settings.pid_path)?];
-        let folder = tempfile::Builder::new().prefix("interlock-").tempdir();
-        let folder =
-            folder.map_err(|source| HaproxyError::Write { path: std::env::temp_dir(), source })?;
+        let directory = tempfile::Builder::new().prefix("interlock-").tempdir();
+        let directory = directory
+            .map_err(|source| HaproxyError::Write { path: std::env::temp_dir(), source })?;
         Ok(Self {
             program,
             config: settings.config_path.clone(),
             pid_file: settings.pid_path.clone(),
             _claims: claims,
-            folder,
+            directory,
             child: None,
             worker: None,
             text: String::new(),
@@ -102,7 +102,7 @@ impl Haproxy {
 
     /// The admin socket that the configuration must contain.
     pub(crate) fn socket(&self) -> PathBuf {
-        self.folder.path().join("haproxy.sock")
+        self.directory.path().join("haproxy.sock")
     }
 
     /// Whether HAProxy runs.

@@ -1,8 +1,8 @@
 //! A store in ZooKeeper, through a client library.
 //!
-//! A claim is an ephemeral node, which disappears with its owner's session. A lock is a folder of sequential ephemeral
-//! nodes, as in docker/libkv's `store/zookeeper`; the node with the lowest number holds the lock. Each candidate marks
-//! its nodes, so that it recognises those left behind by its earlier sessions.
+//! A claim is an ephemeral node, which disappears with its owner's session. A lock is a directory of sequential
+//! ephemeral nodes, as in docker/libkv's `store/zookeeper`; the node with the lowest number holds the lock. Each
+//! candidate marks its nodes, so that it recognises those left behind by its earlier sessions.
 //!
 //! A server answers reads even while it is cut off from the others, so a lock is confirmed by a write. Servers report
 //! live sessions to the leader only now and then, so a third of the session's timeout is reserved for that delay.
@@ -29,7 +29,7 @@ const LOCK_MARK: &str = "-lock-";
 /// Number of digits in a sequence number.
 const NUMBER_DIGITS: usize = 10;
 
-const FOLDER: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
+const DIRECTORY: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
 const NUMBERED: CreateOptions<'static> =
     CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
@@ -92,8 +92,8 @@ impl ZooKeeper {
         answer.unwrap_or(Err(Error::Timeout)).map_err(|error| self.problem(&error))
     }
 
-    async fn make_folder(&self, client: &Client, path: &str) -> Result<(), StoreError> {
-        self.within(client.mkdir(path, &FOLDER)).await
+    async fn make_directory(&self, client: &Client, path: &str) -> Result<(), StoreError> {
+        self.within(client.mkdir(path, &DIRECTORY)).await
     }
 
     /// The data of a node; `None` if the node does not exist.
@@ -118,11 +118,11 @@ impl ZooKeeper {
         self.within(delete).await
     }
 
-    /// The values of these nodes in a folder. Values that were read before are taken from `known`.
+    /// The values of these nodes in a directory. Values that were read before are taken from `known`.
     async fn read(
         &self,
         client: &Client,
-        folder: &str,
+        directory: &str,
         names: Vec<String>,
         known: &mut BTreeMap<String, String>,
     ) -> Result<Vec<String>, StoreError> {
@@ -130,7 +130,7 @@ impl ZooKeeper {
         for name in names {
             let value = match known.remove(&name) {
                 Some(value) => Some(value),
-                None => self.data(client, &format!("{folder}/{name}")).await?,
+                None => self.data(client, &format!("{directory}/{name}")).await?,
             };
             read.extend(value.map(|value| (name, value)));
         }
@@ -139,29 +139,29 @@ impl ZooKeeper {
     }
 
     async fn try_follow(&self, path: &str, tell: TellValues<'_>) -> Result<(), StoreError> {
-        let folder = absolute(path);
+        let directory = absolute(path);
         let client = self.common().await?;
-        self.make_folder(&client, &folder).await?;
+        self.make_directory(&client, &directory).await?;
         let mut known = BTreeMap::new();
         let mut continuity = Continuity::Broken;
         loop {
-            let (names, change) = self.within(client.list_and_watch_children(&folder)).await?;
-            tell(self.read(&client, &folder, names, &mut known).await?, continuity);
+            let (names, change) = self.within(client.list_and_watch_children(&directory)).await?;
+            tell(self.read(&client, &directory, names, &mut known).await?, continuity);
             continuity = Continuity::Unbroken;
             wait_for(&client, change).await;
         }
     }
 
     async fn try_follow_holder(&self, key: &str, tell: TellHolder<'_>) -> Result<(), StoreError> {
-        let folder = absolute(key);
+        let directory = absolute(key);
         let client = self.common().await?;
-        self.make_folder(&client, &folder).await?;
+        self.make_directory(&client, &directory).await?;
         loop {
-            let (names, change) = self.within(client.list_and_watch_children(&folder)).await?;
+            let (names, change) = self.within(client.list_and_watch_children(&directory)).await?;
             let holder = match lowest(&names) {
-                // docker/swarm's nodes are empty; it writes the holder to the folder.
-                Some(name) => match self.data(&client, &format!("{folder}/{name}")).await? {
-                    Some(empty) if empty.is_empty() => self.data(&client, &folder).await?,
+                // docker/swarm's nodes are empty; it writes the holder to the directory.
+                Some(name) => match self.data(&client, &format!("{directory}/{name}")).await? {
+                    Some(empty) if empty.is_empty() => self.data(&client, &directory).await?,
                     holder => holder,
                 },
                 None => None,
@@ -171,17 +171,18 @@ impl ZooKeeper {
         }
     }
 
-    /// Returns this session's node in the lock's folder, creating it if necessary. Deletes nodes of earlier sessions.
+    /// Returns this session's node in the lock's directory, creating it if necessary. Deletes nodes of earlier
+    /// sessions.
     async fn own_node(
         &self,
         client: &Client,
-        folder: &str,
+        directory: &str,
         claim: &Claim,
     ) -> Result<String, StoreError> {
-        let names = self.within(client.list_children(folder)).await?;
+        let names = self.within(client.list_children(directory)).await?;
         let mut own = None;
         for name in names.into_iter().filter(|name| name.starts_with(&self.mark)) {
-            let path = format!("{folder}/{name}");
+            let path = format!("{directory}/{name}");
             let stat = self.within(client.check_stat(&path)).await?;
             if stat.is_some_and(|stat| stat.ephemeral_owner == client.session_id().0) {
                 own = Some(name)
@@ -192,7 +193,7 @@ impl ZooKeeper {
         if let Some(own) = own {
             return Ok(own);
         }
-        let prefix = format!("{folder}/{}", self.mark);
+        let prefix = format!("{directory}/{}", self.mark);
         let made = self.within(client.create(&prefix, claim.value.as_bytes(), &NUMBERED)).await?;
         Ok(format!("{}{}", self.mark, made.1))
     }
@@ -233,8 +234,10 @@ impl Store for ZooKeeper {
             };
             return self.within(replace).await.map(drop);
         }
-        if let Some((folder, _)) = path.rsplit_once('/').filter(|(folder, _)| !folder.is_empty()) {
-            self.make_folder(&client, folder).await?;
+        if let Some((directory, _)) =
+            path.rsplit_once('/').filter(|(directory, _)| !directory.is_empty())
+        {
+            self.make_directory(&client, directory).await?;
         }
         self.within(client.create(&path, claim.value.as_bytes(), &EPHEMERAL)).await.map(drop)
     }
@@ -255,11 +258,13 @@ impl Store for ZooKeeper {
     async fn put(&self, key: &str, value: &str) -> Result<(), StoreError> {
         let client = self.common().await?;
         let path = absolute(key);
-        if let Some((folder, _)) = path.rsplit_once('/').filter(|(folder, _)| !folder.is_empty()) {
-            self.make_folder(&client, folder).await?;
+        if let Some((directory, _)) =
+            path.rsplit_once('/').filter(|(directory, _)| !directory.is_empty())
+        {
+            self.make_directory(&client, directory).await?;
         }
         let put = async {
-            match client.create(&path, value.as_bytes(), &FOLDER).await {
+            match client.create(&path, value.as_bytes(), &DIRECTORY).await {
                 Err(Error::NodeExists) => {
                     client.set_data(&path, value.as_bytes(), None).await.map(drop)
                 }
@@ -275,16 +280,16 @@ impl Store for ZooKeeper {
     }
 
     async fn values(&self, path: &str) -> Result<Vec<String>, StoreError> {
-        let folder = absolute(path);
+        let directory = absolute(path);
         let client = self.common().await?;
         let listed = async {
-            match client.list_children(&folder).await {
+            match client.list_children(&directory).await {
                 Err(Error::NoNode) => Ok(Vec::new()),
                 listed => listed,
             }
         };
         let names = self.within(listed).await?;
-        self.read(&client, &folder, names, &mut BTreeMap::new()).await
+        self.read(&client, &directory, names, &mut BTreeMap::new()).await
     }
 
     async fn follow(&self, path: &str, tell: TellValues<'_>) -> StoreError {
@@ -307,22 +312,22 @@ impl Store for ZooKeeper {
         session: &mut Option<Session>,
     ) -> Result<Holding, StoreError> {
         let client = self.client(&self.locking, session_timeout(claim.ttl)).await?;
-        let folder = absolute(&claim.key);
-        self.make_folder(&client, &folder).await?;
-        let own = self.own_node(&client, &folder, claim).await?;
-        let path = format!("{folder}/{own}");
+        let directory = absolute(&claim.key);
+        self.make_directory(&client, &directory).await?;
+        let own = self.own_node(&client, &directory, claim).await?;
+        let path = format!("{directory}/{own}");
         *session = Some(Session(path.clone()));
         // A write needs a quorum of the servers.
         let value = claim.value.as_bytes();
         let stat = self.within(client.set_data(&path, value, None)).await?;
-        let names = self.within(client.list_children(&folder)).await?;
+        let names = self.within(client.list_children(&directory)).await?;
         if lowest(&names) != Some(own.as_str()) {
             *session = None;
             self.delete(&client, &path).await?;
             return Ok(Holding::Others);
         }
         if stat.version <= 1 {
-            self.within(client.set_data(&folder, value, None)).await?;
+            self.within(client.set_data(&directory, value, None)).await?;
         }
         let sure = client.session_timeout() / 3 * 2;
         Ok(Holding::Ours { fence: stat.czxid.unsigned_abs(), sure })
@@ -334,7 +339,7 @@ impl Store for ZooKeeper {
     }
 }
 
-/// Waits until a folder changes or the session ends.
+/// Waits until a directory changes or the session ends.
 async fn wait_for(client: &Client, change: zookeeper_client::OneshotWatcher) {
     let mut state = client.state_watcher();
     let over = async { while !state.changed().await.is_terminated() {} };
@@ -354,7 +359,7 @@ fn absolute(path: &str) -> String {
     format!("/{path}")
 }
 
-/// The node with the lowest number in a lock's folder.
+/// The node with the lowest number in a lock's directory.
 fn lowest(names: &[String]) -> Option<&str> {
     let number = |name: &String| {
         let at = name.len().checked_sub(NUMBER_DIGITS)?;

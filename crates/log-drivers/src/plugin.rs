@@ -14,7 +14,7 @@ pub(super) struct Pipe(File);
 
 /// Opens a pipe for reading too, so that messages wait in it while the plugin restarts.
 pub fn open_pipe(path: &Path) -> io::Result<File> {
-    // The plugin can write to the pipe's folder.
+    // The plugin can write to the pipe's directory.
     let file = File::options().read(true).write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
     if file.metadata()?.file_type().is_fifo() {
         Ok(file)

@@ -9,9 +9,9 @@
 //! unlock key. The log's encryption keys are not included, since a new log gets its own. SwarmKit itself has no
 //! backups.
 
+mod directory;
 mod error;
 mod file;
-mod folder;
 mod restore;
 mod seal;
 mod source;
@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use swarm_proto::v1::{Cluster, Snapshot};
 use swarm_raft::Position;
 
+pub use directory::{BackupDirectory, write_file};
 pub use error::BackupError;
-pub use folder::{BackupFolder, write_file};
 pub use restore::Restore;
 pub use source::BackupSource;
 

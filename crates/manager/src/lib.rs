@@ -42,7 +42,7 @@ mod start;
 mod term;
 mod tunnels;
 
-pub use backup::{Backup, BackupError, BackupFolder, BackupSource, Restore, write_file};
+pub use backup::{Backup, BackupDirectory, BackupError, BackupSource, Restore, write_file};
 pub use bootstrap::Bootstrap;
 pub use control::{Control, RaftMember, RaftMembership};
 pub use log_broker::LogBroker;

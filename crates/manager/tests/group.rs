@@ -37,14 +37,14 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A cluster's root and its managers' log directories.
 struct World {
     root: RootCa,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl World {
     fn new() -> Self {
         Self {
             root: RootCa::create().expect("a root"),
-            folder: tempfile::tempdir().expect("a directory"),
+            directory: tempfile::tempdir().expect("a directory"),
         }
     }
 
@@ -115,7 +115,7 @@ impl World {
     }
 
     async fn create_cluster(&self, node_id: &str) -> (Manager, String) {
-        let mut config = self.config(node_id, &self.folder.path().join(node_id), &[]).await;
+        let mut config = self.config(node_id, &self.directory.path().join(node_id), &[]).await;
         config.raft_id = 7;
         config.bootstrap = Some(self.bootstrap());
         let addr = config.advertise_addr.clone();
@@ -126,14 +126,14 @@ impl World {
 
     /// Starts a manager again from its directory and at its known address.
     async fn restart(&self, node_id: &str, addr: &str, remotes: &[&str]) -> Manager {
-        let mut config = self.config(node_id, &self.folder.path().join(node_id), remotes).await;
+        let mut config = self.config(node_id, &self.directory.path().join(node_id), remotes).await;
         config.listener = TcpListener::bind(addr).await.expect("the same port");
         config.advertise_addr = addr.to_owned();
         Manager::start(config).await.expect("started")
     }
 
     async fn join(&self, node_id: &str, remote: &str) -> Result<Manager, String> {
-        let config = self.config(node_id, &self.folder.path().join(node_id), &[remote]).await;
+        let config = self.config(node_id, &self.directory.path().join(node_id), &[remote]).await;
         let manager = Manager::start(config).await.map_err(|error| causes(&error))?;
         within(manager.ready()).await;
         Ok(manager)
@@ -312,7 +312,7 @@ async fn refuses_another_nodes_data_and_accepts_a_new_address() {
     let second = world.join("n2", &addr).await.expect("joined");
     let third = world.join("n3", &addr).await.expect("joined");
     second.stop().await;
-    let data = world.folder.path().join("n2");
+    let data = world.directory.path().join("n2");
     let foreign = world.config("n4", &data, &[&addr]).await;
     let said = Manager::start(foreign).await.err().expect("refused").to_string();
     assert!(said.contains("belongs to manager n2, and this node is n4"), "{said}");
@@ -370,7 +370,7 @@ async fn a_manager_that_was_removed_before_its_first_entry_learns_of_it() {
     }
     let second = world.join("n2", &addr).await.expect("joined");
     world.join("n3", &addr).await.expect("joined").stop().await;
-    let data = world.folder.path().join("n3");
+    let data = world.directory.path().join("n3");
     for entry in std::fs::read_dir(&data).expect("reads") {
         let entry = entry.expect("reads");
         if entry.file_name() != "member.json" {
@@ -432,7 +432,7 @@ async fn a_new_manager_votes_even_if_the_answer_to_its_join_was_lost() {
     let world = World::new();
     let (first, addr) = world.create_cluster("n1").await;
     create_node(first.store(), "n2", NodeRole::Manager).await;
-    let data = world.folder.path().join("n2");
+    let data = world.directory.path().join("n2");
     // From the leader's health check, right before the admission, the new manager receives nothing more from the
     // leader.
     let flag = || watch::Sender::new(false);
@@ -452,7 +452,7 @@ async fn a_new_manager_votes_even_if_the_answer_to_its_join_was_lost() {
         () = within(admitted) => {}
     }
     first.stop().await;
-    let mut again = world.config("n1", &world.folder.path().join("n1"), &[]).await;
+    let mut again = world.config("n1", &world.directory.path().join("n1"), &[]).await;
     again.listener = TcpListener::bind(&addr).await.expect("the same port");
     again.advertise_addr = addr.clone();
     let first = Manager::start(again).await.expect("started");
@@ -515,7 +515,7 @@ async fn managers_with_expired_certificates_reconnect_and_renew_them() {
     let world = World::new();
     let (first, addr) = world.create_cluster("n1").await;
     create_node(first.store(), "n2", NodeRole::Manager).await;
-    let joining = world.config("n2", &world.folder.path().join("n2"), &[&addr]).await;
+    let joining = world.config("n2", &world.directory.path().join("n2"), &[&addr]).await;
     let second_addr = joining.advertise_addr.clone();
     let second = Manager::start(joining).await.expect("joined");
     within(second.ready()).await;
@@ -525,7 +525,7 @@ async fn managers_with_expired_certificates_reconnect_and_renew_them() {
     first.stop().await;
     let mut managers = Vec::new();
     for (node_id, addr) in ["n1", "n2"].into_iter().zip(&addrs) {
-        let directory = world.folder.path().join(node_id);
+        let directory = world.directory.path().join(node_id);
         let mut config = world.config(node_id, &directory, &[]).await;
         world.expire(node_id, &config.files);
         config.materials = config.files.load().expect("loaded");
@@ -563,13 +563,13 @@ async fn a_manager_renews_its_expired_certificate_while_the_others_keep_working(
     let world = World::new();
     let (first, addr) = world.create_cluster("n1").await;
     create_node(first.store(), "n2", NodeRole::Manager).await;
-    let joining = world.config("n2", &world.folder.path().join("n2"), &[&addr]).await;
+    let joining = world.config("n2", &world.directory.path().join("n2"), &[&addr]).await;
     let second_addr = joining.advertise_addr.clone();
     let second = Manager::start(joining).await.expect("joined");
     within(second.ready()).await;
     await_state(second.store(), |tables| tables.get::<Node>("n2").is_some()).await;
     second.stop().await;
-    let mut again = world.config("n2", &world.folder.path().join("n2"), &[]).await;
+    let mut again = world.config("n2", &world.directory.path().join("n2"), &[]).await;
     world.expire("n2", &again.files);
     again.materials = again.files.load().expect("loaded");
     again.renewer = Renewer::new(again.materials.clone(), again.files.clone());
@@ -599,12 +599,12 @@ async fn another_node_at_a_members_address_does_not_count_as_that_member() {
     for id in ["n2", "n3", "n4"] {
         create_node(first.store(), id, NodeRole::Manager).await;
     }
-    let joining = world.config("n2", &world.folder.path().join("n2"), &[&addr]).await;
+    let joining = world.config("n2", &world.directory.path().join("n2"), &[&addr]).await;
     let reused = joining.advertise_addr.clone();
     let second = Manager::start(joining).await.expect("joined");
     let third = world.join("n3", &addr).await.expect("joined");
     second.stop().await;
-    let mut again = world.config("n4", &world.folder.path().join("n4"), &[&addr]).await;
+    let mut again = world.config("n4", &world.directory.path().join("n4"), &[&addr]).await;
     again.listener = TcpListener::bind(&reused).await.expect("the same port");
     again.advertise_addr = reused;
     let fourth = Manager::start(again).await.expect("joined");
@@ -673,7 +673,7 @@ async fn a_stock_manager_at_a_dead_members_address_does_not_count_as_that_member
     for id in ["n2", "n3"] {
         create_node(first.store(), id, NodeRole::Manager).await;
     }
-    let joining = world.config("n2", &world.folder.path().join("n2"), &[&addr]).await;
+    let joining = world.config("n2", &world.directory.path().join("n2"), &[&addr]).await;
     let reused = joining.advertise_addr.clone();
     let second = Manager::start(joining).await.expect("joined");
     let third = world.join("n3", &addr).await.expect("joined");
@@ -725,7 +725,7 @@ async fn managers_restored_from_different_backups_keep_working_together() {
     let mut managers = vec![first];
     for id in ["n2", "n3"] {
         create_node(managers[0].store(), id, NodeRole::Manager).await;
-        let config = world.config(id, &world.folder.path().join(id), &[&addr]).await;
+        let config = world.config(id, &world.directory.path().join(id), &[&addr]).await;
         addrs.push(config.advertise_addr.clone());
         managers.push(Manager::start(config).await.expect("joined"));
     }
@@ -740,7 +740,7 @@ async fn managers_restored_from_different_backups_keep_working_together() {
     for manager in managers.drain(..).rev() {
         manager.stop().await;
     }
-    let folder = |id: &str| world.folder.path().join(id);
+    let directory = |id: &str| world.directory.path().join(id);
     let copied = |from: &Path, to: &Path| {
         drop(std::fs::remove_dir_all(to));
         std::fs::create_dir(to).expect("is made");
@@ -750,7 +750,7 @@ async fn managers_restored_from_different_backups_keep_working_together() {
         }
     };
     let ids = ["n1", "n2", "n3"];
-    ids[..2].iter().for_each(|id| copied(&folder(id), &folder(&format!("copy-{id}"))));
+    ids[..2].iter().for_each(|id| copied(&directory(id), &directory(&format!("copy-{id}"))));
     for (id, addr) in ids.iter().zip(&addrs) {
         managers.push(world.restart(id, addr, &[]).await);
     }
@@ -758,7 +758,7 @@ async fn managers_restored_from_different_backups_keep_working_together() {
     for manager in managers.drain(..).rev() {
         manager.stop().await;
     }
-    ids[..2].iter().for_each(|id| copied(&folder(&format!("copy-{id}")), &folder(id)));
+    ids[..2].iter().for_each(|id| copied(&directory(&format!("copy-{id}")), &directory(id)));
 
     for (id, addr) in ids[..2].iter().zip(&addrs) {
         managers.push(world.restart(id, addr, &[]).await);
@@ -768,7 +768,7 @@ async fn managers_restored_from_different_backups_keep_working_together() {
     let failure = within(third.failed()).await;
     assert!(failure.contains("n3.aside-1"), "{failure}");
     third.stop().await;
-    assert!(folder("n3.aside-1").join("member.json").exists());
+    assert!(directory("n3.aside-1").join("member.json").exists());
     managers.push(world.restart("n3", &addrs[2], &[&addr]).await);
     await_state(managers[2].store(), |tables| tables.get::<Config>("other").is_some()).await;
     assert!(managers[2].store().view().get::<Config>("late").is_none());
@@ -794,7 +794,7 @@ async fn a_forwarded_call_is_served_by_the_new_leader() {
     }
     let mut followers = Vec::new();
     for id in ["n2", "n3"] {
-        let config = world.config(id, &world.folder.path().join(id), &[&addr]).await;
+        let config = world.config(id, &world.directory.path().join(id), &[&addr]).await;
         let addr = config.advertise_addr.clone();
         let manager = Manager::start(config).await.expect("joined");
         await_state(manager.store(), |tables| tables.get::<Node>("w3").is_some()).await;

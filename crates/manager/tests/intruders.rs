@@ -44,14 +44,14 @@ struct World {
     root: RootCa,
     manager: Manager,
     addr: String,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl World {
     async fn new() -> Self {
         let root = RootCa::create().expect("a root");
-        let folder = tempfile::tempdir().expect("a directory");
-        let files = CertificateFiles::in_state(folder.path());
+        let directory = tempfile::tempdir().expect("a directory");
+        let files = CertificateFiles::in_state(directory.path());
         let (key, chain) = root.issue(&identity("m1", Role::Manager, CLUSTER)).expect("issued");
         files.save_root(&root).expect("saved");
         files.save_node(&chain, &key).expect("saved");
@@ -59,7 +59,7 @@ impl World {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address").to_string();
         let manager = Manager::start(ManagerConfig {
-            raft_dir: folder.path().join("raft"),
+            raft_dir: directory.path().join("raft"),
             raft_id: 7,
             listener,
             advertise_addr: addr.clone(),
@@ -79,7 +79,7 @@ impl World {
             let node = worker(id);
             manager.store().update(|tx| tx.create(node)).await.expect("written");
         }
-        Self { root, manager, addr, _folder: folder }
+        Self { root, manager, addr, _directory: directory }
     }
 
     fn materials(&self, node_id: &str, role: Role, organization: &str) -> TlsMaterials {
@@ -193,9 +193,10 @@ fn manager(id: &str) -> Node {
 
 /// All methods of the protocol, as `/package.Service/Method`.
 fn methods() -> BTreeSet<String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
-    let files = std::fs::read_dir(folder).expect("the protocol").flatten();
-    let files = files.flat_map(|folder| std::fs::read_dir(folder.path()).expect("a directory"));
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
+    let files = std::fs::read_dir(directory).expect("the protocol").flatten();
+    let files =
+        files.flat_map(|directory| std::fs::read_dir(directory.path()).expect("a directory"));
     files.flatten().flat_map(|file| methods_of(&file.path())).collect()
 }
 

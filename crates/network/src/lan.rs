@@ -39,9 +39,9 @@ pub struct LanConfig {
     pub reserved: Vec<IpAddr>,
     /// Whether containers get no default route.
     pub internal: bool,
-    /// The folder of the state file.
+    /// The directory of the state file.
     pub state_dir: PathBuf,
-    /// The folder in which the containers' namespaces are mounted under their IDs.
+    /// The directory in which the containers' namespaces are mounted under their IDs.
     pub netns_dir: PathBuf,
 }
 

@@ -92,8 +92,8 @@ fn on_temporary_thread<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T
 }
 
 fn touch(path: &Path) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
     }
     File::options().write(true).create_new(true).open(path).map(drop)
 }

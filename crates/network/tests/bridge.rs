@@ -30,8 +30,8 @@ struct Namespace {
 }
 
 impl Namespace {
-    fn new(folder: &Path, name: &str) -> Self {
-        let path = folder.join(name);
+    fn new(directory: &Path, name: &str) -> Self {
+        let path = directory.join(name);
         netns::create(&path).expect("create a namespace");
         Self { path }
     }
@@ -95,8 +95,8 @@ fn ping_udp(address: SocketAddrV4) -> std::io::Result<String> {
 }
 
 /// Links the host to a client outside: 10.99.0.1 to 10.99.0.2.
-fn add_client(folder: &Path) -> Namespace {
-    let client = Namespace::new(folder, "client");
+fn add_client(directory: &Path) -> Namespace {
+    let client = Namespace::new(directory, "client");
     let mut netlink = Netlink::open().expect("netlink");
     netlink.link_up(1).expect("loopback");
     // A server's socket may keep the namespace of an earlier client alive, and with it the link.
@@ -189,10 +189,10 @@ fn run_inside(mode: &str, path: Option<&str>) {
 }
 
 async fn without_nft() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
-    let one = Namespace::new(folder.path(), "one");
-    let two = Namespace::new(folder.path(), "two");
+    let directory = tempfile::tempdir().expect("a directory");
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
+    let one = Namespace::new(directory.path(), "one");
+    let two = Namespace::new(directory.path(), "two");
     attach(&bridge, &one, "one", vec![]).await;
     let request = AttachRequest {
         container_id: "two".into(),
@@ -211,12 +211,12 @@ async fn without_nft() {
 }
 
 async fn containers_communicate() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let client = add_client(folder.path());
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
+    let directory = tempfile::tempdir().expect("a directory");
+    let client = add_client(directory.path());
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
     assert_eq!(bridge.subnet().to_string(), "172.17.0.0/16");
-    let one = Namespace::new(folder.path(), "one");
-    let two = Namespace::new(folder.path(), "two");
+    let one = Namespace::new(directory.path(), "one");
+    let two = Namespace::new(directory.path(), "two");
     let first = attach(&bridge, &one, "c1", vec![]).await;
     let started = Instant::now();
     let second = attach(&bridge, &two, "c2", vec![]).await;
@@ -244,10 +244,10 @@ async fn containers_communicate() {
 }
 
 async fn ports_are_published() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let client = add_client(folder.path());
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
-    let namespace = Namespace::new(folder.path(), "web");
+    let directory = tempfile::tempdir().expect("a directory");
+    let client = add_client(directory.path());
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
+    let namespace = Namespace::new(directory.path(), "web");
     namespace.serve(80);
     attach(&bridge, &namespace, "web", publish(HostPort::Fixed(8080))).await;
     let published = SocketAddrV4::new(HOST, 8080);
@@ -255,11 +255,11 @@ async fn ports_are_published() {
     assert_eq!(fetch(published).expect("from the host"), "10.99.0.1");
     let local = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8080);
     assert_eq!(fetch(local).expect("from the host's loopback"), "172.17.0.1");
-    let neighbour = Namespace::new(folder.path(), "neighbour");
+    let neighbour = Namespace::new(directory.path(), "neighbour");
     attach(&bridge, &neighbour, "neighbour", publish(HostPort::Ephemeral)).await;
     assert_eq!(neighbour.fetch(published).expect("from a neighbour"), "172.17.0.1");
     assert_eq!(namespace.fetch(published).expect("from itself"), "172.17.0.1");
-    let echo = Namespace::new(folder.path(), "echo");
+    let echo = Namespace::new(directory.path(), "echo");
     echo.echo_udp(53);
     let port = PortRequest {
         protocol: Protocol::Udp,
@@ -278,12 +278,12 @@ async fn ports_are_published() {
 }
 
 async fn endpoints_survive_a_restart() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let client = add_client(folder.path());
-    let config = BridgeConfig::new(folder.path());
+    let directory = tempfile::tempdir().expect("a directory");
+    let client = add_client(directory.path());
+    let config = BridgeConfig::new(directory.path());
     let bridge = Bridge::open(config.clone()).await.expect("open");
-    let kept = Namespace::new(folder.path(), "kept");
-    let gone = Namespace::new(folder.path(), "gone");
+    let kept = Namespace::new(directory.path(), "kept");
+    let gone = Namespace::new(directory.path(), "gone");
     kept.serve(80);
     let attachment = attach(&bridge, &kept, "kept", publish(HostPort::Fixed(8080))).await;
     attach(&bridge, &gone, "gone", publish(HostPort::Fixed(8081))).await;
@@ -301,7 +301,7 @@ async fn endpoints_survive_a_restart() {
         .filter_map(swarm_network::netlink::link_name)
         .filter(|n| n.starts_with("veth"));
     assert_eq!(veths.collect::<Vec<_>>(), [&attachment.host_interface]);
-    let fresh = Namespace::new(folder.path(), "fresh");
+    let fresh = Namespace::new(directory.path(), "fresh");
     let next = attach(&bridge, &fresh, "fresh", publish(HostPort::Fixed(8081))).await;
     assert_eq!(next.ipv4, Ipv4Addr::new(172, 17, 0, 3), "the lowest free address");
     bridge.destroy().await.expect("destroy");
@@ -310,15 +310,15 @@ async fn endpoints_survive_a_restart() {
 }
 
 async fn unsaved_state_is_saved_later() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = BridgeConfig::new(folder.path());
-    let obstacle = folder.path().join("bridge-swarm0.json.new");
-    std::fs::create_dir(&obstacle).expect("a folder where the file is written");
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = BridgeConfig::new(directory.path());
+    let obstacle = directory.path().join("bridge-swarm0.json.new");
+    std::fs::create_dir(&obstacle).expect("a directory where the file is written");
     let bridge = Bridge::open(config.clone()).await.expect("open");
-    let namespace = Namespace::new(folder.path(), "first");
+    let namespace = Namespace::new(directory.path(), "first");
     let first = attach(&bridge, &namespace, "first", vec![]).await;
     std::fs::remove_dir(&obstacle).expect("remove the obstacle");
-    attach(&bridge, &Namespace::new(folder.path(), "second"), "second", vec![]).await;
+    attach(&bridge, &Namespace::new(directory.path(), "second"), "second", vec![]).await;
     bridge.detach("second").await.expect("detach");
     drop(bridge);
     let bridge = Bridge::open(config).await.expect("open again");
@@ -327,12 +327,12 @@ async fn unsaved_state_is_saved_later() {
 }
 
 async fn refused_attaches_leave_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
-    let namespace = Namespace::new(folder.path(), "first");
+    let directory = tempfile::tempdir().expect("a directory");
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
+    let namespace = Namespace::new(directory.path(), "first");
     attach(&bridge, &namespace, "first", publish(HostPort::Fixed(8080))).await;
     let _taken = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 9000)).expect("listen");
-    let other = Namespace::new(folder.path(), "other");
+    let other = Namespace::new(directory.path(), "other");
     for (netns, ipv4, port, expect) in [
         (&other.path, None, 8080, "Bind for 0.0.0.0:8080 failed: port is already allocated"),
         (
@@ -342,7 +342,7 @@ async fn refused_attaches_leave_nothing() {
             "failed to bind host port 0.0.0.0:9000/tcp: address already in use",
         ),
         (&other.path, Some([172, 17, 0, 2]), 8090, "Address already in use"),
-        (&folder.path().join("nowhere"), None, 8090, "failed to open network namespace"),
+        (&directory.path().join("nowhere"), None, 8090, "failed to open network namespace"),
     ] {
         let request = AttachRequest {
             container_id: "other".into(),
@@ -361,15 +361,15 @@ async fn refused_attaches_leave_nothing() {
 }
 
 async fn a_udp_client_follows_its_port() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
+    let directory = tempfile::tempdir().expect("a directory");
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
     let client = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("bind");
     client.set_read_timeout(Some(CONNECT_TIMEOUT)).expect("a timeout");
     let send = || client.send_to(b"ping", (bridge.gateway(), 8053)).expect("send");
     for name in ["first", "second"] {
         // The kernel tracks this flow, which leads nowhere.
         send();
-        let namespace = Namespace::new(folder.path(), name);
+        let namespace = Namespace::new(directory.path(), name);
         namespace.echo_udp(80);
         let mut ports = publish(HostPort::Fixed(8053));
         ports[0].protocol = Protocol::Udp;
@@ -382,16 +382,16 @@ async fn a_udp_client_follows_its_port() {
 }
 
 async fn closed_bridge() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let config = BridgeConfig {
         icc: false,
         bip: Some("10.55.0.1/24".parse().expect("a net")),
         name: "closed0".into(),
-        ..BridgeConfig::new(folder.path())
+        ..BridgeConfig::new(directory.path())
     };
     let bridge = Bridge::open(config.clone()).await.expect("open");
-    let one = Namespace::new(folder.path(), "one");
-    let two = Namespace::new(folder.path(), "two");
+    let one = Namespace::new(directory.path(), "one");
+    let two = Namespace::new(directory.path(), "two");
     attach(&bridge, &one, "one", vec![]).await;
     let second = attach(&bridge, &two, "two", vec![]).await;
     two.serve(80);
@@ -414,14 +414,14 @@ async fn closed_bridge() {
 }
 
 async fn containers_pass_a_dropping_firewall() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let client = add_client(folder.path());
+    let directory = tempfile::tempdir().expect("a directory");
+    let client = add_client(directory.path());
     nft::apply(
         "add table ip filter\nadd chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }\n",
     )
     .expect("a firewall");
-    let bridge = Bridge::open(BridgeConfig::new(folder.path())).await.expect("open");
-    let namespace = Namespace::new(folder.path(), "web");
+    let bridge = Bridge::open(BridgeConfig::new(directory.path())).await.expect("open");
+    let namespace = Namespace::new(directory.path(), "web");
     namespace.serve(80);
     client.serve(80);
     attach(&bridge, &namespace, "web", publish(HostPort::Fixed(8080))).await;

@@ -45,16 +45,16 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to the server with the socket `name` in `folder`. If none runs, starts one with `launch`, or returns
+    /// Connects to the server with the socket `name` in `directory`. If none runs, starts one with `launch`, or returns
     /// `None` without it.
     pub async fn open(
-        folder: &Path,
+        directory: &Path,
         name: &str,
         launch: Option<&Launch>,
     ) -> io::Result<Option<Self>> {
-        // The folder's own path may be too long for the address of a socket.
-        let folder = File::open(folder)?;
-        let path = format!("/proc/self/fd/{}/{name}", folder.as_raw_fd());
+        // The directory's own path may be too long for the address of a socket.
+        let directory = File::open(directory)?;
+        let path = format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
         let (stream, pid) = match (UnixStream::connect(&path).await, launch) {
             (Ok(stream), _) => {
                 let pid = stream.peer_cred()?.pid();

@@ -7,7 +7,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarm_manager::{BackupError, BackupFolder, BackupSource};
+use swarm_manager::{BackupDirectory, BackupError, BackupSource};
 use tracing::{info, warn};
 
 use crate::manager_supervisor::ManagerSupervisor;
@@ -20,41 +20,41 @@ const ELECTION: Duration = Duration::from_secs(5);
 const WAIT: Duration = Duration::from_secs(1);
 
 /// Keeps backups until the future is dropped.
-pub(crate) async fn run_backups(supervisor: Arc<ManagerSupervisor>, folder: BackupFolder) {
+pub(crate) async fn run_backups(supervisor: Arc<ManagerSupervisor>, directory: BackupDirectory) {
     let mut is_awaiting_leader = false;
     loop {
         let Some(source) = supervisor.backups().await else {
             tokio::time::sleep(WAIT).await;
             continue;
         };
-        let due_in = folder.due_in(source.cluster_id(), SystemTime::now());
+        let due_in = directory.due_in(source.cluster_id(), SystemTime::now());
         if !due_in.is_zero() {
             // The node may stop being a manager in the meantime, and the clock may be adjusted.
             tokio::time::sleep(due_in.min(RETRY)).await;
             continue;
         }
-        match save_backup(&source, folder.clone()).await {
+        match save_backup(&source, directory.clone()).await {
             Ok(()) => is_awaiting_leader = false,
             Err(BackupError::NoLeader(_)) if !is_awaiting_leader => {
                 is_awaiting_leader = true;
-                tokio::time::sleep(ELECTION.min(folder.interval)).await;
+                tokio::time::sleep(ELECTION.min(directory.interval)).await;
             }
             Err(error) => {
-                warn_of_failure(&folder, &error);
-                tokio::time::sleep(RETRY.min(folder.interval)).await;
+                warn_of_failure(&directory, &error);
+                tokio::time::sleep(RETRY.min(directory.interval)).await;
             }
         }
     }
 }
 
-fn warn_of_failure(folder: &BackupFolder, error: &BackupError) {
+fn warn_of_failure(directory: &BackupDirectory, error: &BackupError) {
     let cause = error.source().map(tracing::field::display);
-    warn!(folder = %folder.path.display(), %error, cause, "backup failed");
+    warn!(directory = %directory.path.display(), %error, cause, "backup failed");
 }
 
-async fn save_backup(source: &BackupSource, folder: BackupFolder) -> Result<(), BackupError> {
+async fn save_backup(source: &BackupSource, directory: BackupDirectory) -> Result<(), BackupError> {
     let (backup, file) = source.file(None).await?;
-    let saved = tokio::task::spawn_blocking(move || folder.add(&backup, &file));
+    let saved = tokio::task::spawn_blocking(move || directory.add(&backup, &file));
     let path = saved.await.map_err(|_| BackupError::Seal)??;
     info!(file = %path.display(), "saved a backup");
     Ok(())

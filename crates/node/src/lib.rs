@@ -33,4 +33,4 @@ mod unlock;
 pub use error::{ErrorClass, NodeError};
 pub use node::Node;
 pub use options::{InitOptions, JoinOptions, LocalState, NodeConfig, NodeStatus, RestoreOptions};
-pub use swarm_manager::{BackupError, BackupFolder, write_file};
+pub use swarm_manager::{BackupDirectory, BackupError, write_file};

@@ -71,9 +71,9 @@ mod tests {
             // The node is a manager again, and its former log could not be removed.
             (true, true, true, (true, true)),
         ] {
-            let folder = tempfile::tempdir().expect("a directory");
-            let raft = folder.path().join("raft");
-            let files = CertificateFiles::in_state(folder.path());
+            let directory = tempfile::tempdir().expect("a directory");
+            let raft = directory.path().join("raft");
+            let files = CertificateFiles::in_state(directory.path());
             files.save_root(&root).expect("saved");
             files.save_node(&chain, &key).expect("saved");
             if has_keys {
@@ -88,7 +88,7 @@ mod tests {
                     fs::write(path.join("00000001.wal"), b"entries").expect("written");
                 }
             }
-            let again = CertificateFiles::in_state(folder.path());
+            let again = CertificateFiles::in_state(directory.path());
             again.load().expect("loaded");
             finish(&raft, &again).expect("finished");
             let found = (raft.exists(), again.raft_keys() != RaftKeys::default());

@@ -28,7 +28,7 @@ use tracing::{info, warn};
 use crate::connector::Managers;
 use crate::error::NodeError;
 use crate::log_removal;
-use crate::state::{Record, StateFolder};
+use crate::state::{Record, StateDirectory};
 
 /// The first delay after a manager failed to start. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -47,7 +47,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(5);
 
 /// Starts and stops this node's manager.
 pub(crate) struct ManagerSupervisor {
-    folder: StateFolder,
+    directory: StateDirectory,
     record: Arc<Record>,
     materials: TlsMaterials,
     files: CertificateFiles,
@@ -90,7 +90,7 @@ enum End {
 
 impl ManagerSupervisor {
     pub(crate) fn new(
-        folder: StateFolder,
+        directory: StateDirectory,
         record: Arc<Record>,
         materials: TlsMaterials,
         files: CertificateFiles,
@@ -101,7 +101,7 @@ impl ManagerSupervisor {
         let initial_raft_id = AtomicU64::new(record.get().raft_id);
         let forced = AtomicBool::new(record.get().force_new_cluster);
         Self {
-            folder,
+            directory,
             record,
             materials,
             files,
@@ -198,7 +198,7 @@ impl ManagerSupervisor {
         let own = self.materials.identity().node_id;
         let remotes = self.managers.list().into_iter().filter(|(node_id, _)| *node_id != own);
         let manager = Manager::start(ManagerConfig {
-            raft_dir: self.folder.raft(),
+            raft_dir: self.directory.raft(),
             raft_id: self.initial_raft_id.load(Ordering::Relaxed),
             listener,
             advertise_addr: saved.advertise_addr.clone(),
@@ -293,7 +293,7 @@ impl ManagerSupervisor {
 
     /// Stops a manager whose log failed, and keeps its data.
     async fn stop_after_failure(&self, failure: &str) {
-        let last_error = format!("{} cannot be used ({failure})", self.folder.raft().display());
+        let last_error = format!("{} cannot be used ({failure})", self.directory.raft().display());
         warn!(last_error, "this node's manager has stopped and will be started again");
         self.set_last_error(Some(last_error));
         self.stop(false).await;
@@ -326,12 +326,12 @@ impl ManagerSupervisor {
     /// A removed member never returns with the same Raft ID. If this node becomes a manager again, it joins as a new
     /// member.
     pub(crate) fn remove_log(&self) -> io::Result<()> {
-        log_removal::remove(&self.folder.raft(), &self.files)
+        log_removal::remove(&self.directory.raft(), &self.files)
     }
 
     /// Finishes a log removal that the daemon's end interrupted.
     pub(crate) fn finish_log_removal(&self) -> io::Result<()> {
-        log_removal::finish(&self.folder.raft(), &self.files)
+        log_removal::finish(&self.directory.raft(), &self.files)
     }
 }
 

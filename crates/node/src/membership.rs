@@ -10,7 +10,7 @@ use std::time::Instant;
 use swarm_agent::{Agent, AgentConfig, Executor};
 use swarm_ca::{CertificateFiles, Role, RootCa, TlsMaterials, UnlockKey};
 use swarm_csi::NodeVolumes;
-use swarm_manager::BackupFolder;
+use swarm_manager::BackupDirectory;
 use swarm_proto::Channel;
 use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::watch_message::Event;
@@ -26,7 +26,7 @@ use crate::connector::{Managers, managers_in};
 use crate::error::{ErrorClass, NodeError};
 use crate::manager_supervisor::{ManagerSupervisor, StartMode};
 use crate::role::WantedRole;
-use crate::state::{Record, SavedMembership, StateFolder};
+use crate::state::{Record, SavedMembership, StateDirectory};
 
 /// Session messages that wait to be processed. The session blocks when the queue is full.
 const MESSAGES_WAITING_MAX: usize = 16;
@@ -48,12 +48,12 @@ pub(crate) struct Membership {
 impl Membership {
     /// Starts the components for the role in this node's certificate.
     pub(crate) async fn start(
-        folder: &StateFolder,
+        directory: &StateDirectory,
         saved: SavedMembership,
         files: CertificateFiles,
         executor: Arc<dyn Executor>,
         mode: StartMode,
-        backups: Option<BackupFolder>,
+        backups: Option<BackupDirectory>,
         listener_of_changes: mpsc::Sender<Event>,
     ) -> Result<Self, NodeError> {
         let materials = files.load().map_err(|error| {
@@ -61,10 +61,10 @@ impl Membership {
         })?;
         let managers = Managers::new(materials.clone(), &saved.managers);
         let renewer = Renewer::new(materials.clone(), files.clone());
-        let record = Arc::new(Record::new(folder.clone(), saved));
+        let record = Arc::new(Record::new(directory.clone(), saved));
         let volumes = executor.cluster_volumes().cloned();
         let supervisor = ManagerSupervisor::new(
-            folder.clone(),
+            directory.clone(),
             record.clone(),
             materials.clone(),
             files.clone(),
@@ -86,7 +86,7 @@ impl Membership {
         let (message_sender, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let agent = Agent::open(AgentConfig {
             node_id: materials.identity().node_id.into(),
-            folder: folder.worker(),
+            directory: directory.worker(),
             executor,
             connector: managers.clone(),
             tls_info,
@@ -119,8 +119,8 @@ impl Membership {
         tasks.spawn(address_watch::watch(record.clone(), supervisor.clone()));
         let runner = supervisor.clone();
         tasks.spawn(async move { runner.run().await });
-        if let Some(folder) = backups {
-            tasks.spawn(run_backups(supervisor.clone(), folder));
+        if let Some(directory) = backups {
+            tasks.spawn(run_backups(supervisor.clone(), directory));
         }
         let connector = managers.clone();
         tasks.spawn(async move {

@@ -19,7 +19,7 @@ use crate::error::NodeError;
 use crate::manager_supervisor::StartMode;
 use crate::membership::Membership;
 use crate::options::{LocalState, NodeConfig, NodeStatus};
-use crate::state::{SavedMembership, StateFolder};
+use crate::state::{SavedMembership, StateDirectory};
 
 /// The first delay after a membership failed to start with its daemon. It doubles up to [`RESTART_MAX`].
 const RESTART_FIRST: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ pub struct Node {
 
 pub(crate) struct SharedNode {
     pub(crate) config: NodeConfig,
-    pub(crate) folder: StateFolder,
+    pub(crate) directory: StateDirectory,
     /// Held during a membership change, so that two commands don't change it at once.
     pub(crate) changing: tokio::sync::Mutex<()>,
     current: Mutex<Current>,
@@ -54,15 +54,15 @@ impl Node {
     /// Opens the node and starts its membership, if it has one. If the membership fails to start, the daemon stays
     /// usable and the status contains the reason.
     pub async fn open(config: NodeConfig) -> Self {
-        let folder = StateFolder::new(&config.folder);
+        let directory = StateDirectory::new(&config.directory);
         let shared = SharedNode {
             config,
-            folder,
+            directory,
             changing: tokio::sync::Mutex::default(),
             current: Mutex::default(),
         };
         let node = Self { shared: Arc::new(shared) };
-        match node.shared.folder.load() {
+        match node.shared.directory.load() {
             Ok(None) => {}
             Ok(Some(saved)) if saved.raft_id != 0 => {
                 warn!("the daemon ended while it created a cluster; removing the incomplete state");
@@ -233,13 +233,13 @@ impl Node {
         files: CertificateFiles,
         mode: StartMode,
     ) -> Result<(), NodeError> {
-        let folder = &self.shared.folder;
-        folder.save(&saved).map_err(|error| NodeError::system(error.to_string()))?;
+        let directory = &self.shared.directory;
+        directory.save(&saved).map_err(|error| NodeError::system(error.to_string()))?;
         let executor = self.shared.config.executor.clone();
         let backups = self.shared.config.backups.clone();
         let changes = self.shared.config.listener_of_changes.clone();
         let membership =
-            Membership::start(folder, saved, files, executor, mode, backups, changes).await?;
+            Membership::start(directory, saved, files, executor, mode, backups, changes).await?;
         membership.wait_until_ready().await;
         let mut current = self.current();
         current.error.clear();
@@ -264,7 +264,7 @@ impl Node {
             current.error.clear();
             current.locked = None;
         }
-        if let Err(error) = self.shared.folder.clear() {
+        if let Err(error) = self.shared.directory.clear() {
             warn!(%error, "failed to remove the membership");
         }
     }
@@ -272,14 +272,14 @@ impl Node {
     /// Finishes a removal of the membership that the daemon's end interrupted. The old log and locked keys would break
     /// the next membership.
     pub(crate) fn clear_leftovers(&self) {
-        if matches!(self.shared.folder.load(), Ok(None)) {
+        if matches!(self.shared.directory.load(), Ok(None)) {
             self.clear();
         }
     }
 
     /// The certificate's files, without the key that unlocks them.
     pub(crate) fn files(&self) -> CertificateFiles {
-        CertificateFiles::in_state(self.shared.folder.root())
+        CertificateFiles::in_state(self.shared.directory.root())
     }
 
     pub(crate) fn current(&self) -> MutexGuard<'_, Current> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use swarm_agent::Executor;
-use swarm_manager::BackupFolder;
+use swarm_manager::BackupDirectory;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::ClusterSpec;
 use swarm_proto::v1::node_spec::Availability;
@@ -19,7 +19,7 @@ use crate::listen_host;
 /// What a node needs from its daemon.
 pub struct NodeConfig {
     /// The directory of the membership's state, normally `<data-root>/swarm`.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// Runs tasks.
     pub executor: Arc<dyn Executor>,
     /// The address or interface to advertise if a command gives none (`--swarm-default-advertise-addr`).
@@ -27,7 +27,7 @@ pub struct NodeConfig {
     /// Returns the engine's own subnets, which are never advertised.
     pub managed_subnets: Box<dyn Fn() -> Vec<Ipv4Net> + Send + Sync>,
     /// Where and how often a manager saves backups automatically. None turns them off.
-    pub backups: Option<BackupFolder>,
+    pub backups: Option<BackupDirectory>,
     /// Receives the cluster's changes, except those of tasks, while this node is a manager.
     pub listener_of_changes: mpsc::Sender<Event>,
 }

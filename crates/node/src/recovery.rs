@@ -29,8 +29,8 @@ impl Node {
         &self,
         options: &InitOptions,
     ) -> Result<String, NodeError> {
-        let folder = &self.shared.folder;
-        let before = folder.load().map_err(|error| NodeError::system(error.to_string()))?;
+        let directory = &self.shared.directory;
+        let before = directory.load().map_err(|error| NodeError::system(error.to_string()))?;
         let before = before.ok_or_else(NodeError::nothing_to_force)?;
         if self.current().locked.is_some() {
             return Err(NodeError::locked());

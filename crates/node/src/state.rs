@@ -79,11 +79,11 @@ impl SavedMembership {
 
 /// The directory of a node's swarm state, with Docker's layout: `certificates`, `raft`, `worker` and the state file.
 #[derive(Debug, Clone)]
-pub(crate) struct StateFolder {
+pub(crate) struct StateDirectory {
     root: PathBuf,
 }
 
-impl StateFolder {
+impl StateDirectory {
     pub(crate) fn new(root: &Path) -> Self {
         Self { root: root.to_owned() }
     }
@@ -157,15 +157,15 @@ impl StateFolder {
 /// The running membership's state, shared by its components. Changes are also written to disk.
 #[derive(Debug)]
 pub(crate) struct Record {
-    folder: StateFolder,
+    directory: StateDirectory,
     saved: Mutex<SavedMembership>,
     data_path_addr: watch::Sender<String>,
 }
 
 impl Record {
-    pub(crate) fn new(folder: StateFolder, saved: SavedMembership) -> Self {
+    pub(crate) fn new(directory: StateDirectory, saved: SavedMembership) -> Self {
         let data_path_addr = watch::Sender::new(saved.tunnel_address());
-        Self { folder, saved: Mutex::new(saved), data_path_addr }
+        Self { directory, saved: Mutex::new(saved), data_path_addr }
     }
 
     /// The address at which other nodes reach this one's tunnels.
@@ -190,7 +190,7 @@ impl Record {
         if saved.tunnel_address() != before.tunnel_address() {
             self.data_path_addr.send_replace(saved.tunnel_address());
         }
-        if *saved == before { Ok(()) } else { self.folder.save(&saved) }
+        if *saved == before { Ok(()) } else { self.directory.save(&saved) }
     }
 
     // After a panic a change may be incomplete in memory, but it is not on disk.
@@ -206,24 +206,25 @@ mod tests {
     #[test]
     fn comes_back_as_saved_and_refuses_other_formats() {
         let root = tempfile::tempdir().expect("a directory");
-        let folder = StateFolder::new(&root.path().join("swarm"));
-        assert_eq!(folder.load().expect("none yet"), None);
+        let directory = StateDirectory::new(&root.path().join("swarm"));
+        assert_eq!(directory.load().expect("none yet"), None);
         let mut saved =
             SavedMembership::new("0.0.0.0:2377".into(), "10.0.0.1:2377".into(), "".into());
         saved.managers.push(("n1".into(), "10.0.0.1:2377".into()));
-        folder.save(&saved).expect("saved");
-        assert_eq!(folder.load().expect("loaded"), Some(saved.clone()));
+        directory.save(&saved).expect("saved");
+        assert_eq!(directory.load().expect("loaded"), Some(saved.clone()));
         saved.version = 2;
-        folder.save(&saved).expect("saved");
-        assert!(folder.load().unwrap_err().to_string().contains("format version 2"));
-        fs::create_dir(folder.root().join("state.json.partial")).expect("a directory in the way");
-        let refused = folder.save(&saved).unwrap_err().to_string();
+        directory.save(&saved).expect("saved");
+        assert!(directory.load().unwrap_err().to_string().contains("format version 2"));
+        fs::create_dir(directory.root().join("state.json.partial"))
+            .expect("a directory in the way");
+        let refused = directory.save(&saved).unwrap_err().to_string();
         assert!(
-            refused.starts_with(&format!("writing {}: ", folder.file().display())),
+            refused.starts_with(&format!("writing {}: ", directory.file().display())),
             "{refused}"
         );
-        folder.clear().expect("cleared");
-        assert_eq!(folder.load().expect("none again"), None);
-        folder.clear().expect("cleared twice");
+        directory.clear().expect("cleared");
+        assert_eq!(directory.load().expect("none again"), None);
+        directory.clear().expect("cleared twice");
     }
 }

@@ -142,8 +142,8 @@ mod tests {
         if !swarm_testkit::require(Path::new(PARSER).exists(), "needs apparmor_parser") {
             return;
         }
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("profile");
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("profile");
         fs::write(&path, text()).expect("write");
         let mut parser = Command::new(PARSER);
         let output = parser.args(["--skip-kernel-load", "--skip-cache"]).arg(&path).output();

@@ -33,17 +33,17 @@ struct Catalog {
 }
 
 /// The names of the devices that these directories describe, and why others were left out.
-pub fn devices(folders: &[PathBuf]) -> (Vec<String>, Vec<String>) {
-    let catalog = Catalog::read(folders);
+pub fn devices(directories: &[PathBuf]) -> (Vec<String>, Vec<String>) {
+    let catalog = Catalog::read(directories);
     (catalog.devices.into_keys().collect(), catalog.problems)
 }
 
 /// The changes to a container that asks for these devices.
-pub fn resolve(folders: &[PathBuf], requests: &[DeviceRequest]) -> Result<Edits> {
+pub fn resolve(directories: &[PathBuf], requests: &[DeviceRequest]) -> Result<Edits> {
     if requests.is_empty() {
         return Ok(Edits::default());
     }
-    Catalog::read(folders).resolve(requests)
+    Catalog::read(directories).resolve(requests)
 }
 
 /// Runs the hooks for the end of a container, which its runtime would run only if it were asked to delete it.
@@ -59,10 +59,10 @@ pub fn run_poststop_hooks(id: &str, bundle: PathBuf) {
 }
 
 impl Catalog {
-    fn read(folders: &[PathBuf]) -> Self {
+    fn read(directories: &[PathBuf]) -> Self {
         let mut catalog = Self::default();
-        for folder in folders {
-            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        for directory in directories {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
             let mut files = Vec::new();
             for path in entries.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
                 let Some(extension @ ("json" | "yaml")) =
@@ -76,13 +76,13 @@ impl Catalog {
                     Err(why) => catalog.problems.push(format!("{}: {why}", path.display())),
                 }
             }
-            catalog.add_folder(files);
+            catalog.add_directory(files);
         }
         catalog
     }
 
-    /// Replaces devices of earlier folders. A device that one folder defines twice can't be used.
-    fn add_folder(&mut self, files: Vec<SpecFile>) {
+    /// Replaces devices of earlier directories. A device that one directory defines twice can't be used.
+    fn add_directory(&mut self, files: Vec<SpecFile>) {
         let mut seen = BTreeSet::new();
         for file in files {
             for (position, device) in file.devices.iter().enumerate() {
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn requests_become_names() {
         let mut catalog = Catalog::default();
-        catalog.add_folder(vec![file("a.org/gpu", &["0"]), file("amd.com/gpu", &["0", "1"])]);
+        catalog.add_directory(vec![file("a.org/gpu", &["0"]), file("amd.com/gpu", &["0", "1"])]);
         let gpu = json!([["gpu"]]);
         for (request, expect) in [
             (json!({ "Count": -1, "Capabilities": gpu }), "amd.com/gpu=0 amd.com/gpu=1"),
@@ -226,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn later_folders_win_and_duplicates_are_unusable() {
+    fn later_directories_win_and_duplicates_are_unusable() {
         let mut catalog = Catalog::default();
-        catalog.add_folder(vec![file("a.org/x", &["0", "1"])]);
-        catalog.add_folder(vec![file("a.org/x", &["0", "1"]), file("a.org/x", &["1"])]);
+        catalog.add_directory(vec![file("a.org/x", &["0", "1"])]);
+        catalog.add_directory(vec![file("a.org/x", &["0", "1"]), file("a.org/x", &["1"])]);
         assert_eq!(catalog.devices, [("a.org/x=0".to_owned(), (1, 0))].into());
     }
 }

@@ -23,7 +23,7 @@ pub use support::LimitSupport;
 use swarm_base::error::{Error, Result};
 
 /// The mount point of a container's cgroups.
-pub const CGROUP_FOLDER: &str = "/sys/fs/cgroup";
+pub const CGROUP_DIRECTORY: &str = "/sys/fs/cgroup";
 
 /// How long a removal waits for killed processes to exit. One that waits for a dead file server never does.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ impl CgroupLayout {
     pub fn views(&self, cgroup: &Path) -> Vec<(String, PathBuf)> {
         let mut views: Vec<(String, PathBuf)> = Vec::new();
         for hierarchy in self.hierarchies.iter().filter(|h| !h.unified) {
-            let name = hierarchy.mount.strip_prefix(CGROUP_FOLDER).ok().and_then(Path::to_str);
+            let name = hierarchy.mount.strip_prefix(CGROUP_DIRECTORY).ok().and_then(Path::to_str);
             let Some(name) = name.filter(|name| !name.is_empty() && !name.contains('/')) else {
                 continue;
             };
@@ -193,15 +193,15 @@ fn processes_in_tree(top: PathBuf) -> Vec<i32> {
     processes
 }
 
-fn remove_tree(folder: &Path, deadline: Instant) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
+fn remove_tree(directory: &Path, deadline: Instant) {
+    let Ok(entries) = fs::read_dir(directory) else { return };
     for entry in entries.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             remove_tree(&entry.path(), deadline);
         }
     }
     let is_busy = |error: io::Error| error.kind() == io::ErrorKind::ResourceBusy;
-    while fs::remove_dir(folder).is_err_and(is_busy) && Instant::now() < deadline {
+    while fs::remove_dir(directory).is_err_and(is_busy) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(1));
     }
 }

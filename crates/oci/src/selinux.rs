@@ -15,7 +15,7 @@ pub const ATTRIBUTE: &str = "security.selinux";
 /// The number of categories in the policy.
 const CATEGORIES: u16 = 1024;
 /// The host would stop working if these had the label of a container.
-const SYSTEM_FOLDERS: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /opt /proc /root /run /sbin /srv /sys /tmp \
+const SYSTEM_DIRECTORIES: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /opt /proc /root /run /sbin /srv /sys /tmp \
                               /usr /var /var/lib /var/log";
 
 /// The labels of one container.
@@ -100,7 +100,7 @@ impl Labels {
     pub fn relabel(&self, path: &Path, is_shared: bool) -> Result<()> {
         let failed = || io_error(format!("relabeling {}", path.display()));
         let path = path.canonicalize().map_err(failed())?;
-        if SYSTEM_FOLDERS.split_whitespace().any(|folder| path == Path::new(folder)) {
+        if SYSTEM_DIRECTORIES.split_whitespace().any(|directory| path == Path::new(directory)) {
             return Err(Error::invalid(format!(
                 "SELinux relabeling of {} is not allowed",
                 path.display()

@@ -127,8 +127,9 @@ pub fn masked_paths(host: &HostConfig) -> Vec<String> {
 /// The counters of the processors' thermal events, which tell what other containers do.
 fn thermal_counters(cpus: &Path) -> Vec<String> {
     let cpus = cpus.read_dir().into_iter().flatten().flatten();
-    let folders = cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.is_dir());
-    let mut paths: Vec<_> = folders.map(|path| path.display().to_string()).collect();
+    let directories =
+        cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.is_dir());
+    let mut paths: Vec<_> = directories.map(|path| path.display().to_string()).collect();
     paths.sort();
     paths
 }
@@ -195,10 +196,10 @@ mod tests {
             assert!(masked.iter().any(|it| it == path), "{path}");
         }
         assert!(masked.ends_with(&thermal_counters(Path::new(CPUS))));
-        let cpus = tempfile::tempdir().expect("a folder");
+        let cpus = tempfile::tempdir().expect("a directory");
         let counters = cpus.path().join("cpu0/thermal_throttle");
-        for folder in [&counters, &cpus.path().join("cpu1")] {
-            std::fs::create_dir_all(folder).expect("a folder");
+        for directory in [&counters, &cpus.path().join("cpu1")] {
+            std::fs::create_dir_all(directory).expect("a directory");
         }
         assert_eq!(thermal_counters(cpus.path()), [counters.display().to_string()]);
     }

@@ -51,20 +51,20 @@ impl Local {
         self.recipient.is_none_or(|own| own == recipient_of(Some(record), &self.container_id))
     }
 
-    pub(crate) fn save(&self, folder: &Path) -> Result<()> {
-        let path = self.path(folder);
+    pub(crate) fn save(&self, directory: &Path) -> Result<()> {
+        let path = self.path(directory);
         let write =
             || file::replace(&path, &serde_json::to_vec(self)?, 0o600, Durability::ProcessCrash);
         write().map_err(error::file(&path))
     }
 
-    pub(crate) fn delete(&self, folder: &Path) {
+    pub(crate) fn delete(&self, directory: &Path) {
         // The next daemon removes a file that no container claims.
-        let _ = fs::remove_file(self.path(folder));
+        let _ = fs::remove_file(self.path(directory));
     }
 
-    fn path(&self, folder: &Path) -> PathBuf {
-        folder.join(format!("{}.json", self.attachment.ipv4))
+    fn path(&self, directory: &Path) -> PathBuf {
+        directory.join(format!("{}.json", self.attachment.ipv4))
     }
 }
 
@@ -74,9 +74,9 @@ pub(crate) fn recipient_of(record: Option<&EndpointRecord>, container_id: &str) 
     recipient(service.unwrap_or(container_id))
 }
 
-/// Reads the files in a network's folder.
-pub(crate) fn load(folder: &Path) -> Locals {
-    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+/// Reads the files in a network's directory.
+pub(crate) fn load(directory: &Path) -> Locals {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let paths = paths.filter(|path| path.extension().is_some_and(|extension| extension == "json"));
     let read = |path: PathBuf| {
         let local = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());

@@ -49,7 +49,7 @@ pub struct Overlays {
 
 #[derive(Debug)]
 struct Inner {
-    folder: PathBuf,
+    directory: PathBuf,
     key_path: PathBuf,
     state: Arc<Mutex<OverlayState>>,
     shared: SharedNetworks,
@@ -63,12 +63,12 @@ struct Inner {
 }
 
 impl Overlays {
-    /// Reads the state in a folder that lasts until the next boot and is closed to other users. The node's private key
-    /// is at `key_path`, and must last longer. [`Overlays::restore`] must follow.
-    pub fn open(folder: PathBuf, key_path: PathBuf) -> Self {
-        let state = OverlayState::load(folder.clone());
+    /// Reads the state in a directory that lasts until the next boot and is closed to other users. The node's private
+    /// key is at `key_path`, and must last longer. [`Overlays::restore`] must follow.
+    pub fn open(directory: PathBuf, key_path: PathBuf) -> Self {
+        let state = OverlayState::load(directory.clone());
         let inner = Inner {
-            folder,
+            directory,
             key_path,
             shared: state.shared.clone(),
             state: Arc::new(Mutex::new(state)),
@@ -91,7 +91,8 @@ impl Overlays {
     ) -> Result<()> {
         self.inner.dns.get_or_init(|| dns);
         tokio::spawn(retry(Arc::downgrade(&self.inner), self.inner.failed.clone()));
-        let encryption = Encryption::new(&self.inner.folder, self.inner.key_path.clone(), launch);
+        let encryption =
+            Encryption::new(&self.inner.directory, self.inner.key_path.clone(), launch);
         self.change(move |state| state.restore(&kept, encryption)).await?;
         self.watch_all_routing().await;
         Ok(())
@@ -111,10 +112,10 @@ impl Overlays {
     }
 
     async fn probe_once(&self) -> &Support {
-        let folder = self.inner.folder.clone();
+        let directory = self.inner.directory.clone();
         let key_path = self.inner.key_path.clone();
         let probe = async || {
-            spawn_blocking(move || Support::probe(&folder, &key_path)).await.unwrap_or_default()
+            spawn_blocking(move || Support::probe(&directory, &key_path)).await.unwrap_or_default()
         };
         self.inner.support.get_or_init(probe).await
     }

@@ -33,8 +33,8 @@ use crate::{Error, Result, Summary, error};
 
 #[derive(Debug)]
 pub(crate) struct OverlayState {
-    /// Has the journal, and a folder for each network.
-    folder: PathBuf,
+    /// Has the journal, and a directory for each network.
+    directory: PathBuf,
     journal: Journal,
     view: OverlayView,
     suspensions: Suspensions,
@@ -58,10 +58,10 @@ pub(crate) struct OverlayState {
 
 impl OverlayState {
     /// Reads what the previous daemon left, and changes nothing.
-    pub(crate) fn load(folder: PathBuf) -> Self {
-        let (journal, view) = Journal::open(folder.join("journal"));
+    pub(crate) fn load(directory: PathBuf) -> Self {
+        let (journal, view) = Journal::open(directory.join("journal"));
         let shared = SharedNetworks::default();
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             let id = entry.file_name().to_string_lossy().into_owned();
             if is_valid_id(&id) && entry.path().is_dir() {
                 shared.change_locals(&id, |locals| *locals = local::load(&entry.path()));
@@ -70,7 +70,7 @@ impl OverlayState {
         view.networks.iter().for_each(|(id, network)| shared.define(id, network));
         let (routers, host, encryption, has_left, failures, zone_changes) = Default::default();
         Self {
-            folder,
+            directory,
             journal,
             view,
             suspensions: Suspensions::default(),
@@ -96,7 +96,7 @@ impl OverlayState {
             self.shared.change_locals(id, |locals| {
                 let is_kept = |container: &String| kept.contains(&(id.clone(), container.clone()));
                 let others = locals.extract_if(.., |_, local| !is_kept(&local.container_id));
-                others.for_each(|(_, local)| local.delete(&self.folder.join(id)));
+                others.for_each(|(_, local)| local.delete(&self.directory.join(id)));
             });
             changes.add_all(id);
         }
@@ -218,9 +218,9 @@ impl OverlayState {
             (Err(_), Some(router)) if network.is_retired => router.tunnel.clone(),
             (tunnel, _) => tunnel?,
         };
-        let folder = self.folder.join(id);
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-        made.map_err(error::file(&folder))?;
+        let directory = self.directory.join(id);
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        made.map_err(error::file(&directory))?;
         self.filter.synchronize(id, &plan, &tunnel)?;
         let mut router = Router::open(self.netns(id), definition.clone(), tunnel)?;
         let synchronized = router.synchronize(&plan);
@@ -269,8 +269,8 @@ impl OverlayState {
         self.routers.remove(id);
         Router::remove(&netns)?;
         self.filter.remove(id)?;
-        // The next daemon removes a folder that is left.
-        let _ = fs::remove_dir_all(self.folder.join(id));
+        // The next daemon removes a directory that is left.
+        let _ = fs::remove_dir_all(self.directory.join(id));
         self.shared.lock().remove(id);
         if self.view.networks.remove(id).is_some() {
             self.journal.forget(&self.view);
@@ -284,7 +284,7 @@ impl OverlayState {
     }
 
     fn netns(&self, id: &str) -> PathBuf {
-        self.folder.join(id).join("netns")
+        self.directory.join(id).join("netns")
     }
 }
 

@@ -214,7 +214,7 @@ impl NetworkView {
     }
 }
 
-/// An ID becomes the name of a folder.
+/// An ID becomes the name of a directory.
 pub(crate) fn is_valid_id(id: &str) -> bool {
     (1..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }

@@ -12,7 +12,7 @@ use futures::stream::FuturesOrdered;
 use swarm_archive::transfer::{Cancellable, blocking};
 use swarm_archive::{GZIP, decompress};
 use swarm_base::error::{Result, io};
-use swarm_files::durable::ScratchFolder;
+use swarm_files::durable::ScratchDirectory;
 use swarm_image::{
     Bar, Digest, ImageStore, Lease, Progress, Reference, StagedLayer, chain_ids, stagings_at_once,
 };
@@ -46,7 +46,7 @@ pub(super) async fn install_layers(
     progress: &Progress,
 ) -> Result<Lease> {
     let mut lease = Lease::new(images);
-    let scratch = ScratchFolder::new(&images.scratch()).map_err(io("create download folder"))?;
+    let scratch = ScratchDirectory::new(&images.scratch()).map_err(io("create download folder"))?;
     let downloads = Arc::new(Semaphore::new(transfers.downloads_max));
     let threads = Semaphore::new(stagings_at_once());
     let stop = CancellationToken::new();
@@ -137,7 +137,7 @@ impl Extraction {
         let layer = self.images.stage_layer(self.parent.as_ref(), Some(&self.diff_id), tar)?;
         if is_gzip {
             let blob = KnownBlob::new(&self.repository, (self.blob, size), &self.diff_id);
-            blob.note(layer.folder(), &self.images.scratch());
+            blob.note(layer.directory(), &self.images.scratch());
         }
         Ok(layer)
     }
@@ -145,9 +145,10 @@ impl Extraction {
 
 /// Notes that another repository has a known blob of a layer. A manifest alone does not make a blob known.
 fn note_repository(images: &ImageStore, chain: &Digest, repository: &Reference, digest: &Digest) {
-    let folder = images.layer_folder(chain);
-    if let Some(known) = KnownBlob::all(&folder).into_iter().find(|blob| blob.digest == *digest) {
+    let directory = images.layer_directory(chain);
+    if let Some(known) = KnownBlob::all(&directory).into_iter().find(|blob| blob.digest == *digest)
+    {
         let blob = KnownBlob::new(repository, (known.digest, known.size), &known.diff_id);
-        blob.note(&folder, &images.scratch());
+        blob.note(&directory, &images.scratch());
     }
 }

@@ -93,7 +93,7 @@ struct Refusal {
     message: String,
 }
 
-/// A client for `endpoint`, with the certificates in the folder `certificates`.
+/// A client for `endpoint`, with the certificates in the directory `certificates`.
 pub(super) fn client(
     endpoint: &Endpoint,
     certificates: &Path,

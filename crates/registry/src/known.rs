@@ -45,16 +45,16 @@ impl KnownBlob {
         Self { domain, path, digest, size, diff_id: diff_id.clone() }
     }
 
-    /// The blobs of the layer in `folder`, latest first.
-    pub(super) fn all(folder: &Path) -> Vec<Self> {
-        let list = fs::read(folder.join(FILE)).ok();
+    /// The blobs of the layer in `directory`, latest first.
+    pub(super) fn all(directory: &Path) -> Vec<Self> {
+        let list = fs::read(directory.join(FILE)).ok();
         let list = list.and_then(|bytes| serde_json::from_slice::<List>(&bytes).ok());
         list.filter(|list| list.version == VERSION).map(|list| list.blobs).unwrap_or_default()
     }
 
-    /// Adds the blob to the layer in `folder`; `scratch` is a folder on the same file system.
-    pub(super) fn note(&self, folder: &Path, scratch: &Path) {
-        let mut blobs = Self::all(folder);
+    /// Adds the blob to the layer in `directory`; `scratch` is a directory on the same file system.
+    pub(super) fn note(&self, directory: &Path, scratch: &Path) {
+        let mut blobs = Self::all(directory);
         if blobs.first() == Some(self) {
             return;
         }
@@ -65,7 +65,7 @@ impl KnownBlob {
         let written = serde_json::to_vec(&List { version: VERSION, blobs })
             .map_err(std::io::Error::from)
             .and_then(|bytes| fs::write(&temporary, bytes))
-            .and_then(|()| fs::rename(&temporary, folder.join(FILE)));
+            .and_then(|()| fs::rename(&temporary, directory.join(FILE)));
         if let Err(error) = written {
             let _ = fs::remove_file(temporary);
             tracing::debug!(blob = %self.digest, %error, "blob of a layer not noted");

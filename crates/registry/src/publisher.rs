@@ -25,7 +25,7 @@ const CANDIDATES_MAX: usize = 3;
 pub(super) struct Publisher<'a> {
     remote: Remote,
     repository: &'a Reference,
-    /// The image store's scratch folder.
+    /// The image store's scratch directory.
     scratch: PathBuf,
     progress: &'a Progress,
     permits: Semaphore,
@@ -64,7 +64,7 @@ impl<'a> Publisher<'a> {
             }
         };
         KnownBlob::new(self.repository, blob.clone(), &layer.diff_id)
-            .note(&layer.folder, &self.scratch);
+            .note(&layer.directory, &self.scratch);
         self.progress.step(id, status).await;
         Ok(blob)
     }
@@ -114,7 +114,7 @@ impl<'a> Publisher<'a> {
 
     /// Finds a blob of the layer that the repository has or can mount; returns it with Docker's status for it.
     async fn reuse(&self, layer: &OutgoingLayer) -> Option<((Digest, u64), String)> {
-        let mut known = KnownBlob::all(&layer.folder);
+        let mut known = KnownBlob::all(&layer.directory);
         known.retain(|blob| blob.diff_id == layer.diff_id);
         let domain = self.repository.domain();
         let path = self.repository.path();

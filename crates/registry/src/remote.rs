@@ -64,7 +64,7 @@ impl Access {
 }
 
 impl Remote {
-    /// A client that reads a repository at `endpoint`; `certificates` has a folder for each registry that needs one.
+    /// A client that reads a repository at `endpoint`; `certificates` has a directory for each registry that needs one.
     pub(super) fn new(
         endpoint: &Endpoint,
         certificates: &Path,

@@ -129,7 +129,7 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
     Err(failed.map_or_else(|| Error::system("no registry to ask"), |failure| failure.error))
 }
 
-/// Tries one endpoint; `certificates` has a folder for each registry that needs one.
+/// Tries one endpoint; `certificates` has a directory for each registry that needs one.
 pub(super) async fn attempt<T>(
     endpoint: Endpoint,
     certificates: &Path,

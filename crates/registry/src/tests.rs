@@ -89,8 +89,8 @@ async fn ask(address: &str, certificates: &Path) -> Option<String> {
     asked.err().map(|failure| failure.error.to_string())
 }
 
-fn folder_for(address: &str) -> TempDir {
-    let root = TempDir::new().expect("temporary folder");
+fn directory_for(address: &str) -> TempDir {
+    let root = TempDir::new().expect("temporary directory");
     fs::create_dir(root.path().join(address)).expect("create");
     root
 }
@@ -99,7 +99,7 @@ fn folder_for(address: &str) -> TempDir {
 async fn a_registry_may_use_the_certificate_listed_for_it() {
     let own = self_signed("127.0.0.1");
     let address = serve(&own, None);
-    let certificates = folder_for(&address);
+    let certificates = directory_for(&address);
     let file = certificates.path().join(&address).join("ca.crt");
     let unknown = "x509: certificate signed by unknown authority";
     let refusal = |message: Option<String>| message.expect("refused");
@@ -120,7 +120,7 @@ async fn a_registry_may_use_the_certificate_listed_for_it() {
 
     let elsewhere = self_signed("else.test");
     let address = serve(&elsewhere, None);
-    let certificates = folder_for(&address);
+    let certificates = directory_for(&address);
     fs::write(certificates.path().join(&address).join("ca.crt"), elsewhere.0.pem()).expect("write");
     let message = refusal(ask(&address, certificates.path()).await);
     assert!(message.ends_with("certificate is valid for else.test, not 127.0.0.1"), "{message}");
@@ -137,14 +137,14 @@ async fn a_registry_gets_the_client_certificate_listed_for_it() {
     let client = CertificateParams::new(vec!["client".to_owned()]).expect("a name");
     let client = client.signed_by(&key, &authority).expect("a certificate");
     let address = serve(&own, Some(authority.der()));
-    let certificates = folder_for(&address);
-    let folder = certificates.path().join(&address);
-    fs::write(folder.join("ca.crt"), own.0.pem()).expect("write");
+    let certificates = directory_for(&address);
+    let directory = certificates.path().join(&address);
+    fs::write(directory.join("ca.crt"), own.0.pem()).expect("write");
     assert!(ask(&address, certificates.path()).await.is_some());
-    fs::write(folder.join("client.cert"), client.pem()).expect("write");
+    fs::write(directory.join("client.cert"), client.pem()).expect("write");
     let message = ask(&address, certificates.path()).await.expect("no key");
-    let key_file = folder.join("client.key");
-    let file = folder.join("client.cert");
+    let key_file = directory.join("client.key");
+    let file = directory.join("client.cert");
     assert_eq!(
         message,
         format!(

@@ -16,21 +16,21 @@ use swarm_ca::{AnyCertificate, ClientCertificates, Pinned};
 
 use super::endpoint::Endpoint;
 
-/// The TLS configuration of a client for `endpoint`, with the certificates in `folder`.
-pub(super) fn config(endpoint: &Endpoint, folder: &Path) -> Result<ClientConfig> {
+/// The TLS configuration of a client for `endpoint`, with the certificates in `directory`.
+pub(super) fn config(endpoint: &Endpoint, directory: &Path) -> Result<ClientConfig> {
     let failed = |error: &dyn Display| {
         Error::system(format!("prepare for registry {}: {error}", endpoint.host))
     };
     let provider = swarm_ca::provider();
     // A registry reached in plain text may redirect to TLS, which can't be trusted more than the registry itself.
     let verifier: Arc<dyn ServerCertVerifier> = if endpoint.tls && endpoint.verify {
-        let listed = authorities(folder)?;
+        let listed = authorities(directory)?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if roots.is_empty() && listed.is_empty() {
-            let folder = folder.display();
+            let directory = directory.display();
             return Err(failed(&format_args!(
-                "this machine trusts no certificate authority, and {folder} has none"
+                "this machine trusts no certificate authority, and {directory} has none"
             )));
         }
         let servers = Pinned::servers(listed, roots, provider.clone());
@@ -44,23 +44,23 @@ pub(super) fn config(endpoint: &Endpoint, folder: &Path) -> Result<ClientConfig>
         .dangerous()
         .with_custom_certificate_verifier(verifier);
     let own =
-        if endpoint.tls { client_certificates(folder)? } else { ClientCertificates::default() };
+        if endpoint.tls { client_certificates(directory)? } else { ClientCertificates::default() };
     let mut config = builder.with_client_cert_resolver(Arc::new(own));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }
 
-fn authorities(folder: &Path) -> Result<Vec<CertificateDer<'static>>> {
+fn authorities(directory: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let mut all = Vec::new();
-    for file in files(folder, "crt") {
+    for file in files(directory, "crt") {
         all.extend(certificates(&file)?);
     }
     Ok(all)
 }
 
-fn client_certificates(folder: &Path) -> Result<ClientCertificates> {
+fn client_certificates(directory: &Path) -> Result<ClientCertificates> {
     let mut all = ClientCertificates::default();
-    for file in files(folder, "cert") {
+    for file in files(directory, "cert") {
         let key = file.with_extension("key");
         if !key.exists() {
             return Err(Error::system(format!(
@@ -118,9 +118,9 @@ fn unreadable(file: &Path, error: &dyn Display) -> Error {
     Error::system(format!("could not read {}: {error}", file.display()))
 }
 
-/// The folder's files with an extension, sorted by name; none if the registry has no folder.
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+/// The directory's files with an extension, sorted by name; none if the registry has no directory.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|own| own == extension));
     files.sort();

@@ -23,7 +23,7 @@ struct Host {
 }
 
 fn host(config: RegistryConfig) -> Host {
-    let root = TempDir::new().expect("temporary folder");
+    let root = TempDir::new().expect("temporary directory");
     let images = ImageStore::open(root.path()).expect("open");
     let client = RegistryClient::new(images.clone(), config);
     Host { root, images, client }

@@ -30,7 +30,7 @@ struct Host {
 impl Host {
     fn new() -> Self {
         pull::install_proxy();
-        let root = TempDir::new().expect("temporary folder");
+        let root = TempDir::new().expect("temporary directory");
         let images = ImageStore::open(root.path()).expect("open");
         Self {
             root,
@@ -53,10 +53,10 @@ impl Host {
         self.images.resolve(name).expect(name).id.clone()
     }
 
-    /// The folders of an image's layers, top first.
+    /// The directories of an image's layers, top first.
     fn layers(&self, name: &str) -> Vec<PathBuf> {
         let diffs = self.images.lower_dirs(name).expect(name);
-        diffs.iter().map(|diff| diff.parent().expect("a folder").to_owned()).collect()
+        diffs.iter().map(|diff| diff.parent().expect("a directory").to_owned()).collect()
     }
 
     async fn pull(&self, name: &str, auth: RegistryAuth) -> Result<()> {
@@ -88,7 +88,7 @@ impl Host {
 fn layers() -> [Layer; 2] {
     let long = format!("{}/file", "long".repeat(40));
     let lower = Layer::new()
-        .folder("./usr/", 0o750)
+        .directory("./usr/", 0o750)
         .file("./usr/a", b"first")
         .symlink("lib", "usr")
         .file("lib/b", b"through a link")

@@ -16,9 +16,9 @@ use crate::executable::HostFile;
 pub const CONFIG_FILE: &str = "shim.json";
 /// The shim's socket in the bundle.
 pub const SOCKET_FILE: &str = "shim.sock";
-/// The folder in the bundle with a folder for each further process (`docker exec`).
-pub const EXEC_FOLDER: &str = "exec";
-/// The file in such a folder that holds the [`ExecCommand`].
+/// The directory in the bundle with a directory for each further process (`docker exec`).
+pub const EXEC_DIRECTORY: &str = "exec";
+/// The file in such a directory that holds the [`ExecCommand`].
 pub const EXEC_FILE: &str = "exec.json";
 /// The bundle's seccomp filters in the kernel's format, one after another, each with its length.
 pub const SECCOMP_FILE: &str = "seccomp.bpf";

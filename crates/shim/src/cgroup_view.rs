@@ -13,7 +13,7 @@ use libcontainer::oci_spec::runtime::{Mount, Spec};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MsFlags, mount};
 use nix::unistd::{Gid, Uid, fchownat};
-use swarm_oci::cgroup::CGROUP_FOLDER;
+use swarm_oci::cgroup::CGROUP_DIRECTORY;
 
 /// The changes to make inside the container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,13 +28,13 @@ impl CgroupView {
     pub(super) fn of(spec: &Spec) -> Self {
         let mounts = || spec.mounts().iter().flatten();
         let kind = |m: &&Mount| {
-            m.destination() == Path::new(CGROUP_FOLDER) && m.typ().as_deref() == Some("tmpfs")
+            m.destination() == Path::new(CGROUP_DIRECTORY) && m.typ().as_deref() == Some("tmpfs")
         };
         if !mounts().any(|m| kind(&m)) {
             return Self::default();
         }
         let hierarchies: Vec<&Mount> = mounts()
-            .filter(|m| m.destination().parent() == Some(Path::new(CGROUP_FOLDER)))
+            .filter(|m| m.destination().parent() == Some(Path::new(CGROUP_DIRECTORY)))
             .collect();
         let is_read_only = |m: &&Mount| m.options().iter().flatten().any(|option| option == "ro");
         let links = hierarchies.iter().flat_map(|m| links(m.destination())).collect();
@@ -55,7 +55,7 @@ impl CgroupView {
                 | MsFlags::MS_NOSUID
                 | MsFlags::MS_NODEV
                 | MsFlags::MS_NOEXEC;
-            mount(None::<&str>, CGROUP_FOLDER, None::<&str>, flags, None::<&str>)?;
+            mount(None::<&str>, CGROUP_DIRECTORY, None::<&str>, flags, None::<&str>)?;
         }
         Ok(())
     }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn links_controllers_that_share_a_hierarchy() {
         let found = links(Path::new("/sys/fs/cgroup/cpu,cpuacct"));
-        let link = |name: &str| (Path::new(CGROUP_FOLDER).join(name), "cpu,cpuacct".to_owned());
+        let link = |name: &str| (Path::new(CGROUP_DIRECTORY).join(name), "cpu,cpuacct".to_owned());
         assert_eq!(found, [link("cpu"), link("cpuacct")]);
         assert!(links(Path::new("/sys/fs/cgroup/memory")).is_empty());
     }

@@ -21,8 +21,8 @@ pub(super) fn close_inherited() {
 /// Closes every file except the standard streams and `kept`. The caller must not use or drop any other afterwards, so it
 /// must end in an exec or an exit.
 ///
-/// Close-on-exec is not enough: until the exec, a path of the container can lead through `/proc/self/fd` into any folder
-/// that is open.
+/// Close-on-exec is not enough: until the exec, a path of the container can lead through `/proc/self/fd` into any
+/// directory that is open.
 pub(super) fn close_all_but(kept: &[RawFd]) {
     let mut kept = kept.to_vec();
     kept.sort_unstable();

@@ -1,8 +1,8 @@
-//! `swarm shim exec <folder>`: runs another process in a running container, for `docker exec`.
+//! `swarm shim exec <directory>`: runs another process in a running container, for `docker exec`.
 //!
-//! The folder is two levels below the container's bundle. It holds a [`ShimConfig`] of its own and the [`ExecCommand`]. As
-//! for a container, this process replies to the daemon once the program runs, and then becomes the monitor, which serves
-//! the process's streams. So the process continues while the daemon restarts.
+//! The directory is two levels below the container's bundle. It holds a [`ShimConfig`] of its own and the
+//! [`ExecCommand`]. As for a container, this process replies to the daemon once the program runs, and then becomes the
+//! monitor, which serves the process's streams. So the process continues while the daemon restarts.
 //!
 //! A helper process joins the container's namespaces and forks the program as this process's child, so that this process
 //! stays outside of them.
@@ -24,19 +24,19 @@ use super::launch::supervise;
 use super::streams::{Launched, Pipes, pipe};
 use super::{runtime, sys, terminal};
 
-/// The container's bundle, seen from the folder.
+/// The container's bundle, seen from the directory.
 const BUNDLE: &str = "../..";
 
-/// Runs the program of a folder. On success, the process continues as its monitor and never returns from here.
-pub(super) fn run(folder: &str) -> i32 {
-    supervise(folder, launch(Path::new(folder)))
+/// Runs the program of a directory. On success, the process continues as its monitor and never returns from here.
+pub(super) fn run(directory: &str) -> i32 {
+    supervise(directory, launch(Path::new(directory)))
 }
 
-fn launch(folder: &Path) -> Result<(ShimConfig, Launched, UnixListener), Failure> {
+fn launch(directory: &Path) -> Result<(ShimConfig, Launched, UnixListener), Failure> {
     let _ = nix::unistd::setsid();
     sys::set_name(c"swarm-shim");
     sys::become_subreaper().map_err(|e| internal("subreaper", e))?;
-    std::env::set_current_dir(folder).map_err(|e| internal("folder", e))?;
+    std::env::set_current_dir(directory).map_err(|e| internal("folder", e))?;
     let config: ShimConfig = read_json(CONFIG_FILE)?;
     let command: ExecCommand = read_json(EXEC_FILE)?;
     let listener = UnixListener::bind(SOCKET_FILE).map_err(|e| internal(SOCKET_FILE, e))?;

@@ -2,7 +2,7 @@
 //!
 //! Our executable starts the first process of a container, every exec and every health check. Until that process
 //! executes another program, `/proc/self/exe` in the container leads to our file, and an image can arrange to keep it
-//! open. So these processes run from a read-only overlay of the file's folder. No mount namespace contains this
+//! open. So these processes run from a read-only overlay of the file's directory. No mount namespace contains this
 //! overlay, and it has no writable layer that a remount could enable. If the kernel refuses the overlay, or the file is
 //! itself a bind mount, they run from a sealed copy in memory.
 
@@ -28,10 +28,10 @@ pub struct ReadOnlyExecutable {
 }
 
 impl ReadOnlyExecutable {
-    /// Protects `executable`, with `folder` as a temporary mount point.
-    pub fn open(executable: &Path, folder: &Path) -> Result<Self> {
+    /// Protects `executable`, with `directory` as a temporary mount point.
+    pub fn open(executable: &Path, directory: &Path) -> Result<Self> {
         let original = HostFile::of(executable).map_err(io_error(executable.display()))?;
-        let file = match open_in_overlay(executable, folder) {
+        let file = match open_in_overlay(executable, directory) {
             Ok(file) => file,
             Err(error) => {
                 tracing::warn!(%error, "no read-only mount of the executable; using a copy in memory");
@@ -77,35 +77,35 @@ impl HostFile {
     }
 }
 
-fn open_in_overlay(executable: &Path, folder: &Path) -> io::Result<File> {
+fn open_in_overlay(executable: &Path, directory: &Path) -> io::Result<File> {
     let invalid = || io::Error::from(io::ErrorKind::InvalidInput);
     let executable = executable.canonicalize()?;
     let parent = executable.parent().ok_or_else(invalid)?;
     let name = executable.file_name().ok_or_else(invalid)?;
     // An overlay shows no mounts, so it would have the file that lies below this one.
-    let directory = File::open(parent)?.into();
-    open_resolved(&directory, Path::new(name), OFlag::O_PATH, ResolveFlag::RESOLVE_NO_XDEV)?;
-    std::fs::create_dir_all(folder)?;
+    let opened_parent = File::open(parent)?.into();
+    open_resolved(&opened_parent, Path::new(name), OFlag::O_PATH, ResolveFlag::RESOLVE_NO_XDEV)?;
+    std::fs::create_dir_all(directory)?;
     // A daemon that was killed at this point left its mount behind.
-    while is_mount_point(folder)? {
-        umount2(folder, MntFlags::MNT_DETACH)?;
+    while is_mount_point(directory)? {
+        umount2(directory, MntFlags::MNT_DETACH)?;
     }
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     // An overlay without a writable layer needs two lower layers. The second is empty and in its own file system, since
-    // `folder` may lie below `parent`, and layers must not contain each other.
-    mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some("size=0"))?;
-    let options = format!("lowerdir={}:{}", escape(parent), escape(folder));
-    let mounted = mount(Some("overlay"), folder, Some("overlay"), flags, Some(options.as_str()));
+    // `directory` may lie below `parent`, and layers must not contain each other.
+    mount(Some("tmpfs"), directory, Some("tmpfs"), flags, Some("size=0"))?;
+    let options = format!("lowerdir={}:{}", escape(parent), escape(directory));
+    let mounted = mount(Some("overlay"), directory, Some("overlay"), flags, Some(options.as_str()));
     let opened = match mounted {
         Ok(()) => {
-            let opened = File::open(folder.join(name));
+            let opened = File::open(directory.join(name));
             // The open file keeps the mount alive, and nothing else can reach it.
-            umount2(folder, MntFlags::MNT_DETACH)?;
+            umount2(directory, MntFlags::MNT_DETACH)?;
             opened
         }
         Err(error) => Err(error.into()),
     };
-    umount2(folder, MntFlags::MNT_DETACH)?;
+    umount2(directory, MntFlags::MNT_DETACH)?;
     opened
 }
 
@@ -146,12 +146,12 @@ mod tests {
 
     #[test]
     fn a_replaced_file_is_not_opened() {
-        let folder = tempfile::tempdir().expect("folder");
-        let path = folder.path().join("program");
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("program");
         std::fs::write(&path, "old").expect("write");
         let file = HostFile::of(&path).expect("file");
         assert!(file.open().is_some());
-        let new = folder.path().join("new");
+        let new = directory.path().join("new");
         std::fs::write(&new, "new").expect("write");
         std::fs::rename(&new, &path).expect("rename");
         assert!(file.open().is_none());
@@ -162,16 +162,16 @@ mod tests {
         if !swarm_testkit::require_root() {
             return;
         }
-        let folder = tempfile::tempdir().expect("folder");
-        let mount = folder.path().join("a:b,c");
-        let neighbour = folder.path().join("true");
+        let directory = tempfile::tempdir().expect("directory");
+        let mount = directory.path().join("a:b,c");
+        let neighbour = directory.path().join("true");
         std::fs::copy("/bin/true", &neighbour).expect("a copy");
         for executable in [Path::new("/bin/true"), &neighbour] {
             check(&open_in_overlay(executable, &mount).expect("an overlay"));
-            assert!(!is_mount_point(&mount).expect("folder"));
+            assert!(!is_mount_point(&mount).expect("directory"));
         }
 
-        let bound = folder.path().join("bound");
+        let bound = directory.path().join("bound");
         std::fs::write(&bound, "").expect("an empty file");
         nix::mount::mount(Some(&neighbour), &bound, None::<&str>, MsFlags::MS_BIND, None::<&str>)
             .expect("a bind mount");

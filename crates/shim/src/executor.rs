@@ -64,7 +64,7 @@ impl Executor for ContainerExecutor {
         let failed = |what: &'static str| {
             move |e: io::Error| ExecutorValidationError::ArgValidationError(format!("{what}: {e}"))
         };
-        close_device_folders(spec).map_err(failed("folders of devices"))?;
+        close_device_directories(spec).map_err(failed("folders of devices"))?;
         if self.loopback {
             sys::loopback_up().map_err(failed("loopback interface"))?;
         }
@@ -85,15 +85,17 @@ impl Executor for ContainerExecutor {
     }
 }
 
-/// Makes the folders that libcontainer creates for devices, such as `/dev/net`, writable only for root. libcontainer
-/// leaves them writable for everyone.
-fn close_device_folders(spec: &Spec) -> io::Result<()> {
+/// Makes the directories that libcontainer creates for devices, such as `/dev/net`, writable only for root.
+/// libcontainer leaves them writable for everyone.
+fn close_device_directories(spec: &Spec) -> io::Result<()> {
     let devices = spec.linux().as_ref().and_then(|linux| linux.devices().as_ref());
     let dev = Path::new("/dev");
     for device in devices.into_iter().flatten() {
-        let folders = device.path().ancestors().skip(1);
-        for folder in folders.take_while(|folder| *folder != dev && folder.starts_with(dev)) {
-            std::fs::set_permissions(folder, Permissions::from_mode(0o755))?;
+        let directories = device.path().ancestors().skip(1);
+        for directory in
+            directories.take_while(|directory| *directory != dev && directory.starts_with(dev))
+        {
+            std::fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         }
     }
     Ok(())
@@ -181,9 +183,9 @@ fn find_executable(name: &str, env: &[String]) -> Result<PathBuf, Failure> {
     }
     let path = env.iter().rev().find_map(|e| e.strip_prefix("PATH=")).unwrap_or_default();
     let mut denied = false;
-    for folder in path.split(':') {
-        let folder = if folder.is_empty() { "." } else { folder };
-        let candidate = Path::new(folder).join(name);
+    for directory in path.split(':') {
+        let directory = if directory.is_empty() { "." } else { directory };
+        let candidate = Path::new(directory).join(name);
         match executable(&candidate) {
             Ok(()) => return Ok(candidate),
             Err(e) => denied |= e.kind() == io::ErrorKind::PermissionDenied,

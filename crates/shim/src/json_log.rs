@@ -338,8 +338,8 @@ mod tests {
 
     #[test]
     fn lost_lines_are_reported_where_they_are_missing() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("c-json.log");
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("c-json.log");
         let mut log = JsonLog::open(&path, 0, 1).expect("open");
         log.write(Stream::Stdout, b"one\n", 1);
         log.file = append(Path::new("/dev/full")).expect("open");
@@ -358,8 +358,8 @@ mod tests {
 
     #[test]
     fn rotates_by_size() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("c-json.log");
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("c-json.log");
         let mut log = JsonLog::open(&path, 150, 3).expect("open");
         for n in 0..10 {
             log.write(Stream::Stdout, format!("line {n}\n").as_bytes(), n);

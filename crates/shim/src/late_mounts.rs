@@ -41,7 +41,7 @@ pub(super) struct LateMounts {
 /// What to create where a mount point is missing.
 #[derive(Clone, Copy)]
 enum Missing {
-    Folder,
+    Directory,
     File,
     Nothing,
 }
@@ -94,10 +94,10 @@ impl LateMounts {
 }
 
 fn mount_tree(mount: &Mount, tree: &OwnedFd) -> io::Result<()> {
-    let is_folder = fstat(tree)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
-    let missing = if is_folder { Missing::Folder } else { Missing::File };
+    let is_directory = fstat(tree)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
+    let missing = if is_directory { Missing::Directory } else { Missing::File };
     let point = mount_point(mount.destination(), missing)?;
-    if point.metadata()?.is_dir() != is_folder {
+    if point.metadata()?.is_dir() != is_directory {
         let hint = "Are you trying to mount a directory onto a file (or vice-versa)?";
         return Err(io::Error::other(format!("not a directory: {hint}")));
     }
@@ -114,10 +114,10 @@ fn mount_tmpfs(tmpfs: &Mount, label: Option<&str>) -> io::Result<()> {
     let flags = options.flags.bits() & !(propagation | MsFlags::MS_REC).bits();
     let flags = MsFlags::from_bits_retain(flags);
     let data = options.data.join(",");
-    fchdir(mount_point(tmpfs.destination(), Missing::Folder)?)?;
+    fchdir(mount_point(tmpfs.destination(), Missing::Directory)?)?;
     mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(data.as_str()))
         .map_err(|error| io::Error::other(format!("data: {data}: {}", error.desc())))?;
-    // Below a shared mount it has become shared. The working directory is still the folder that it covers.
+    // Below a shared mount it has become shared. The working directory is still the directory that it covers.
     fchdir(mount_point(tmpfs.destination(), Missing::Nothing)?)?;
     Ok(mount(None::<&str>, ".", None::<&str>, MsFlags::MS_PRIVATE, None::<&str>)?)
 }
@@ -140,7 +140,7 @@ fn mount_point(path: &Path, missing: Missing) -> io::Result<File> {
     let mut place = File::open("/")?;
     while let Some(name) = names.next() {
         let missing = match (missing, names.peek()) {
-            (Missing::File, Some(_)) => Missing::Folder,
+            (Missing::File, Some(_)) => Missing::Directory,
             _ => missing,
         };
         place = open_entry(&place, name, missing)?;
@@ -151,14 +151,14 @@ fn mount_point(path: &Path, missing: Missing) -> io::Result<File> {
     Ok(place)
 }
 
-fn open_entry(folder: &File, name: &OsStr, missing: Missing) -> io::Result<File> {
+fn open_entry(directory: &File, name: &OsStr, missing: Missing) -> io::Result<File> {
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let open = || openat(folder, name, flags, Mode::empty());
+    let open = || openat(directory, name, flags, Mode::empty());
     let mode = Mode::from_bits_truncate;
     let created = match (open(), missing) {
-        (Err(Errno::ENOENT), Missing::Folder) => mkdirat(folder, name, mode(0o755)),
+        (Err(Errno::ENOENT), Missing::Directory) => mkdirat(directory, name, mode(0o755)),
         (Err(Errno::ENOENT), Missing::File) => {
-            mknodat(folder, name, SFlag::S_IFREG, mode(0o644), 0)
+            mknodat(directory, name, SFlag::S_IFREG, mode(0o644), 0)
         }
         (opened, _) => return Ok(opened?.into()),
     };

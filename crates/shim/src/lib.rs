@@ -54,8 +54,8 @@ mod trace;
 mod working_dir;
 
 pub use bundle::{
-    CONFIG_FILE, EXEC_FILE, EXEC_FOLDER, ExecCommand, ExitRecord, LOGGER_FAILURE_FILE, LaunchReply,
-    SECCOMP_FILE, SOCKET_FILE, ShimConfig, StopSettings,
+    CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LOGGER_FAILURE_FILE,
+    LaunchReply, SECCOMP_FILE, SOCKET_FILE, ShimConfig, StopSettings,
 };
 pub use executable::{HostFile, ReadOnlyExecutable};
 pub use proxy::hand_over;
@@ -75,7 +75,7 @@ fn applet(name: &str) -> std::process::Command {
     command
 }
 
-/// Runs the shim applet: `run <bundle>`, `exec <folder>`, `monitor …`, `probe …`, `dns …`, `wireguard …` or
+/// Runs the shim applet: `run <bundle>`, `exec <directory>`, `monitor …`, `probe …`, `dns …`, `wireguard …` or
 /// `proxy <bundle>`. Returns the process's exit code.
 ///
 /// Call it before any thread is started.

@@ -120,14 +120,14 @@ mod tests {
             ProxiedPort { protocol: Protocol::Tcp, socket: tcp.into(), to },
             ProxiedPort { protocol: Protocol::Udp, socket: udp.into(), to },
         ];
-        let folder = tempfile::tempdir().expect("a folder");
-        let lock = File::create(folder.path().join("lock")).expect("a file");
+        let directory = tempfile::tempdir().expect("a directory");
+        let lock = File::create(directory.path().join("lock")).expect("a file");
         lock.lock().expect("lock");
         let (ours, theirs) = pair();
         hand_over(&ours, &ports, &lock).expect("hand over");
         drop((ports, lock));
         let (ports, lock) = take_over(&theirs).expect("take over");
-        let other = File::open(folder.path().join("lock")).expect("a file");
+        let other = File::open(directory.path().join("lock")).expect("a file");
         assert!(other.try_lock().is_err(), "locked by the receiver");
         drop(lock);
         assert!(other.try_lock().is_ok());

@@ -10,7 +10,7 @@ use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::syscall::syscall::SyscallType;
 
-use super::bundle::{EXEC_FOLDER, ExecCommand, SECCOMP_FILE, ShimConfig};
+use super::bundle::{EXEC_DIRECTORY, ExecCommand, SECCOMP_FILE, ShimConfig};
 use super::cgroup_view::CgroupView;
 use super::executor::ContainerExecutor;
 use super::failure::{Failure, internal, read_failure};
@@ -21,7 +21,7 @@ use super::streams::{CONSOLE_SOCKET, Launched, Output, Pipes, Streams, pipe};
 use super::sys::CommandLine;
 use super::{device_filter, home, trace};
 
-/// The folder in the bundle where the runtime keeps its own state.
+/// The directory in the bundle where the runtime keeps its own state.
 const STATE_DIR: &str = "state";
 
 /// Creates and starts the container in the current directory with libcontainer.
@@ -143,8 +143,8 @@ pub(super) fn external(runtime: &Path, config: &ShimConfig) -> Result<Launched, 
     output.launched(pid)
 }
 
-/// Executes a command in the container with an OCI runtime's command line. The current directory is the command's folder,
-/// and becomes the container's bundle.
+/// Executes a command in the container with an OCI runtime's command line. The current directory is the command's
+/// directory, and becomes the container's bundle.
 pub(super) fn external_exec(
     runtime: &Path,
     config: &ShimConfig,
@@ -155,10 +155,10 @@ pub(super) fn external_exec(
         serde_json::to_vec(&command.process).map_err(|e| internal("process", e.into()))?;
     fs::write("process.json", process).map_err(|e| internal("process.json", e))?;
     // The path of a socket has at most 107 bytes, so it must be relative to the bundle.
-    let folder = std::env::current_dir().map_err(|e| internal("folder", e))?;
+    let directory = std::env::current_dir().map_err(|e| internal("folder", e))?;
     std::env::set_current_dir("../..").map_err(|e| internal("bundle", e))?;
-    let folder = Path::new(EXEC_FOLDER).join(folder.file_name().unwrap_or_default());
-    let file = |name: &str| folder.join(name).to_string_lossy().into_owned();
+    let directory = Path::new(EXEC_DIRECTORY).join(directory.file_name().unwrap_or_default());
+    let file = |name: &str| directory.join(name).to_string_lossy().into_owned();
     let process = file("process.json");
     let pid_file = file("init.pid");
     let console = file(CONSOLE_SOCKET);

@@ -447,7 +447,7 @@ pub(super) fn load_device_program(instructions: &[[u8; 8]]) -> io::Result<OwnedF
     Ok(adopt_fd(RawFd::try_from(fd).map_err(io::Error::other)?))
 }
 
-/// Attaches a loaded device program to a cgroup (an open folder), where it stays as long as the cgroup exists.
+/// Attaches a loaded device program to a cgroup (an open directory), where it stays as long as the cgroup exists.
 pub(super) fn attach_device_program(program: &OwnedFd, cgroup: &std::fs::File) -> io::Result<()> {
     let attributes = AttachProgram {
         target: cgroup.as_raw_fd(),

@@ -141,10 +141,10 @@ mod tests {
 
     #[test]
     fn bad_files_are_named() {
-        let folder = std::env::temp_dir().join(format!("swarm-tls-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let directory = std::env::temp_dir().join(format!("swarm-tls-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
         let write = |name: &str, text: &str| {
-            let path = folder.join(name);
+            let path = directory.join(name);
             fs::write(&path, text).expect("write");
             path
         };
@@ -164,32 +164,35 @@ mod tests {
         Tls::load(&files(None)).expect("good files");
         Tls::load(&files(Some(&files(None).cert))).expect("good files and a CA");
         for (files, expect) in [
-            (TlsFiles { cert: folder.join("none"), ..files(None) }, "Couldn't load X509 key pair"),
+            (
+                TlsFiles { cert: directory.join("none"), ..files(None) },
+                "Couldn't load X509 key pair",
+            ),
             (TlsFiles { key: empty.clone(), ..files(None) }, "Key encrypted?"),
             (TlsFiles { key: write("other.pem", &other), ..files(None) }, "Key encrypted?"),
             (files(Some(&empty)), "there is no certificate in it"),
-            (files(Some(&folder.join("none"))), "Couldn't read CA certificate: "),
+            (files(Some(&directory.join("none"))), "Couldn't read CA certificate: "),
         ] {
             let said = Tls::load(&files).expect_err("refused").to_string();
             assert!(said.contains(expect), "{said}");
         }
-        let _ = fs::remove_dir_all(&folder);
+        let _ = fs::remove_dir_all(&directory);
     }
 
     #[tokio::test]
     async fn one_self_signed_certificate_may_be_everybodys() {
-        let folder = std::env::temp_dir().join(format!("swarm-tls-one-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let directory = std::env::temp_dir().join(format!("swarm-tls-one-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
         let load = |name: &str, ca: &str| {
             let key = key();
             let mut params = params(name, &["engine-1"]);
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
             let cert = params.self_signed(&key).expect("a certificate");
-            let cert_file = folder.join(format!("{name}.pem"));
-            let key_file = folder.join(format!("{name}-key.pem"));
+            let cert_file = directory.join(format!("{name}.pem"));
+            let key_file = directory.join(format!("{name}-key.pem"));
             fs::write(&cert_file, cert.pem()).expect("write");
             fs::write(&key_file, key.serialize_pem()).expect("write");
-            let ca = Some(folder.join(format!("{ca}.pem")));
+            let ca = Some(directory.join(format!("{ca}.pem")));
             Tls::load(&TlsFiles { cert: cert_file, key: key_file, ca }).expect("good files")
         };
         let own = load("own", "own");
@@ -205,13 +208,14 @@ mod tests {
             let (accepted, connected) = tokio::join!(accepting, connecting.connect(name, near));
             assert_eq!(accepted.is_ok() && connected.is_ok(), expect);
         }
-        let _ = fs::remove_dir_all(&folder);
+        let _ = fs::remove_dir_all(&directory);
     }
 
     #[tokio::test]
     async fn engines_may_be_named_by_their_common_name_alone() {
-        let folder = std::env::temp_dir().join(format!("swarm-tls-names-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        let directory =
+            std::env::temp_dir().join(format!("swarm-tls-names-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("a directory");
         let authority = |name: &str| {
             let mut params = params(name, &[]);
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -223,8 +227,8 @@ mod tests {
             let key = key();
             let cert = params(name, names).signed_by(&key, ca).expect("a certificate");
             let write = |file: &str, text: String| {
-                fs::write(folder.join(file), text).expect("write");
-                folder.join(file)
+                fs::write(directory.join(file), text).expect("write");
+                directory.join(file)
             };
             let ca = Some(write("ca.pem", own.pem()));
             let cert = write("cert.pem", cert.pem());
@@ -254,7 +258,7 @@ mod tests {
             drop(connected);
             let _ = accepting.await;
         }
-        let _ = fs::remove_dir_all(&folder);
+        let _ = fs::remove_dir_all(&directory);
     }
 
     fn key() -> rcgen::KeyPair {

@@ -5,7 +5,7 @@ use serde::Serialize;
 /// How an archive is unpacked into a container.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExtractOptions {
-    /// Refuse to replace a folder with something else, and the reverse.
+    /// Refuse to replace a directory with something else, and the reverse.
     pub keep_kinds: bool,
     /// Give the files to the container's user, if it has one, instead of the owners in the archive.
     pub chown_to_user: bool,

@@ -89,8 +89,8 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
         }
     }
     for (key, snapshot) in store.snapshots {
-        let folder = root.join(SNAPSHOTS).join(format!("snapshots/{}/fs", snapshot.number));
-        stores.changes.insert(key, Changes { folder, base: None });
+        let directory = root.join(SNAPSHOTS).join(format!("snapshots/{}/fs", snapshot.number));
+        stores.changes.insert(key, Changes { directory, base: None });
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use swarm_engine::ContainerId;
 use swarm_engine::network::is_predefined;
 use swarm_engine::offline::{Record, check_container, log_plugin, namespace_owner};
 use swarm_files::durable;
-use swarm_files::durable::ScratchFolder;
+use swarm_files::durable::ScratchDirectory;
 use swarm_files::overlay::Overlay;
 
 use super::logs::{self, LogFile};
@@ -34,7 +34,8 @@ struct Planner<'a> {
 
 pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<Step> {
     let ours = children(&target.config.data_root.join("containers"));
-    let ours = ours.iter().filter_map(|folder| Record::load(&folder.join("config.json")).ok());
+    let ours =
+        ours.iter().filter_map(|directory| Record::load(&directory.join("config.json")).ok());
     let items = earlier.iter().map(|step| &step.item);
     let networks = items
         .filter(|item| item.kind == networks::KIND && !matches!(item.verdict, Verdict::Stays(_)));
@@ -107,7 +108,8 @@ impl Planner<'_> {
         );
         self.add_notes(&record, notes);
 
-        let tree = Tree { from: changes.folder.clone(), base: changes.base.clone(), links: false };
+        let tree =
+            Tree { from: changes.directory.clone(), base: changes.base.clone(), links: false };
         let logs = logs::find(&source.root.join("containers").join(id.as_str()), id);
         let log_bytes: u64 = logs.iter().map(LogFile::bytes).sum();
         let bytes = tree.measure()? + log_bytes;
@@ -152,25 +154,25 @@ impl Planner<'_> {
     }
 }
 
-/// The container exists once its folder does, so that comes last.
+/// The container exists once its directory does, so that comes last.
 fn add(target: &Target, record: &Record, files: &Tree, logs: &[LogFile]) -> Result<()> {
     let id = record.id.as_str();
     let failed = || io("store container");
     let scratch = target.images.scratch();
-    let overlay = ScratchFolder::new(&scratch).map_err(failed())?;
+    let overlay = ScratchDirectory::new(&scratch).map_err(failed())?;
     let layout = Overlay::new(overlay.path().to_owned());
     layout.create()?;
     files.copy(&layout.upper())?;
-    let folder = ScratchFolder::new(&scratch).map_err(failed())?;
-    logs.iter().try_for_each(|log| log.copy(folder.path()))?;
-    record.save(folder.path(), false)?;
+    let directory = ScratchDirectory::new(&scratch).map_err(failed())?;
+    logs.iter().try_for_each(|log| log.copy(directory.path()))?;
+    record.save(directory.path(), false)?;
     let places = [target.config.overlay_dir(id), target.config.container_dir(id)];
     // An interrupted run may have left the files without a container.
-    durable::remove_folder(&scratch, &places[0]).map_err(failed())?;
-    for (made, place) in [overlay.path(), folder.path()].into_iter().zip(&places) {
+    durable::remove_directory(&scratch, &places[0]).map_err(failed())?;
+    for (made, place) in [overlay.path(), directory.path()].into_iter().zip(&places) {
         let parent = place.parent().unwrap_or(place);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed())?;
-        durable::publish_folder(made, place).map_err(failed())?;
+        durable::publish_directory(made, place).map_err(failed())?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Reads the image stores of dockerd's graph drivers.
 //!
-//! `image/DRIVER` has the configs, the names, and for each layer and container the ID of a folder of the driver.
+//! `image/DRIVER` has the configs, the names, and for each layer and container the ID of a directory of the driver.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
@@ -16,13 +16,13 @@ use crate::stores::{Changes, DockerImage, Layer, Stores};
 /// One driver's store.
 struct Graph<'a> {
     root: &'a Path,
-    folder: PathBuf,
+    directory: PathBuf,
     driver: String,
 }
 
 pub(super) fn read(root: &Path, stores: &mut Stores) {
-    for folder in children(&root.join("image")) {
-        let graph = Graph { root, driver: file_name(&folder), folder };
+    for directory in children(&root.join("image")) {
+        let graph = Graph { root, driver: file_name(&directory), directory };
         if let Err(error) = graph.read(stores) {
             stores.failures.push(("store", graph.driver, error));
         }
@@ -31,15 +31,15 @@ pub(super) fn read(root: &Path, stores: &mut Stores) {
 
 impl Graph<'_> {
     fn read(&self, stores: &mut Stores) -> Result<()> {
-        let configs = children(&self.folder.join("imagedb/content/sha256"));
+        let configs = children(&self.directory.join("imagedb/content/sha256"));
         if configs.is_empty() {
             return Ok(());
         }
         self.files("")?;
         let mut names = self.names()?;
-        let metadata = children(&self.folder.join("imagedb/metadata/sha256"));
+        let metadata = children(&self.directory.join("imagedb/metadata/sha256"));
         let parents: HashSet<String> =
-            metadata.iter().filter_map(|folder| line(&folder.join("parent")).ok()).collect();
+            metadata.iter().filter_map(|directory| line(&directory.join("parent")).ok()).collect();
         for path in configs {
             let Ok(id) = Digest::parse(&format!("sha256:{}", file_name(&path))) else { continue };
             let names = names.remove(&id).unwrap_or_default();
@@ -56,11 +56,11 @@ impl Graph<'_> {
                 Err(error) => stores.failures.push(("image", shown, error)),
             }
         }
-        for mount in children(&self.folder.join("layerdb/mounts")) {
+        for mount in children(&self.directory.join("layerdb/mounts")) {
             let files = |name| self.files(&line(&mount.join(name))?);
             let base = if self.is_overlay() { Ok(None) } else { files("init-id").map(Some) };
-            if let (Ok(folder), Ok(base)) = (files("mount-id"), base) {
-                stores.changes.insert(file_name(&mount), Changes { folder, base });
+            if let (Ok(directory), Ok(base)) = (files("mount-id"), base) {
+                stores.changes.insert(file_name(&mount), Changes { directory, base });
             }
         }
         Ok(())
@@ -72,7 +72,7 @@ impl Graph<'_> {
         struct Stored {
             repositories: BTreeMap<String, BTreeMap<String, String>>,
         }
-        let stored: Stored = read_json(&self.folder.join("repositories.json"))?;
+        let stored: Stored = read_json(&self.directory.join("repositories.json"))?;
         let mut names: HashMap<Digest, Vec<Reference>> = HashMap::new();
         for (name, id) in stored.repositories.into_values().flatten() {
             names.entry(Digest::parse(&id)?).or_default().push(Reference::parse(&name)?);
@@ -91,14 +91,14 @@ impl Graph<'_> {
     }
 
     fn layer(&self, chain: &Digest) -> Result<Layer> {
-        let stored = self.folder.join("layerdb/sha256").join(chain.hex());
-        let folder = self.files(&line(&stored.join("cache-id"))?)?;
+        let stored = self.directory.join("layerdb/sha256").join(chain.hex());
+        let directory = self.files(&line(&stored.join("cache-id"))?)?;
         let bytes = line(&stored.join("size"))?.parse().unwrap_or(0);
         let split = stored.join("tar-split.json.gz");
         Ok(if self.is_overlay() {
-            Layer::Overlay { folder, split, bytes }
+            Layer::Overlay { directory, split, bytes }
         } else {
-            Layer::Whole { folder, split, bytes }
+            Layer::Whole { directory, split, bytes }
         })
     }
 
@@ -106,7 +106,7 @@ impl Graph<'_> {
         self.driver == "overlay2"
     }
 
-    /// The folder that the driver keeps under an ID.
+    /// The directory that the driver keeps under an ID.
     fn files(&self, id: &str) -> Result<PathBuf> {
         match self.driver.as_str() {
             "overlay2" => Ok(self.root.join("overlay2").join(id).join("diff")),

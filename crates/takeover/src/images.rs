@@ -89,16 +89,16 @@ impl Planned {
 
 fn measure(layer: &Layer, target: &Target) -> Result<u64> {
     match layer {
-        Layer::Overlay { folder, split, .. } => {
+        Layer::Overlay { directory, split, .. } => {
             let split = fs::metadata(split).map_err(io(split.display()))?;
-            Ok(tree(folder, target).measure()? + split.len())
+            Ok(tree(directory, target).measure()? + split.len())
         }
         Layer::Whole { bytes, .. } | Layer::Archive { bytes, .. } => Ok(*bytes),
     }
 }
 
-fn tree(folder: &Path, target: &Target) -> Tree {
-    Tree { from: folder.to_owned(), base: None, links: target.links_layers }
+fn tree(directory: &Path, target: &Target) -> Tree {
+    Tree { from: directory.to_owned(), base: None, links: target.links_layers }
 }
 
 fn add_image(target: &Target, config: &[u8], layers: &[Layer], names: &[Reference]) -> Result<()> {
@@ -125,9 +125,9 @@ fn add_layer(
     let images = &target.images;
     let open = |path: &Path| File::open(path).map_err(io(path.display()));
     match layer {
-        Layer::Overlay { folder, split, bytes } => {
+        Layer::Overlay { directory, split, bytes } => {
             images.adopt_layer(parent, diff_id, *bytes, |scratch| {
-                tree(folder, target).copy(&scratch.join("diff"))?;
+                tree(directory, target).copy(&scratch.join("diff"))?;
                 fs::copy(split, scratch.join(split::FILE)).map(drop).map_err(io(split.display()))
             })
         }
@@ -135,18 +135,18 @@ fn add_layer(
             let archive = decompress(open(file)?).map_err(io(file.display()))?;
             images.add_layer(parent, Some(diff_id), archive, lease).map(drop)
         }
-        // The headers say which of the folder's files belong to this layer.
-        Layer::Whole { folder, split, .. } => std::thread::scope(|scope| {
+        // The headers say which of the directory's files belong to this layer.
+        Layer::Whole { directory, split, .. } => std::thread::scope(|scope| {
             let headers = open(split)?;
             let (archive, pipe) = std::io::pipe().map_err(io("create pipe"))?;
             let packer = scope.spawn(move || {
                 let mut pipe = BufWriter::new(pipe);
-                split::join(headers, folder, &mut pipe).and_then(|()| pipe.flush())
+                split::join(headers, directory, &mut pipe).and_then(|()| pipe.flush())
             });
             let added = images.add_layer(parent, Some(diff_id), archive, lease);
             match packer.join().map_err(|_| Error::system("reading the layer was interrupted"))? {
                 Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-                    Err(io(folder.display())(error))
+                    Err(io(directory.display())(error))
                 }
                 _ => added.map(drop),
             }

@@ -1,12 +1,12 @@
 //! `swarm takeover`: brings the images, volumes, networks and containers of a stopped dockerd to our data root.
 //!
 //! [`Takeover::plan`] only reads, and says for each [`Item`] what will happen. [`Takeover::run`] builds each item in a
-//! scratch folder and renames it into place, so a run can end at any point and be repeated. dockerd's files are never
-//! written. The layers of images never change, so both sides may share their files by hard links. Volumes, logs and the
-//! files of containers change, so they are copied.
+//! scratch directory and renames it into place, so a run can end at any point and be repeated. dockerd's files are
+//! never written. The layers of images never change, so both sides may share their files by hard links. Volumes, logs
+//! and the files of containers change, so they are copied.
 //!
-//! `graph` and `containerd` read dockerd's two image stores, `bolt` its databases, and `tree` copies folders. `images`,
-//! `volumes`, `networks` and `containers` each plan and move one kind of item.
+//! `graph` and `containerd` read dockerd's two image stores, `bolt` its databases, and `tree` copies directories.
+//! `images`, `volumes`, `networks` and `containers` each plan and move one kind of item.
 
 mod bolt;
 mod containerd;

@@ -37,11 +37,11 @@ struct Line {
     time: String,
 }
 
-/// The log files in dockerd's folder of a container, with the rotated ones.
-pub(super) fn find(folder: &Path, id: &ContainerId) -> Vec<LogFile> {
+/// The log files in dockerd's directory of a container, with the rotated ones.
+pub(super) fn find(directory: &Path, id: &ContainerId) -> Vec<LogFile> {
     let json = format!("{id}-json.log");
     let local = format!("{id}-local.log");
-    let paths = children(folder).into_iter().chain(children(&folder.join("local-logs")));
+    let paths = children(directory).into_iter().chain(children(&directory.join("local-logs")));
     let files = paths.filter_map(|from| {
         let name = file_name(&from);
         if name.starts_with(&json) {
@@ -60,8 +60,8 @@ impl LogFile {
             * if self.is_json { 1 } else { GROWTH }
     }
 
-    pub(super) fn copy(&self, folder: &Path) -> Result<()> {
-        let to = folder.join(&self.name);
+    pub(super) fn copy(&self, directory: &Path) -> Result<()> {
+        let to = directory.join(&self.name);
         let copy = || {
             if self.is_json {
                 return copy_file(&self.from, &fs::metadata(&self.from)?, &to);

@@ -98,12 +98,12 @@ struct DockerEndpoint {
 }
 
 impl DockerContainer {
-    pub(super) fn read(folder: &Path) -> Result<Self> {
-        let path = folder.join("config.v2.json");
+    pub(super) fn read(directory: &Path) -> Result<Self> {
+        let path = directory.join("config.v2.json");
         // The API's model has lost this field.
         let raw: serde_json::Value = read_json(&path)?;
         let mac_address = raw["Config"]["MacAddress"].as_str().unwrap_or_default().to_owned();
-        let host = read_json(&folder.join("hostconfig.json"))?;
+        let host = read_json(&directory.join("hostconfig.json"))?;
         Ok(Self { host, mac_address, ..read_json(&path)? })
     }
 

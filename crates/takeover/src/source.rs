@@ -32,11 +32,11 @@ impl Source {
             return Err(Error::invalid("the two data roots must not contain each other"));
         }
         let lock = lock(&root)?;
-        let folders = children(&root.join("containers"));
-        let containers: Vec<_> = folders
+        let directories = children(&root.join("containers"));
+        let containers: Vec<_> = directories
             .iter()
-            .filter_map(|folder| {
-                Some((ContainerId::of_folder(folder)?, DockerContainer::read(folder)))
+            .filter_map(|directory| {
+                Some((ContainerId::of_directory(directory)?, DockerContainer::read(directory)))
             })
             .collect();
         if let Some((id, _)) =
@@ -60,8 +60,8 @@ impl Source {
     /// What else dockerd has, all of which stays.
     pub(super) fn others(&self) -> Vec<Step> {
         let mut steps = Vec::new();
-        for folder in children(&self.root.join("plugins")) {
-            if let Ok(stored) = read_json::<serde_json::Value>(&folder.join("config.json")) {
+        for directory in children(&self.root.join("plugins")) {
+            if let Ok(stored) = read_json::<serde_json::Value>(&directory.join("config.json")) {
                 let name = stored["plugin"]["Name"].as_str().unwrap_or_default();
                 steps.push(Step::stays("plugin", name, "install it again under this name"));
             }
@@ -69,10 +69,10 @@ impl Source {
         if self.root.join("swarm/docker-state.json").exists() {
             steps.push(Step::stays("swarm", "membership", "let the node join again"));
         }
-        for folder in children(&self.root) {
-            if folder.join(VOLUME_DATABASE).exists() {
+        for directory in children(&self.root) {
+            if directory.join(VOLUME_DATABASE).exists() {
                 let why = "it was made with --userns-remap, and its files belong to remapped users";
-                steps.push(Step::stays("store", &folder.display().to_string(), why));
+                steps.push(Step::stays("store", &directory.display().to_string(), why));
             }
         }
         steps

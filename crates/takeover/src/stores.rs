@@ -32,10 +32,10 @@ pub(super) struct DockerImage {
 /// Where a layer's files are.
 #[derive(Clone)]
 pub(super) enum Layer {
-    /// In a folder for overlayfs. `split` has the headers of its archive.
-    Overlay { folder: PathBuf, split: PathBuf, bytes: u64 },
-    /// In a folder, together with those of the layers below.
-    Whole { folder: PathBuf, split: PathBuf, bytes: u64 },
+    /// In a directory for overlayfs. `split` has the headers of its archive.
+    Overlay { directory: PathBuf, split: PathBuf, bytes: u64 },
+    /// In a directory, together with those of the layers below.
+    Whole { directory: PathBuf, split: PathBuf, bytes: u64 },
     /// In an archive.
     Archive { file: PathBuf, bytes: u64 },
 }
@@ -43,7 +43,7 @@ pub(super) enum Layer {
 /// A container's files.
 #[derive(Clone)]
 pub(super) struct Changes {
-    pub(super) folder: PathBuf,
-    /// What the container began with, if `folder` has the unchanged files too.
+    pub(super) directory: PathBuf,
+    /// What the container began with, if `directory` has the unchanged files too.
     pub(super) base: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! Copies a folder with everything that containers can see of it, or measures what such a copy takes.
+//! Copies a directory with everything that containers can see of it, or measures what such a copy takes.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
@@ -11,7 +11,7 @@ use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use swarm_base::error::{Result, io as io_error};
 use swarm_engine::offline::{copy_attributes, copy_content};
 
-/// What a folder or a small file takes on most file systems.
+/// What a directory or a small file takes on most file systems.
 const BLOCK_BYTES: u64 = 4096;
 /// The attributes of overlayfs that decide what a container sees. Its others refer to the inodes of one mount.
 const OVERLAY_ATTRIBUTES: [&str; 3] =
@@ -49,18 +49,18 @@ impl Tree {
     }
 
     fn walk(&self, to: &Path, writes: bool) -> Result<u64> {
-        // Users move large folders elsewhere and leave a link.
+        // Users move large directories elsewhere and leave a link.
         let from = fs::canonicalize(&self.from).map_err(io_error(self.from.display()))?;
         let mut walk = Walk { links: self.links, writes, copies: HashMap::new(), bytes: 0 };
-        walk.folder(&from, self.base.as_deref(), to)?;
+        walk.directory(&from, self.base.as_deref(), to)?;
         walk.write(&from, || attributes(&from, to))?;
         Ok(walk.bytes)
     }
 }
 
 impl Walk {
-    /// Copies a folder's content; returns whether any of it differs from the base.
-    fn folder(&mut self, from: &Path, base: Option<&Path>, to: &Path) -> Result<bool> {
+    /// Copies a directory's content; returns whether any of it differs from the base.
+    fn directory(&mut self, from: &Path, base: Option<&Path>, to: &Path) -> Result<bool> {
         self.write(from, || fs::create_dir_all(to))?;
         let mut differs = false;
         for name in names(from)? {
@@ -87,7 +87,7 @@ impl Walk {
                 || base.and_then(|b| b.read_link().ok()) == from.read_link().ok());
         if status.is_dir() {
             let base = base.filter(|_| before.is_some_and(|before| before.is_dir()));
-            if !self.folder(from, base, to)? && is_same {
+            if !self.directory(from, base, to)? && is_same {
                 return self.write(from, || fs::remove_dir(to)).map(|()| false);
             }
             self.bytes += BLOCK_BYTES;
@@ -120,7 +120,7 @@ impl Walk {
     }
 }
 
-/// Copies anything but a folder.
+/// Copies anything but a directory.
 pub(super) fn copy_file(from: &Path, status: &Metadata, to: &Path) -> io::Result<()> {
     if status.is_symlink() {
         symlink(fs::read_link(from)?, to)?;
@@ -153,10 +153,10 @@ fn is_unchanged(before: &Metadata, after: &Metadata) -> bool {
 }
 
 /// Reads all names first, so that a deep tree does not keep a descriptor open for each level.
-fn names(folder: &Path) -> Result<Vec<std::ffi::OsString>> {
-    let entries = fs::read_dir(folder);
+fn names(directory: &Path) -> Result<Vec<std::ffi::OsString>> {
+    let entries = fs::read_dir(directory);
     let names = entries.and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
-    names.map_err(io_error(folder.display()))
+    names.map_err(io_error(directory.display()))
 }
 
 #[cfg(test)]

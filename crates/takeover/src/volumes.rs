@@ -50,11 +50,12 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
             volumes.insert(volume.name.clone(), volume);
         }
     }
-    // The folders decide which local volumes exist; the database only adds labels.
-    let folder = source.root.join("volumes");
+    // The directories decide which local volumes exist; the database only adds labels.
+    let directory = source.root.join("volumes");
     let is_local = |volume: &DockerVolume| ["", "local"].contains(&volume.driver.as_str());
-    volumes.retain(|name, volume| !is_local(volume) || folder.join(name).is_dir());
-    for name in children(&folder).iter().filter(|path| path.is_dir()).map(|path| file_name(path)) {
+    volumes.retain(|name, volume| !is_local(volume) || directory.join(name).is_dir());
+    for name in children(&directory).iter().filter(|path| path.is_dir()).map(|path| file_name(path))
+    {
         volumes.entry(name.clone()).or_insert(DockerVolume { name, ..DockerVolume::default() });
     }
     let of_plugins = PluginVolumes::open(&target.config);
@@ -62,7 +63,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
         Step::new(KIND, &name, |notes| match of_plugins.get(&name) {
             Some(ours) if ours.driver == volume.driver => Ok(None),
             Some(_) => Err(taken()),
-            None if is_local(&volume) => local(volume, folder.join(&name), target),
+            None if is_local(&volume) => local(volume, directory.join(&name), target),
             None if target.volumes.inspect(&name).is_ok() => Err(taken()),
             None => {
                 notes.push(format!("its files stay with the plugin {}", volume.driver));
@@ -73,18 +74,19 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     Ok(steps.collect())
 }
 
-fn local(volume: DockerVolume, folder: PathBuf, target: &Target) -> Result<Option<(u64, Work)>> {
-    let origin = folder.as_os_str().as_encoded_bytes().to_vec();
+fn local(volume: DockerVolume, directory: PathBuf, target: &Target) -> Result<Option<(u64, Work)>> {
+    let origin = directory.as_os_str().as_encoded_bytes().to_vec();
     let ours = target.config.data_root.join("volumes").join(&volume.name);
     if ours.exists() {
         let is_moved = fs::read(ours.join(ORIGIN)).is_ok_and(|stored| stored == origin);
         return if is_moved { Ok(None) } else { Err(taken()) };
     }
-    let options = mount_options(&folder.join("opts.json"))?;
+    let options = mount_options(&directory.join("opts.json"))?;
     // The files of a volume with options are on its device.
-    let tree = options.is_empty().then(|| Tree { from: folder.join("_data"), ..Tree::default() });
+    let tree =
+        options.is_empty().then(|| Tree { from: directory.join("_data"), ..Tree::default() });
     let bytes = tree.as_ref().map_or(Ok(0), Tree::measure)?;
-    let changed = fs::metadata(&folder).map_err(io(folder.display()))?.ctime();
+    let changed = fs::metadata(&directory).map_err(io(directory.display()))?.ctime();
     let created = timestamp::format(u64::try_from(changed).unwrap_or(0) * 1_000_000_000);
     let DockerVolume { name, labels, .. } = volume;
     let request = CreateVolume { name, labels, options, ..CreateVolume::default() };

@@ -54,7 +54,7 @@ impl Cluster {
 
     /// Loads an image archive into every daemon.
     pub fn load(&self, image_tar: &[u8]) {
-        let path = self.lab.folder().join("image.tar");
+        let path = self.lab.directory().join("image.tar");
         std::fs::write(&path, image_tar).expect("write the image");
         let path = path.to_str().expect("a plain path");
         for daemon in &self.daemons {

@@ -17,7 +17,7 @@ pub trait Engine {
 
     /// The daemon's socket.
     fn socket(&self) -> PathBuf {
-        self.host().folder().join("docker.sock")
+        self.host().directory().join("docker.sock")
     }
 
     /// Returns a `docker` command for this daemon, for callers that need more than its output.
@@ -63,7 +63,7 @@ pub trait Engine {
 
     /// Runs `docker` against this daemon, with the given text on standard input.
     fn docker_given(&self, arguments: &[&str], input: &str) -> Output {
-        let path = self.host().folder().join("stdin");
+        let path = self.host().directory().join("stdin");
         std::fs::write(&path, input).expect("write the input");
         let mut command = docker_command(self.host(), &self.socket());
         command.args(arguments).stdin(File::open(&path).expect("open the input"));
@@ -132,7 +132,7 @@ pub fn words(line: &str) -> Vec<&str> {
 
 /// Runs the stock docker CLI (`DOCKER_BIN`, or `docker`) against the engine on a host.
 pub fn docker(host: &Host, arguments: &[&str]) -> Output {
-    Output::of(docker_command(host, &host.folder().join("docker.sock")).args(arguments))
+    Output::of(docker_command(host, &host.directory().join("docker.sock")).args(arguments))
 }
 
 /// Returns a docker CLI command that ignores the user's own settings.
@@ -159,7 +159,7 @@ fn command_of(program: &std::ffi::OsStr, host: &Host, socket: &Path) -> Command 
     }
     command
         .env("DOCKER_HOST", format!("unix://{}", socket.display()))
-        .env("DOCKER_CONFIG", host.folder().join("docker-config"))
+        .env("DOCKER_CONFIG", host.directory().join("docker-config"))
         .env_remove("DOCKER_CONTEXT")
         .env_remove("DOCKER_TLS_VERIFY")
         .env_remove("DOCKER_CERT_PATH")

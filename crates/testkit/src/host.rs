@@ -25,15 +25,15 @@ pub struct Host {
     lab: Lab,
     name: String,
     address: Ipv4Addr,
-    folder: PathBuf,
+    directory: PathBuf,
     namespace_holder: Child,
 }
 
 impl Host {
     pub(crate) fn start(lab: Lab, name: &str, address: Ipv4Addr) -> Result<Self> {
-        let folder = lab.folder().join(name);
-        fs::create_dir_all(folder.join(TEMPORARY))?;
-        let netns = folder.join("netns");
+        let directory = lab.directory().join(name);
+        fs::create_dir_all(directory.join(TEMPORARY))?;
+        let netns = directory.join("netns");
         netns::create(&netns)?;
         lab.plug_in(&netns, address)?;
         let namespace_holder = Command::new("nsenter")
@@ -55,7 +55,7 @@ impl Host {
         wait_until(Duration::from_secs(30), "a host's namespaces", || {
             fs::read_to_string(process.join("comm")).ok().filter(|comm| comm.trim() == "sleep")
         });
-        Ok(Self { lab, name: name.into(), address, folder, namespace_holder })
+        Ok(Self { lab, name: name.into(), address, directory, namespace_holder })
     }
 
     /// The host name.
@@ -69,13 +69,13 @@ impl Host {
     }
 
     /// The directory for the data of daemons; removed with the lab.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// The cgroup for the containers of the host's engine, which no other host shares; removed with the host.
     pub fn cgroup(&self) -> Cgroup {
-        Cgroup::of_directory(&self.folder)
+        Cgroup::of_directory(&self.directory)
     }
 
     /// Returns a command that runs on the host.
@@ -89,7 +89,7 @@ impl Host {
             &self.namespace_holder.id().to_string(),
             "--",
         ]);
-        command.arg(program).env("TMPDIR", self.folder.join(TEMPORARY));
+        command.arg(program).env("TMPDIR", self.directory.join(TEMPORARY));
         command
     }
 
@@ -110,12 +110,12 @@ impl Host {
 
     /// The path where the network namespace is mounted, for threads that outlive a call of [`Host::in_network`].
     pub fn netns(&self) -> PathBuf {
-        self.folder.join("netns")
+        self.directory.join("netns")
     }
 
     /// Runs a function in the host's network, for example to connect to a port or to listen there.
     pub fn in_network<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        netns::run_in(self.folder.join("netns"), work).expect("enter a host's network")
+        netns::run_in(self.directory.join("netns"), work).expect("enter a host's network")
     }
 
     /// Kills everything that runs on the host at once, including containers, as in a power failure. The host itself
@@ -133,7 +133,7 @@ impl Host {
 
     /// Reverts [`Host::cut_off`].
     pub fn reconnect(&self) {
-        self.lab.plug_in(&self.folder.join("netns"), self.address).expect("plug a host in");
+        self.lab.plug_in(&self.directory.join("netns"), self.address).expect("plug a host in");
     }
 
     /// From now on silently drops all packets from these addresses, and accepts those of all others again. Packets that
@@ -166,6 +166,6 @@ impl Drop for Host {
         let _ = self.namespace_holder.kill();
         let _ = self.namespace_holder.wait();
         let _ = self.lab.unplug(self.address);
-        let _ = netns::remove(self.folder.join("netns"));
+        let _ = netns::remove(self.directory.join("netns"));
     }
 }

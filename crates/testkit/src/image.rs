@@ -13,7 +13,7 @@ use tar::{Builder, EntryType, Header};
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n";
 const GROUP: &str = "root:x:0:\nnogroup:x:65534:\n";
-const FOLDERS: [(&str, u32); 9] = [
+const DIRECTORIES: [(&str, u32); 9] = [
     ("bin/", 0o755),
     ("etc/", 0o755),
     ("dev/", 0o755),
@@ -122,8 +122,12 @@ fn large_layer(number: usize, bytes: usize) -> Result<Vec<u8>> {
 fn layer(programs: &[&Path]) -> Result<Vec<u8>> {
     let busybox = find_busybox()?;
     let mut layer = Builder::new(Vec::new());
-    for (folder, mode) in FOLDERS {
-        layer.append_data(&mut header(EntryType::Directory, mode, 0), folder, std::io::empty())?;
+    for (directory, mode) in DIRECTORIES {
+        layer.append_data(
+            &mut header(EntryType::Directory, mode, 0),
+            directory,
+            std::io::empty(),
+        )?;
     }
     file(&mut layer, "etc/passwd", 0o644, PASSWD.as_bytes())?;
     file(&mut layer, "etc/group", 0o644, GROUP.as_bytes())?;

@@ -27,7 +27,7 @@ pub struct Lab {
 
 #[derive(Debug)]
 struct Inner {
-    folder: TempDir,
+    directory: TempDir,
     hosts: AtomicU8,
 }
 
@@ -45,13 +45,13 @@ impl Lab {
     }
 
     /// The lab's directory; removed with the lab.
-    pub fn folder(&self) -> &Path {
-        self.inner.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.inner.directory.path()
     }
 
     fn make() -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("swarm-lab-").tempdir()?;
-        let inner = Arc::new(Inner { folder, hosts: AtomicU8::new(0) });
+        let directory = tempfile::Builder::new().prefix("swarm-lab-").tempdir()?;
+        let inner = Arc::new(Inner { directory, hosts: AtomicU8::new(0) });
         let lab = Self { inner };
         netns::create(lab.switch())?;
         netns::run_in(lab.switch(), || Netlink::open()?.add_bridge(SWITCH, SWITCH_MAC, MTU))??;
@@ -90,13 +90,13 @@ impl Lab {
     }
 
     fn switch(&self) -> PathBuf {
-        self.folder().join("switch")
+        self.directory().join("switch")
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let _ = netns::remove(self.folder.path().join("switch"));
+        let _ = netns::remove(self.directory.path().join("switch"));
     }
 }
 

@@ -11,21 +11,21 @@ use crate::{Host, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts a registry without TLS, which stops with the host. Returns the folder of its content.
+/// Starts a registry without TLS, which stops with the host. Returns the directory of its content.
 pub fn start_registry(host: &Host, port: u16, htpasswd: Option<&str>) -> PathBuf {
-    let folder = host.folder().join(format!("registry-{port}"));
-    std::fs::create_dir_all(&folder).expect("make the registry's folder");
+    let directory = host.directory().join(format!("registry-{port}"));
+    std::fs::create_dir_all(&directory).expect("make the registry's directory");
     let mut config = json!({
         "version": 0.1,
-        "storage": { "filesystem": { "rootdirectory": folder.join("data") } },
+        "storage": { "filesystem": { "rootdirectory": directory.join("data") } },
         "http": { "addr": format!("0.0.0.0:{port}") },
     });
     if let Some(htpasswd) = htpasswd {
-        let path = folder.join("htpasswd");
+        let path = directory.join("htpasswd");
         std::fs::write(&path, htpasswd).expect("write the passwords");
         config["auth"] = json!({ "htpasswd": { "realm": "registry", "path": path } });
     }
-    let path = folder.join("config.yml");
+    let path = directory.join("config.yml");
     // JSON is valid YAML.
     std::fs::write(&path, config.to_string()).expect("write the registry's settings");
     let mut command = host.command("docker-registry");
@@ -35,5 +35,5 @@ pub fn start_registry(host: &Host, port: u16, htpasswd: Option<&str>) -> PathBuf
     wait_until(START_TIMEOUT, "the registry", || {
         host.in_network(|| TcpStream::connect((Ipv4Addr::LOCALHOST, port))).ok()
     });
-    folder.join("data")
+    directory.join("data")
 }

@@ -39,7 +39,7 @@ pub fn require_hosts() -> bool {
 #[must_use]
 pub fn require_command(name: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    let found = std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
     require(found, &format!("needs the command {name}"))
 }
 

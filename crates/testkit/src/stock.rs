@@ -53,14 +53,14 @@ impl StockEngine {
 
     fn launch(&mut self) {
         let program = std::env::var_os("DOCKERD_BIN").unwrap_or_else(|| "dockerd".into());
-        let folder = self.host.folder().to_owned();
-        let log = File::options().create(true).append(true).open(folder.join("daemon.log"));
+        let directory = self.host.directory().to_owned();
+        let log = File::options().create(true).append(true).open(directory.join("daemon.log"));
         let log = log.expect("a log file");
         let mut command = self.host.command(program);
-        command.arg("--host").arg(format!("unix://{}", folder.join("docker.sock").display()));
-        command.arg("--data-root").arg(folder.join("data"));
-        command.arg("--exec-root").arg(folder.join("exec"));
-        command.arg("--pidfile").arg(folder.join("pid"));
+        command.arg("--host").arg(format!("unix://{}", directory.join("docker.sock").display()));
+        command.arg("--data-root").arg(directory.join("data"));
+        command.arg("--exec-root").arg(directory.join("exec"));
+        command.arg("--pidfile").arg(directory.join("pid"));
         // The driver for systemd would want a slice.
         command.args(["--exec-opt", "native.cgroupdriver=cgroupfs"]);
         command.arg("--cgroup-parent").arg(self.host.cgroup().path());
@@ -75,7 +75,7 @@ impl StockEngine {
         child.kill().expect("kill dockerd");
         child.wait().expect("wait for dockerd");
         // A new `dockerd` refuses to start while the PID file names a process.
-        let _ = fs::remove_file(self.host.folder().join("pid"));
+        let _ = fs::remove_file(self.host.directory().join("pid"));
     }
 
     /// Sends `dockerd` a signal, for example SIGSTOP to make it hang.
@@ -102,7 +102,7 @@ impl StockEngine {
 
     /// Everything that `dockerd` has logged.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.host.folder().join("daemon.log")).unwrap_or_default()
+        fs::read_to_string(self.host.directory().join("daemon.log")).unwrap_or_default()
     }
 
     fn wait_ready(&mut self) {

@@ -128,7 +128,7 @@ impl Daemon {
 
     /// The directory that is passed as `--data-root`.
     pub fn data_root(&self) -> PathBuf {
-        self.host.folder().join("data")
+        self.host.directory().join("data")
     }
 
     fn launch(&mut self) {
@@ -149,14 +149,14 @@ impl Daemon {
     }
 
     fn command(&self) -> Command {
-        let folder = self.host.folder();
+        let directory = self.host.directory();
         let mut command = self.host.command("sh");
         command.args(["-c", "umask $0 && exec \"$@\"", &self.umask]);
         command.arg(&self.executable).arg("daemon");
         command.arg("--data-root").arg(self.data_root());
-        command.arg("--exec-root").arg(folder.join("exec"));
-        command.arg("--plugin-dir").arg(folder.join("plugins"));
-        command.arg("--pidfile").arg(folder.join("pid"));
+        command.arg("--exec-root").arg(directory.join("exec"));
+        command.arg("--plugin-dir").arg(directory.join("plugins"));
+        command.arg("--pidfile").arg(directory.join("pid"));
         command.arg("--host").arg(format!("unix://{}", self.socket().display()));
         command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         command.args(&self.flags);
@@ -164,7 +164,7 @@ impl Daemon {
     }
 
     fn log_path(&self) -> PathBuf {
-        self.host.folder().join("daemon.log")
+        self.host.directory().join("daemon.log")
     }
 }
 

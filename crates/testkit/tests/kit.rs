@@ -16,7 +16,7 @@ fn hosts_reach_each_other_and_are_cleaned_up() {
         return;
     }
     let lab = Lab::new();
-    let folder = lab.folder().to_owned();
+    let directory = lab.directory().to_owned();
     let one = lab.host("one");
     let two = lab.host("two");
     assert_eq!(Output::of(&mut one.command("hostname")).ok(), "one");
@@ -29,7 +29,7 @@ fn hosts_reach_each_other_and_are_cleaned_up() {
     let mut sleeper = one.command("sleep").arg("1000").spawn().expect("start a process");
     drop((one, two, lab));
     assert!(!sleeper.wait().expect("wait").success(), "the process must be killed with its host");
-    assert!(!folder.exists(), "the lab's folder is gone");
+    assert!(!directory.exists(), "the lab's folder is gone");
 }
 
 #[test]
@@ -62,8 +62,8 @@ fn a_stock_engine_runs_the_image() {
         return;
     }
     let lab = Lab::new();
-    let folder = lab.folder().to_owned();
-    let image = folder.join("image.tar");
+    let directory = lab.directory().to_owned();
+    let image = directory.join("image.tar");
     std::fs::write(&image, busybox_image_tar("busybox:test")).expect("write");
     let engine = StockEngine::start(lab.host("stock"), &[]);
     engine.docker(&["load", "--input", image.to_str().expect("a plain path")]).ok();
@@ -79,5 +79,5 @@ fn a_stock_engine_runs_the_image() {
         // The process is dead, even if the machine's init has not reaped it yet.
         std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z ")).then_some(())
     });
-    assert!(!folder.exists(), "the lab's folder is gone");
+    assert!(!directory.exists(), "the lab's folder is gone");
 }

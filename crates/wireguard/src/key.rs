@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn a_key_is_created_once_and_stays_private() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("key.json");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("key.json");
         let key = PrivateKey::load_or_create(&path).expect("creates");
         assert_eq!(PrivateKey::load_or_create(&path).expect("loads"), key);
         assert_eq!(fs::metadata(&path).expect("the file").permissions().mode() & 0o777, 0o600);
@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn an_unreadable_file_is_named_and_kept() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("key.json");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("key.json");
         for (content, problem) in [
             ("", "the key is damaged"),
             (r#"{"version":1,"private_key":"abcd"}"#, "the key is damaged"),

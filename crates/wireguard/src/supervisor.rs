@@ -30,11 +30,11 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Supervises the process whose socket is in `folder`, but leaves it alone until the first request. The folder is
-    /// created when it is needed; an existing one must be closed to other users.
-    pub fn start(folder: PathBuf, launch: Launch) -> Self {
+    /// Supervises the process whose socket is in `directory`, but leaves it alone until the first request. The
+    /// directory is created when it is needed; an existing one must be closed to other users.
+    pub fn start(directory: PathBuf, launch: Launch) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(Driver { folder, launch, config: None, connection: None }.run(queue));
+        tokio::spawn(Driver { directory, launch, config: None, connection: None }.run(queue));
         Self { requests }
     }
 
@@ -61,7 +61,7 @@ impl Supervisor {
 }
 
 struct Driver {
-    folder: PathBuf,
+    directory: PathBuf,
     launch: Launch,
     /// The last configuration that a process accepted.
     config: Option<Config>,
@@ -141,10 +141,10 @@ impl Driver {
     /// Connects to the running process, or to a new one if `launch` is set.
     async fn connect(&self, launch: bool) -> io::Result<Option<Connection>> {
         if launch {
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
-        } else if !self.folder.exists() {
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        } else if !self.directory.exists() {
             return Ok(None);
         }
-        Connection::open(&self.folder, SOCKET_FILE, launch.then_some(&self.launch)).await
+        Connection::open(&self.directory, SOCKET_FILE, launch.then_some(&self.launch)).await
     }
 }

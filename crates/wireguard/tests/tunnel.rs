@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_millis(600);
 
 struct Node {
-    folder: TempDir,
+    directory: TempDir,
     config: Config,
     supervisor: Supervisor,
     /// The process that was launched last.
@@ -39,20 +39,20 @@ struct Node {
 
 impl Node {
     fn new(number: u8) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let config = Config {
-            netns: folder.path().join("netns"),
+            netns: directory.path().join("netns"),
             address: format!("10.9.0.{number}/16").parse().expect("an address"),
             mtu: 1420,
             port: 7000 + u16::from(number),
-            private_key: PrivateKey::load_or_create(folder.path().join("key")).expect("a key"),
+            private_key: PrivateKey::load_or_create(directory.path().join("key")).expect("a key"),
             peers: Vec::new(),
         };
         netns::create(&config.netns).expect("a namespace");
         let socket = netns::run_in(&config.netns, || UdpSocket::bind("0.0.0.0:9"));
         let pid = Arc::default();
-        let supervisor = supervise(folder.path(), &pid);
-        Self { folder, config, supervisor, pid, socket: socket.expect("enter").expect("bind") }
+        let supervisor = supervise(directory.path(), &pid);
+        Self { directory, config, supervisor, pid, socket: socket.expect("enter").expect("bind") }
     }
 
     fn address(&self) -> Ipv4Addr {
@@ -102,7 +102,7 @@ fn this_test(role: &str) -> Vec<String> {
     vec![format!("{ROLE}={role}"), executable, "--nocapture".into()]
 }
 
-fn supervise(folder: &Path, pid: &Arc<AtomicI32>) -> Supervisor {
+fn supervise(directory: &Path, pid: &Arc<AtomicI32>) -> Supervisor {
     let pid = pid.clone();
     let launch = move |socket| {
         let mut command = tokio::process::Command::new("env");
@@ -111,7 +111,7 @@ fn supervise(folder: &Path, pid: &Arc<AtomicI32>) -> Supervisor {
         pid.store(child.id().expect("a PID") as i32, Ordering::SeqCst);
         Ok(child)
     };
-    Supervisor::start(folder.join("run"), Box::new(launch))
+    Supervisor::start(directory.join("run"), Box::new(launch))
 }
 
 type Wire = Arc<Mutex<Vec<Vec<u8>>>>;
@@ -196,7 +196,7 @@ async fn scenario() {
     a_lost_device_returns(&a, &b).await;
 
     // The second node is stopped by a daemon that never configured it.
-    b.supervisor = supervise(b.folder.path(), &b.pid);
+    b.supervisor = supervise(b.directory.path(), &b.pid);
     for node in [a, b] {
         node.supervisor.stop().await;
         assert_eq!(node.device_index(), None);
@@ -208,7 +208,7 @@ async fn scenario() {
 async fn a_new_daemon_takes_over(a: &mut Node, b: &Node, wire: &Wire) {
     let pid = a.pid();
     let before = handshakes(wire);
-    a.supervisor = supervise(a.folder.path(), &a.pid);
+    a.supervisor = supervise(a.directory.path(), &a.pid);
     assert!(a.reaches(b, PATIENCE));
     a.config.peers.extend((0..3000u32).map(|number| Peer {
         public_key: rand::random(),
@@ -259,7 +259,8 @@ fn a_killed_process_is_replaced(a: &Node, b: &Node) {
 }
 
 async fn another_key_gets_nothing(a: &mut Node, b: &Node) {
-    a.config.private_key = PrivateKey::load_or_create(a.folder.path().join("other")).expect("key");
+    a.config.private_key =
+        PrivateKey::load_or_create(a.directory.path().join("other")).expect("key");
     a.configure().await;
     assert!(!a.reaches(b, SILENCE) && !b.reaches(a, SILENCE));
 }

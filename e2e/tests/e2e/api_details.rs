@@ -150,9 +150,9 @@ fn an_image_is_mounted_read_only_and_stays_while_it_is_used() {
     );
     daemon.docker_line("rm --force web escape").ok();
     let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", daemon.pid())).expect("mounts");
-    let folder = daemon.host().folder().display().to_string();
+    let directory = daemon.host().directory().display().to_string();
     assert!(
-        !mounts.lines().any(|line| line.contains(&folder) && line.contains("/image-")),
+        !mounts.lines().any(|line| line.contains(&directory) && line.contains("/image-")),
         "{mounts}"
     );
 }

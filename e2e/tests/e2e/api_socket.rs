@@ -12,7 +12,7 @@ use swarm_testkit::{Daemon, Engine, Output, swarm_binary, wait_until};
 /// Runs `docker` with these words, and with a sleeping container that has the socket at `/api`.
 fn start(daemon: &Daemon, words: &str) {
     // Stacks name the socket through the link `/var/run`, or through a link of the administrator.
-    let link = daemon.host().folder().join("docker.sock");
+    let link = daemon.host().directory().join("docker.sock");
     let _ = symlink(daemon.socket(), &link);
     let mount = format!("type=bind,source={},target=/api", link.display());
     let rest = ["--detach", "--init", "--mount", &mount, IMAGE, "sleep", "1000"];
@@ -28,7 +28,7 @@ fn served(daemon: &Daemon) -> usize {
 
 /// Runs another daemon with the same socket.
 fn start_rival(daemon: &Daemon) -> Output {
-    let directory = daemon.host().folder().join("rival");
+    let directory = daemon.host().directory().join("rival");
     let mut command = daemon.host().command(swarm_binary());
     command.arg("daemon").arg(format!("--host=unix://{}", daemon.socket().display()));
     command.arg("--data-root").arg(&directory).arg("--exec-root").arg(&directory);

@@ -15,7 +15,7 @@ const OPTION: &str = "--opt com.docker.network.bridge";
 fn site(flags: &[&str]) -> (Daemon, Host) {
     let lab = Lab::new();
     let daemon = Daemon::start(lab.host("node"), flags);
-    let archive = daemon.host().folder().join("probe.tar");
+    let archive = daemon.host().directory().join("probe.tar");
     std::fs::write(&archive, probe::image_tar()).expect("the image");
     daemon.docker_line(&format!("load --input {}", archive.display())).ok();
     let neighbour = lab.host("neighbour");

@@ -94,7 +94,7 @@ fn daemon() -> Option<(Lab, Daemon)> {
 
 /// Installs a plugin in the home of a script.
 fn install(engine: &impl Engine, script: &str, name: &str, plugin: &Path) {
-    let plugins = engine.host().folder().join(script).join(".docker/cli-plugins");
+    let plugins = engine.host().directory().join(script).join(".docker/cli-plugins");
     std::fs::create_dir_all(&plugins).expect("make a directory");
     symlink(plugin, plugins.join(name)).expect("link");
 }
@@ -105,7 +105,7 @@ fn run_client_script(engine: &impl Engine, name: &str) {
 
 /// Runs on the engine's host, in a home of its own, with the command line 20.10.
 fn script(engine: &impl Engine, name: &str) -> Command {
-    let home = engine.host().folder().join(name);
+    let home = engine.host().directory().join(name);
     std::fs::create_dir_all(&home).expect("make a directory");
     let clients = Path::new(BUILDKIT_CLIENT).parent().expect("a directory").display();
     let mut command = engine.host().command("timeout");

@@ -14,15 +14,15 @@ use swarm_testkit::{Daemon, Engine, Lab, Output, require_buildkit_client, wait_u
 const HANG: &str = "sleep 86399";
 const SECRET: &str = "correct-horse-battery";
 
-/// Starts a daemon with the image, after `prepare` has run in its host's folder.
+/// Starts a daemon with the image, after `prepare` has run in its host's directory.
 fn start(prepare: &str, config: &str) -> Option<Daemon> {
     if !(can_run() && require_buildkit_client()) {
         return None;
     }
     let host = Lab::new().host("node1");
-    let folder = host.folder().display().to_string();
-    let file = host.folder().join("daemon.json");
-    host.shell(&format!("cd {folder}; mkdir context; {prepare}")).ok();
+    let directory = host.directory().display().to_string();
+    let file = host.directory().join("daemon.json");
+    host.shell(&format!("cd {directory}; mkdir context; {prepare}")).ok();
     fs::write(&file, config).expect("write the configuration");
     let daemon = Daemon::start(host, &["--config-file", &file.display().to_string()]);
     load_image(&daemon);
@@ -30,7 +30,7 @@ fn start(prepare: &str, config: &str) -> Option<Daemon> {
 }
 
 fn context(daemon: &Daemon) -> PathBuf {
-    daemon.host().folder().join("context")
+    daemon.host().directory().join("context")
 }
 
 /// `BASE` in the Dockerfile stands for the image.
@@ -47,7 +47,7 @@ fn build(daemon: &Daemon, flags: &str, dockerfile: &str) -> Output {
 }
 
 fn script_output(daemon: &Daemon, script: &str) -> String {
-    let script = format!("cd {}; {script}", daemon.host().folder().display());
+    let script = format!("cd {}; {script}", daemon.host().directory().display());
     daemon.host().shell(&script).stdout
 }
 
@@ -68,7 +68,7 @@ fn await_empty_cache(daemon: &Daemon) {
 
 /// The processes of hanging steps on the daemon's host, which has a mount namespace but shares its process IDs.
 fn hanging(daemon: &Daemon) -> usize {
-    let mark = format!("MARK={}\0", daemon.host().folder().display());
+    let mark = format!("MARK={}\0", daemon.host().directory().display());
     let processes = fs::read_dir("/proc").expect("list processes").flatten();
     let read = |process: &fs::DirEntry, name| {
         fs::read_to_string(process.path().join(name)).unwrap_or_default()
@@ -78,10 +78,10 @@ fn hanging(daemon: &Daemon) -> usize {
 }
 
 fn start_hanging(daemon: &Daemon) -> Child {
-    let folder = daemon.host().folder().display();
+    let directory = daemon.host().directory().display();
     let secret = context(daemon).join("Dockerfile");
     let dockerfile = format!(
-        "FROM BASE\nENV MARK={folder}\nRUN --mount=type=secret,id=s --mount=type=cache,target=/c \
+        "FROM BASE\nENV MARK={directory}\nRUN --mount=type=secret,id=s --mount=type=cache,target=/c \
          --mount=target=/b,rw echo x > /x; exec {HANG}"
     );
     let mut build =
@@ -141,7 +141,7 @@ fn the_cache_outlives_daemons_and_images() {
 
     // The image needs nothing of the cache, and its layers are what their digests say.
     await_empty_cache(&daemon);
-    let archive = daemon.host().folder().join("app.tar").display().to_string();
+    let archive = daemon.host().directory().join("app.tar").display().to_string();
     daemon.docker_line(&format!("save --output {archive} app")).ok();
     daemon.docker_line("image prune --all --force").ok();
     let stored = "find data/image/layers data/builder/cache -mindepth 1";
@@ -282,9 +282,9 @@ fn stages_run_side_by_side_and_keep_secrets_and_privileges_out() {
         "FROM BASE AS unused\nRUN false\nFROM scratch\nCOPY --from=a /a /\nCOPY --from=b /b /";
     build(&daemon, "", &[&meet("a", "b"), &meet("b", "a"), join].concat()).ok();
 
-    let folder = daemon.host().folder().display();
+    let directory = daemon.host().directory().display();
     let stages = format!(
-        "FROM BASE AS a\nENV MARK={folder}\nRUN {HANG}\nFROM BASE AS b\nRUN sleep 0.5; exit 3\n"
+        "FROM BASE AS a\nENV MARK={directory}\nRUN {HANG}\nFROM BASE AS b\nRUN sleep 0.5; exit 3\n"
     );
     let error = build(&daemon, "", &(stages + join)).refused();
     assert!(error.contains("exit code: 3"), "{error}");
@@ -293,7 +293,7 @@ fn stages_run_side_by_side_and_keep_secrets_and_privileges_out() {
     let dockerfile = "FROM BASE\nRUN --mount=type=secret,id=s --mount=type=secret,id=s,env=S \
                       test $(cat /run/secrets/s) = $S && echo ${#S} > /length";
     let output =
-        build(&daemon, &format!("--tag app --secret id=s,src={folder}/secret"), dockerfile);
+        build(&daemon, &format!("--tag app --secret id=s,src={directory}/secret"), dockerfile);
     assert!(output.success() && !output.stderr.contains(SECRET), "{output}");
     assert_eq!(daemon.docker_line("run --rm app cat /length").ok(), SECRET.len().to_string());
     await_nothing_left(&daemon);

@@ -125,7 +125,7 @@ fn networks_and_compose_work_with_consul() {
     let lab = Lab::new();
     let store = Consul::start(lab.host("store"), Duration::from_secs(10));
     let (daemons, manager) = main_scenario(&lab, &store);
-    let file = lab.folder().join("compose.yml");
+    let file = lab.directory().join("compose.yml");
     std::fs::write(&file, PROJECT).expect("write");
     let compose = |line: &str| {
         let mut command = manager.host().command(COMPOSE);

@@ -94,8 +94,8 @@ fn start_plugins(cluster: &Cluster, storage: &Storage, name: &str) -> Vec<Plugin
 }
 
 /// Runs the plugin `disk` on each host, until the result is dropped.
-pub(crate) fn serve_disks(folder: &Path, hosts: &[Host]) -> impl Send + use<> {
-    let storage = Storage::new(folder);
+pub(crate) fn serve_disks(directory: &Path, hosts: &[Host]) -> impl Send + use<> {
+    let storage = Storage::new(directory);
     hosts.iter().map(|host| Plugin::start(&storage, host, "disk")).collect::<Vec<_>>()
 }
 
@@ -106,7 +106,7 @@ fn volumes_are_created_used_moved_and_removed() {
     }
     let cluster = swarm(2);
     let manager = &cluster[0];
-    let storage = Storage::new(cluster.lab().folder());
+    let storage = Storage::new(cluster.lab().directory());
     // Other plugins: one that answers in HTTP/1, and one that never answers.
     let http = UnixListener::bind(plugin::socket(manager.host(), "http")).expect("a socket");
     std::thread::spawn(move || {
@@ -316,15 +316,15 @@ fn a_managed_plugin_publishes_through_its_propagated_mount() {
         return;
     }
     let mut cluster = swarm(1);
-    let storage = Storage::new(cluster.lab().folder());
+    let storage = Storage::new(cluster.lab().directory());
     let manager = &mut cluster[0];
-    let folder = storage.data("");
-    std::fs::create_dir_all(&folder).expect("the storage");
+    let directory = storage.data("");
+    std::fs::create_dir_all(&directory).expect("the storage");
     let bind = |path: Value| json!({ "source": path, "destination": path, "type": "bind", "options": ["rbind"] });
     let config = json!({
         "entrypoint": ["sleep", "1000"],
         "interface": { "types": ["docker.csicontroller/1.0", "docker.csinode/1.0"], "socket": "csi.sock" },
-        "mounts": [bind(json!("/usr")), bind(json!(folder))],
+        "mounts": [bind(json!("/usr")), bind(json!(directory))],
         "propagatedMount": "/data/published",
     });
     crate::plugins::create_from(manager, "disk", &config).ok();

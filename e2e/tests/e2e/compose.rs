@@ -186,7 +186,7 @@ fn projects_join_an_attachable_overlay_network() {
 /// Runs Compose with this file, and returns its output.
 #[track_caller]
 fn compose(engine: &impl Engine, program: &Path, content: &str, line: &str) -> String {
-    let file = engine.host().folder().join("compose.yml");
+    let file = engine.host().directory().join("compose.yml");
     std::fs::write(&file, content).expect("write");
     let mut command = engine.host().command(program);
     command.env("DOCKER_HOST", format!("unix://{}", engine.socket().display()));

@@ -116,14 +116,14 @@ fn expected_differences(options: &str) -> Vec<Excuse> {
 
 /// Returns the facts that a container with these options reports, without what differs between any two containers.
 fn facts_of_container(engine: &impl Engine, options: &str) -> Vec<String> {
-    let folder = engine.host().folder().join("shared");
-    std::fs::create_dir_all(&folder).expect("a folder to share");
-    let options = options.replace('@', folder.to_str().expect("plain"));
+    let directory = engine.host().directory().join("shared");
+    std::fs::create_dir_all(&directory).expect("a directory to share");
+    let options = options.replace('@', directory.to_str().expect("plain"));
     let mut arguments = vec!["run", "--rm", "--network", "none"];
     arguments.extend(options.split(' ').filter(|word| !word.is_empty()));
     arguments.extend([IMAGE, "sh", "-c", INSPECT]);
     let Output { status, stdout, stderr, .. } = engine.docker(&arguments);
-    let root = engine.host().folder().to_str().expect("plain").to_owned();
+    let root = engine.host().directory().to_str().expect("plain").to_owned();
     let cgroup = engine.host().cgroup().path().display().to_string();
     let mut facts: Vec<String> = format!("exit {status}\n{stdout}\n{stderr}")
         .lines()

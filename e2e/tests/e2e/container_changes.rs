@@ -15,7 +15,7 @@ fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
         return;
     }
     let host = Lab::new().host("node");
-    let data = host.folder().join("data");
+    let data = host.directory().join("data");
     let mount = format!("mkdir {0} && mount -t tmpfs -o size=24m tmpfs {0}", data.display());
     host.shell(&mount).ok();
     let mut daemon = Daemon::start(host, &[]);
@@ -41,7 +41,7 @@ fn pauses_and_updates_survive_a_killed_daemon_and_a_full_disk() {
     // The daemon is killed between the record and the cgroup of an update.
     daemon.kill();
     let record = data.join("containers").join(&id);
-    let bundle = daemon.host().folder().join("exec/containers").join(&id);
+    let bundle = daemon.host().directory().join("exec/containers").join(&id);
     let interrupt =
         format!("sed -i 's/\"PidsLimit\":50/\"PidsLimit\":60/' {}/config.json", record.display());
     daemon.host().shell(&interrupt).ok();
@@ -77,9 +77,9 @@ fn containers_get_volumes_of_others_and_devices() {
         return;
     }
     let host = Lab::new().host("node");
-    let folder = host.folder().join("cdi");
-    let cdi = folder.display().to_string();
-    fs::create_dir(&folder).expect("a folder");
+    let directory = host.directory().join("cdi");
+    let cdi = directory.display().to_string();
+    fs::create_dir(&directory).expect("a directory");
     let specification = format!(
         "cdiVersion: 0.7.0\nkind: example.org/gpu\ndevices:\n- name: 0\n  containerEdits:\n    \
          deviceNodes: [{{path: /dev/gpu0, hostPath: /dev/zero}}]\ncontainerEdits:\n  env: [GPU=yes]\n  additionalGids: [44]\n  \
@@ -94,15 +94,15 @@ fn containers_get_volumes_of_others_and_devices() {
             .refused()
             .contains("could not select device driver")
     );
-    fs::write(folder.join("gpu.yaml"), specification).expect("a file");
-    fs::write(folder.join("broken.json"), "{").expect("a file");
+    fs::write(directory.join("gpu.yaml"), specification).expect("a file");
+    fs::write(directory.join("broken.json"), "{").expect("a file");
     let seen = run_in_container(
         &daemon,
         "--gpus all",
         "echo $GPU $(id -G) $(head -c3 /dev/gpu0 | wc -c); ls /usr/lib/gpu/created; ! touch /usr/lib/gpu/x",
     );
     assert_eq!(seen.ok(), "yes 0 44 3\n/usr/lib/gpu/created");
-    assert!(folder.join("stopped").exists());
+    assert!(directory.join("stopped").exists());
     let missing = run_in_container(&daemon, "--gpus device=7", "true").refused();
     assert!(
         missing.contains("unresolvable CDI devices example.org/gpu=7")

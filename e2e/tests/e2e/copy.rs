@@ -83,27 +83,27 @@ fn names_and_links_stay_in_the_container() {
     let outside = file(&cluster, "outside", b"of the host");
     let status = || fs::metadata(&outside).map(|s| (s.ino(), s.ctime(), s.ctime_nsec())).ok();
     let before = status();
-    let folder = outside.parent().expect("a folder").display().to_string();
-    let up = format!("{}{folder}/outside", "../".repeat(20));
-    let bind = format!("{folder}/bound:/ro:ro");
+    let directory = outside.parent().expect("a directory").display().to_string();
+    let up = format!("{}{directory}/outside", "../".repeat(20));
+    let bind = format!("{directory}/bound:/ro:ro");
     daemon.docker(&["run", "-d", "--name", "web", "-v", &bind, IMAGE, "sleep", "1000"]).ok();
 
     put(daemon, "/tmp", &archive(&[(Link, "hard", &up)])).expect_err("no such file");
     put(daemon, "/etc", &archive(&[(Regular, &up, "below")])).expect("unpacked");
     assert_eq!(
-        shell_in_web(daemon, &format!("mkdir -p {folder}; cat /etc{folder}/outside")),
+        shell_in_web(daemon, &format!("mkdir -p {directory}; cat /etc{directory}/outside")),
         "below"
     );
     let through = |target| archive(&[(Symlink, "link", target), (Regular, "link/outside", "own")]);
-    put(daemon, "/tmp", &through(&folder)).expect("unpacked");
-    assert_eq!(shell_in_web(daemon, &format!("cat {folder}/outside")), "own");
+    put(daemon, "/tmp", &through(&directory)).expect("unpacked");
+    assert_eq!(shell_in_web(daemon, &format!("cat {directory}/outside")), "own");
     let refused = put(daemon, "/tmp", &through("/ro"));
     assert_eq!(refused, Err("/tmp/link/outside: read-only file system".to_owned()));
     put(daemon, "/tmp", &through("link")).expect_err("a loop");
 
-    // The container keeps replacing a folder with a link.
+    // The container keeps replacing a directory with a link.
     let swap = format!(
-        "mkdir -p /w/folder; cd /w; ln -s {folder} link; \
+        "mkdir -p /w/folder; cd /w; ln -s {directory} link; \
          while true; do for x in folder link; do mv -T $x d || rm -rf d; mv -T d $x; done; done"
     );
     daemon.docker(&["exec", "-d", "web", "sh", "-c", &swap]).ok();
@@ -119,8 +119,8 @@ fn names_and_links_stay_in_the_container() {
     daemon.docker(&["rm", "-f", "web"]).ok();
 
     // The container replaces the source of one bind through another.
-    let outer = format!("{folder}/bound:/a");
-    let inner = format!("{folder}/bound/b:/b");
+    let outer = format!("{directory}/bound:/a");
+    let inner = format!("{directory}/bound/b:/b");
     let script = "mv /a/b /a/old; ln -s .. /a/b";
     daemon
         .docker(&["run", "--name", "web", "-v", &outer, "-v", &inner, IMAGE, "sh", "-c", script])

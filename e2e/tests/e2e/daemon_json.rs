@@ -15,7 +15,7 @@ fn dockerds_keys_take_effect_and_some_are_reloaded() {
         return;
     }
     let host = Lab::new().host("node");
-    let path = host.folder().join("daemon.json");
+    let path = host.directory().join("daemon.json");
     // As Windows saves it.
     let save = |file: &Value| {
         let text = format!("\u{feff}{file:#}").replace('\n', "\r\n");

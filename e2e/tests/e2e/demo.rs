@@ -10,7 +10,7 @@ fn every_host_answers_and_nothing_is_left() {
     }
     let lab = Lab::new();
     let host = lab.host("laptop");
-    let folder = host.folder().join("tmp");
+    let directory = host.directory().join("tmp");
     let network = || {
         Output::of(
             host.command("sh").args(["-c", "ip -o link | cut -d: -f2; ip route; nft list ruleset"]),
@@ -31,5 +31,5 @@ fn every_host_answers_and_nothing_is_left() {
         );
     }
     assert_eq!(network(), before);
-    assert_eq!(std::fs::read_dir(&folder).expect("list the folder").count(), 0);
+    assert_eq!(std::fs::read_dir(&directory).expect("list the directory").count(), 0);
 }

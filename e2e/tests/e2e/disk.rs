@@ -21,11 +21,11 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
     }
     let mut cluster = Cluster::start(1);
     let manager = &cluster[0];
-    let folder = manager.data_root().join("swarm");
-    manager.host().run("mkdir", &["-p", text(&folder)]).ok();
-    manager.host().run("mount", &["-t", "tmpfs", "-o", DISK, "tmpfs", text(&folder)]).ok();
+    let directory = manager.data_root().join("swarm");
+    manager.host().run("mkdir", &["-p", text(&directory)]).ok();
+    manager.host().run("mount", &["-t", "tmpfs", "-o", DISK, "tmpfs", text(&directory)]).ok();
     manager.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
-    let filler = folder.join("filler");
+    let filler = directory.join("filler");
     // Fills the remaining space. The last write is supposed to fail.
     let fill = format!("cat /dev/zero > {}", text(&filler));
     let _ = manager.host().command("sh").args(["-c", &fill]).output();
@@ -47,7 +47,7 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
         assert!(!output.success());
         output.stderr.contains("The manager of this node has stopped").then_some(output.stderr)
     });
-    for part in [text(&folder), "No space left on device", "starts again by itself"] {
+    for part in [text(&directory), "No space left on device", "starts again by itself"] {
         assert!(why.contains(part), "{why}");
     }
     let error = manager.docker(&["info", "--format", "{{.Swarm.Error}}"]).ok();
@@ -59,7 +59,7 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
     let manager = &cluster[0];
     let why = manager.docker(&["node", "ls"]).refused();
     for part in
-        ["could not start", text(&folder), "No space left on device", "tried again by itself"]
+        ["could not start", text(&directory), "No space left on device", "tried again by itself"]
     {
         assert!(why.contains(part), "{why}");
     }
@@ -82,8 +82,8 @@ fn a_service_that_filled_the_disk_can_be_removed() {
     }
     let cluster = swarm(1);
     let manager = &cluster[0];
-    let folder = manager.data_root().join("containers");
-    manager.host().run("mount", &["-t", "tmpfs", "-o", "size=4m", "tmpfs", text(&folder)]).ok();
+    let directory = manager.data_root().join("containers");
+    manager.host().run("mount", &["-t", "tmpfs", "-o", "size=4m", "tmpfs", text(&directory)]).ok();
     let create = ["service", "create", "--detach", "--name", "talker", IMAGE];
     manager.docker(&[&create[..], &["sh", "-c", "yes $(seq 1000)"]].concat()).ok();
     let holds = |condition: &str| {
@@ -91,7 +91,7 @@ fn a_service_that_filled_the_disk_can_be_removed() {
         let done = command.args(["-c", condition]).current_dir("/").output().expect("a shell");
         done.status.success().then_some(())
     };
-    let shown = folder.display();
+    let shown = directory.display();
     let full = format!("test $(df --output=avail {shown} | tail -n 1) = 0");
     wait_until(PATIENCE, "the disk to be full", || holds(&full));
     manager.docker(&["service", "rm", "talker"]).ok();

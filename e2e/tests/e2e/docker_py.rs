@@ -29,11 +29,11 @@ fn docker_py_looks_inside_containers() {
 }
 
 fn run_script(engine: &impl Engine) {
-    let image = engine.host().folder().join("image.tar");
+    let image = engine.host().directory().join("image.tar");
     std::fs::write(&image, busybox_image_tar(IMAGE)).expect("write the image");
     Output::of(engine.docker_command(&["load", "-i"]).arg(image)).ok();
     let mut command = engine.host().command("timeout");
     // An interrupt makes Python print where it waits.
     command.args(["-s", "INT", "120", PYTHON, SCRIPT, ADDRESS, IMAGE]);
-    Output::of(command.env("no_proxy", "127.0.0.1").env("HOME", engine.host().folder())).ok();
+    Output::of(command.env("no_proxy", "127.0.0.1").env("HOME", engine.host().directory())).ok();
 }

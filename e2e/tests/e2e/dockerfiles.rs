@@ -63,7 +63,7 @@ fn check(engine: &impl Engine, applies: fn(&Row) -> bool) {
 /// An engine with the base image, the context, and the servers that the rows use.
 struct Bench<'a, E> {
     engine: &'a E,
-    folder: PathBuf,
+    directory: PathBuf,
     base: Image,
     /// The image of the previous row.
     previous: Image,
@@ -73,14 +73,14 @@ impl<'a, E: Engine> Bench<'a, E> {
     fn new(engine: &'a E) -> Self {
         load_image(engine);
         let host = engine.host();
-        let folder = engine.host().folder().join("table");
-        Output::of(host.command("sh").arg("-eu").arg(format!("{DATA}/prepare.sh")).arg(&folder))
+        let directory = engine.host().directory().join("table");
+        Output::of(host.command("sh").arg("-eu").arg(format!("{DATA}/prepare.sh")).arg(&directory))
             .ok();
         wait_until(PATIENCE, "the Git server", || {
             Output::of(host.command("git").args(["ls-remote", REPOSITORY])).success().then_some(())
         });
-        let base = Image::read(&host.folder().join("image.tar"));
-        Self { engine, folder, base, previous: Image::default() }
+        let base = Image::read(&host.directory().join("image.tar"));
+        Self { engine, directory, base, previous: Image::default() }
     }
 
     /// Returns what the build gave, if that is not what the row expects.
@@ -91,7 +91,7 @@ impl<'a, E: Engine> Bench<'a, E> {
             None if built.success() => {}
             _ => return Err(built.to_string()),
         }
-        let archive = self.folder.join("saved.tar");
+        let archive = self.directory.join("saved.tar");
         self.engine.docker(&["save", "--output", &archive.to_string_lossy(), "row"]).ok();
         let image = Image::read(&archive);
         let got = image.differences(if row.continues { &self.previous } else { &self.base });
@@ -100,11 +100,11 @@ impl<'a, E: Engine> Bench<'a, E> {
     }
 
     fn build(&self, row: &Row) -> Output {
-        let context = self.folder.join("context");
+        let context = self.directory.join("context");
         let fresh = if row.continues { "" } else { "rm -rf context recipe/*; cp -a files context" };
         let script = format!("umask 022\n{fresh}\ncd context\n{}", row.script);
-        Output::of(Command::new("sh").args(["-ec", &script]).current_dir(&self.folder)).ok();
-        let dockerfile = self.folder.join("recipe/Dockerfile");
+        Output::of(Command::new("sh").args(["-ec", &script]).current_dir(&self.directory)).ok();
+        let dockerfile = self.directory.join("recipe/Dockerfile");
         if !row.dockerfile.is_empty() {
             fs::write(&dockerfile, &row.dockerfile).expect("write the Dockerfile");
         }

@@ -8,15 +8,15 @@ use std::process::Command;
 use regex::Regex;
 use swarm_testkit::{Output, swarm_binary};
 
-/// The root of the repository. Cargo runs tests in their package's folder.
+/// The root of the repository. Cargo runs tests in their package's directory.
 pub(crate) fn repository() -> PathBuf {
     fs::canonicalize("..").expect("the repository")
 }
 
-/// Returns the files with this extension in a folder and below it, sorted.
-pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+/// Returns the files with this extension in a directory and below it, sorted.
+pub(crate) fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).expect("list a folder").flatten() {
+    for entry in fs::read_dir(directory).expect("list a directory").flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             found.extend(files(&entry.path(), extension));
         } else if entry.path().extension().is_some_and(|it| it == extension) {
@@ -37,9 +37,9 @@ fn find(pattern: &str, text: &str) -> Vec<String> {
     pattern.captures_iter(text).map(|found| found[1].to_owned()).collect()
 }
 
-/// Like [`find`], in the Rust files of these folders.
-fn find_in_code(pattern: &str, folders: &[&str]) -> BTreeSet<String> {
-    let paths = folders.iter().flat_map(|folder| files(&repository().join(folder), "rs"));
+/// Like [`find`], in the Rust files of these directories.
+fn find_in_code(pattern: &str, directories: &[&str]) -> BTreeSet<String> {
+    let paths = directories.iter().flat_map(|directory| files(&repository().join(directory), "rs"));
     let found: BTreeSet<String> =
         find(pattern, &paths.map(read).collect::<String>()).into_iter().collect();
     assert!(!found.is_empty(), "the code has no {pattern}");
@@ -121,13 +121,13 @@ fn every_flag_and_key_of_the_daemon_is_listed() {
 
 #[test]
 fn every_label_is_listed() {
-    let folders = [
+    let directories = [
         "crates/orchestrator/src/options",
         "crates/proto/src",
         "crates/scheduler/src",
         "crates/task-labels/src",
     ];
-    let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &folders);
+    let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
     let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/labels.md"));
     assert_eq!(listed.into_iter().collect::<BTreeSet<_>>(), known, "docs/guide/labels.md");
 }

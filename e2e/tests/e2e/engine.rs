@@ -27,7 +27,7 @@ fn images_are_loaded_tagged_imported_and_removed() {
     assert_eq!(names, ["again:1", IMAGE, "registry.example/team/app:v1"]);
     let untagged = engine.docker(&["rmi", "again:1"]).ok();
     assert_eq!(untagged, "Untagged: again:1");
-    import(engine, cluster.lab().folder().join("rootfs.tar").to_str().expect("a path"));
+    import(engine, cluster.lab().directory().join("rootfs.tar").to_str().expect("a path"));
     truncated(&cluster);
 
     engine.docker(&["create", "--name", "user", "alpine", "true"]).ok();

@@ -32,7 +32,7 @@ impl Site {
         let outside = lab.host("outside");
         // On a host that forwards already, the daemon sets no policy of its own.
         host.shell("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1").ok();
-        host.shell(&format!("set -e; cd {}; {prepare}", host.folder().display())).ok();
+        host.shell(&format!("set -e; cd {}; {prepare}", host.directory().display())).ok();
         for (host, number) in [(&host, 1), (&outside, 2)] {
             host.shell(&format!("ip address add fd77::{number}/64 dev eth0 nodad")).ok();
         }
@@ -140,7 +140,7 @@ fn our_tables_return_after_nftables_reloads() {
     site.daemon.docker_line(&format!("exec plain nc -w 1 {dual} 80")).refused();
 
     // A saved ruleset holds our tables with the ports of that time.
-    let saved = site.daemon.host().folder().join("nftables.conf").display().to_string();
+    let saved = site.daemon.host().directory().join("nftables.conf").display().to_string();
     site.sh(&format!("(echo flush ruleset; nft list ruleset) > {saved}"));
     site.serve("late", "-p 8082:80");
     site.survives(&format!("nft -f {saved}"));
@@ -310,20 +310,22 @@ fn a_dockerd_that_starts_later_and_our_daemon_both_work() {
         return;
     }
     let mut site = Site::new("");
-    let folder = site.daemon.host().folder().display().to_string();
-    let address = format!("-H unix://{folder}/stock.sock");
-    let roots = format!("--data-root {folder}/stock --exec-root {folder}/sx --pidfile {folder}/sp");
+    let directory = site.daemon.host().directory().display().to_string();
+    let address = format!("-H unix://{directory}/stock.sock");
+    let roots = format!(
+        "--data-root {directory}/stock --exec-root {directory}/sx --pidfile {directory}/sp"
+    );
     // dockerd sets the policy DROP when it turns forwarding on. On a busy machine it may give up waiting for containerd.
     site.sh(&format!(
         "echo 0 > /proc/sys/net/ipv4/ip_forward
-         until dockerd {address} {roots}; do sleep 1; done > {folder}/stock.log 2>&1 &"
+         until dockerd {address} {roots}; do sleep 1; done > {directory}/stock.log 2>&1 &"
     ));
     wait_until(PATIENCE, "dockerd", || {
         site.daemon.host().shell(&format!("docker {address} info")).success().then_some(())
     });
     assert!(site.sh("iptables -S FORWARD").starts_with("-P FORWARD DROP"));
     site.sh(&format!(
-        "docker {address} load -i {folder}/image.tar &&
+        "docker {address} load -i {directory}/image.tar &&
          docker {address} run -d --name theirs -h theirs -p 9090:80 {IMAGE} httpd -f -h /etc"
     ));
     site.await_traffic("dockerd's start");

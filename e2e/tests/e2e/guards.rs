@@ -1,7 +1,7 @@
 //! What containers, images, plugins and neighbours must not reach. `docs/advisories.md` says which published mistake of
 //! another engine each test stands for.
 //!
-//! The tests aim only at a folder of their own, [`Site::outside`], and at hosts of their lab.
+//! The tests aim only at a directory of their own, [`Site::outside`], and at hosts of their lab.
 
 mod builds;
 mod files;
@@ -16,7 +16,7 @@ use serde_json::json;
 use swarm_e2e::{IMAGE, can_run, load_image, request};
 use swarm_testkit::{Daemon, Engine, Host, Lab, Output};
 
-/// A daemon, and a folder of its host that nothing may change.
+/// A daemon, and a directory of its host that nothing may change.
 struct Site {
     daemon: Daemon,
     /// Has the files `marker` and `ptmx`, and the empty file `b/marker`.
@@ -32,29 +32,29 @@ impl Site {
     fn on(host: Host, flags: &[&str]) -> Self {
         let daemon = Daemon::start(host, flags);
         load_image(&daemon);
-        let outside = daemon.host().folder().join("outside");
+        let outside = daemon.host().directory().join("outside");
         let mut site = Self { daemon, outside, listing: String::new() };
         site.docker_line(&format!("create --name base {IMAGE}")).ok();
-        let export = site.daemon.host().folder().join("base.tar");
+        let export = site.daemon.host().directory().join("base.tar");
         site.docker_line(&format!("export --output {} base", export.display())).ok();
         site.sh("mkdir -p outside/b; echo secret > outside/marker; echo keep > outside/ptmx; : > outside/b/marker");
         site.listing = site.list_outside();
         site
     }
 
-    /// Starts a site with a CDI device whose hook runs a shell script at this stage. `$0` is the host's folder.
+    /// Starts a site with a CDI device whose hook runs a shell script at this stage. `$0` is the host's directory.
     fn with_hook(stage: &str, script: &str) -> Option<Self> {
         let host = can_run().then(|| Lab::new().host("node"))?;
-        let folder = host.folder().join("cdi");
+        let directory = host.directory().join("cdi");
         let arguments =
-            ["sh", "-c", script, &host.folder().display().to_string()].map(str::to_owned);
+            ["sh", "-c", script, &host.directory().display().to_string()].map(str::to_owned);
         let hook = json!({ "hookName": stage, "path": "/bin/sh", "args": arguments });
         let device = json!({ "name": "one", "containerEdits": { "hooks": [hook] } });
         let spec =
             json!({ "cdiVersion": "0.7.0", "kind": "example.org/hook", "devices": [device] });
-        std::fs::create_dir(&folder).expect("create a folder");
-        std::fs::write(folder.join("hook.json"), spec.to_string()).expect("write the device");
-        Some(Self::on(host, &[&format!("--cdi-spec-dir={}", folder.display())]))
+        std::fs::create_dir(&directory).expect("create a directory");
+        std::fs::write(directory.join("hook.json"), spec.to_string()).expect("write the device");
+        Some(Self::on(host, &[&format!("--cdi-spec-dir={}", directory.display())]))
     }
 
     /// Creates a container with the device of [`Site::with_hook`].
@@ -71,18 +71,21 @@ impl Site {
         self.daemon.docker_line(line)
     }
 
-    /// Runs a script on the host, in its folder. `$OUTSIDE` is the folder that nothing may change.
+    /// Runs a script on the host, in its directory. `$OUTSIDE` is the directory that nothing may change.
     #[track_caller]
     fn sh(&self, script: &str) -> String {
         let host = self.daemon.host();
         let outside = self.outside.display();
-        host.shell(&format!("set -e; cd {}; OUTSIDE={outside}\n{script}", host.folder().display()))
-            .ok()
+        host.shell(&format!(
+            "set -e; cd {}; OUTSIDE={outside}\n{script}",
+            host.directory().display()
+        ))
+        .ok()
     }
 
-    /// The path of a file in the host's folder.
+    /// The path of a file in the host's directory.
     fn path(&self, name: &str) -> String {
-        self.daemon.host().folder().join(name).display().to_string()
+        self.daemon.host().directory().join(name).display().to_string()
     }
 
     /// Makes an image of busybox after `script` has run in its root, which stays as `NAME/rootfs`.
@@ -96,7 +99,7 @@ impl Site {
         Output::of(command.args([&self.path(&format!("{name}/image.tar")), name])).ok();
     }
 
-    /// Builds a Dockerfile as the image `built`, with the folder `context`.
+    /// Builds a Dockerfile as the image `built`, with the directory `context`.
     fn build(&self, dockerfile: &str) -> Output {
         self.sh("mkdir -p context");
         std::fs::write(self.path("context/Dockerfile"), dockerfile).expect("write a Dockerfile");

@@ -36,7 +36,7 @@ fn an_old_kernel_is_refused_before_anything_is_created() {
     }
     let lab = Lab::new();
     let host = lab.host("old");
-    let data_root = host.folder().join("data");
+    let data_root = host.directory().join("data");
     let mut command = host.command("setarch");
     command.arg("--uname-2.6").arg(swarm_binary()).arg("daemon").arg("--data-root").arg(&data_root);
     let refusal = Output::of(&mut command).refused();

@@ -10,7 +10,7 @@ use swarm_testkit::{
 
 const LARGE: &str = "127.0.0.1:5000/large:1";
 
-/// Runs a script in the folder of the daemon's images, as the daemon sees it.
+/// Runs a script in the directory of the daemon's images, as the daemon sees it.
 fn shell_in_image_store(daemon: &Daemon, script: &str) -> Output {
     let script = format!("mkdir -p $0 && cd $0 && {script}");
     Output::of(
@@ -43,7 +43,7 @@ fn an_image_arrives_whole_or_not_at_all() {
         .ok();
     daemon.docker(&["exec", "source", "truncate", "-s", "40M", "/large"]).ok();
     let empty = content(&daemon);
-    let archive = lab.folder().join("large.tar");
+    let archive = lab.directory().join("large.tar");
     write_large_image(&archive, LARGE, 3, 4 << 20);
     let load = ["load", "--input", archive.to_str().expect("a plain path")];
     daemon.docker(&load).ok();
@@ -88,9 +88,9 @@ fn kill_during(daemon: &mut Daemon, arguments: &[&str], empty: &str) {
     let mut client = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("docker");
     let scratch = format!("/proc/{}/root{}/image/tmp", daemon.pid(), daemon.data_root().display());
     let is_unpacking = || {
-        let folders = std::fs::read_dir(&scratch).expect("the scratch folder").flatten();
-        folders
-            .filter_map(|folder| folder.path().join("diff").read_dir().ok()?.next())
+        let directories = std::fs::read_dir(&scratch).expect("the scratch directory").flatten();
+        directories
+            .filter_map(|directory| directory.path().join("diff").read_dir().ok()?.next())
             .next()
             .is_some()
     };

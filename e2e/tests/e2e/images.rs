@@ -46,7 +46,7 @@ fn repository(engine: &impl Engine) -> String {
 }
 
 fn archive(engine: &impl Engine) -> String {
-    engine.host().folder().join("saved.tar").display().to_string()
+    engine.host().directory().join("saved.tar").display().to_string()
 }
 
 fn make_and_send(engine: &impl Engine) {
@@ -58,7 +58,7 @@ fn make_and_send(engine: &impl Engine) {
     let mut python = engine.host().command("timeout");
     python.args(["-s", "INT", "120", PYTHON, SCRIPT]).arg(engine.socket()).arg(IMAGE);
     python.arg(format!("{}-python", repository(engine)));
-    Output::of(python.env("HOME", engine.host().folder())).ok();
+    Output::of(python.env("HOME", engine.host().directory())).ok();
     push(engine, &name);
     let format = "{{.Type}} {{.Action}}";
     let now = Output::of(Command::new("date").arg("+%s.%N")).ok();

@@ -27,7 +27,7 @@ impl Interlock {
     fn launch(host: &Host, url: &str, env: &[(&str, &str)]) -> Child {
         let mut command = host.command(swarm_binary());
         command.args(["interlock", "--swarm-url", url, "--plugin", "haproxy", "start"]);
-        let file = |name: &str| host.folder().join(name);
+        let file = |name: &str| host.directory().join(name);
         command.env("HAPROXY_PROXY_CONFIG_PATH", file("proxy.conf"));
         command.env("HAPROXY_PID_PATH", file("proxy.pid")).envs(env.iter().copied());
         command.stdout(File::create(file("interlock.log")).expect("a log file"));
@@ -35,7 +35,7 @@ impl Interlock {
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.host.folder().join("interlock.log")).unwrap_or_default()
+        fs::read_to_string(self.host.directory().join("interlock.log")).unwrap_or_default()
     }
 
     fn await_log(&self, text: &str) {
@@ -45,7 +45,7 @@ impl Interlock {
     }
 
     fn config(&self) -> PathBuf {
-        self.host.folder().join("proxy.conf")
+        self.host.directory().join("proxy.conf")
     }
 
     /// Requests `path` of a host from HAProxy. Returns the status and the body.
@@ -88,7 +88,10 @@ impl Interlock {
 
     /// Returns the PID of HAProxy's master process.
     fn haproxy(&self) -> String {
-        fs::read_to_string(self.host.folder().join("proxy.pid")).unwrap_or_default().trim().into()
+        fs::read_to_string(self.host.directory().join("proxy.pid"))
+            .unwrap_or_default()
+            .trim()
+            .into()
     }
 
     /// Stops Interlock with SIGTERM and returns its exit status.
@@ -193,7 +196,7 @@ fn a_manager_without_engines_removes_no_backend() {
     }
     let lab = Lab::new();
     let (engines, list) = engines(&lab, 1);
-    let known = lab.folder().join("engines");
+    let known = lab.directory().join("engines");
     fs::write(&known, &list).expect("write the list");
     let discovery = format!("file://{}", known.display());
     let mut manager = Manager::start(lab.host("manager"), &["-H", "tcp://:3375"], &discovery);

@@ -49,8 +49,8 @@ fn await_lock(daemon: &Daemon, expect: bool) {
 }
 
 /// Whether any file below the directory contains the text.
-fn contains_text(folder: &Path, text: &str) -> bool {
-    fs::read_dir(folder).into_iter().flatten().flatten().any(|entry| match entry.path() {
+fn contains_text(directory: &Path, text: &str) -> bool {
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| match entry.path() {
         path if path.is_dir() => contains_text(&path, text),
         path => fs::read(path)
             .is_ok_and(|bytes| bytes.windows(text.len()).any(|part| part == text.as_bytes())),
@@ -230,16 +230,16 @@ fn no_secret_is_readable_on_a_managers_disk() {
         return;
     }
     let mut cluster = Cluster::swarm_of(2, 0);
-    let secret = cluster.lab().folder().join("secret");
+    let secret = cluster.lab().directory().join("secret");
     fs::write(&secret, SECRET).expect("write the secret");
     let path = secret.to_str().expect("a plain path");
     cluster[0].docker(&["secret", "create", "password", path]).ok();
     let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "manager"]).ok();
     let check = |cluster: &Cluster| {
         for daemon in cluster.daemons() {
-            let folder = daemon.data_root().join("swarm");
+            let directory = daemon.data_root().join("swarm");
             for text in [SECRET, &token, "password"] {
-                assert!(!contains_text(&folder, text), "{text} in {}", folder.display());
+                assert!(!contains_text(&directory, text), "{text} in {}", directory.display());
             }
         }
     };
@@ -389,7 +389,8 @@ fn bad_certificates_and_keys_change_nothing() {
     let cluster = Cluster::swarm_of(2, 0);
     let manager = &cluster[1];
     let root = manager.docker(&["swarm", "ca"]).ok();
-    let file = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
+    let file =
+        |name: &str| cluster.lab().directory().join(name).to_str().expect("plain").to_owned();
     let certificate = |name: &str, days: &str, key_kind: &[&str]| {
         let key = file(&format!("{name}.key"));
         let cert = file(&format!("{name}.crt"));

@@ -82,9 +82,14 @@ fn answers_are_the_same_as_dockers() {
 }
 
 /// Runs the cases of a directory: those of a file in sequence, the files in parallel.
-fn compare(stock: &(dyn Engine + Sync), ours: &(dyn Engine + Sync), folder: &str) -> Vec<String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/like-docker").join(folder);
-    let entries = fs::read_dir(folder).expect("the folder of cases");
+fn compare(
+    stock: &(dyn Engine + Sync),
+    ours: &(dyn Engine + Sync),
+    directory: &str,
+) -> Vec<String> {
+    let directory =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/like-docker").join(directory);
+    let entries = fs::read_dir(directory).expect("the directory of cases");
     let files: Vec<Vec<Case>> =
         entries.map(|entry| read_cases(&entry.expect("a file").path())).collect();
     let answers = |engine: &dyn Engine, cases: &[Case]| -> Vec<String> {
@@ -156,7 +161,7 @@ fn run_commands(engine: &dyn Engine, name: &str, commands: &str) -> Output {
         .env("DOCKER", docker.get_program())
         .env("DOCKER_API_VERSION", API_VERSION)
         .env("DOCKER_CLI_HINTS", "false")
-        .env("HOME", engine.host().folder().join("cases").join(&name))
+        .env("HOME", engine.host().directory().join("cases").join(&name))
         .env("LC_ALL", "C.UTF-8")
         .env("TZ", "UTC")
         .env("A", engine.host().address().to_string())
@@ -169,7 +174,7 @@ fn run_commands(engine: &dyn Engine, name: &str, commands: &str) -> Output {
 fn answer(engine: &dyn Engine, case: &Case) -> String {
     let Output { status, stdout, stderr, .. } = run_commands(engine, &case.name, &case.commands);
     let output = format!("{}\n--- stderr\n{}\n--- exit {status}", flat(&stdout), flat(&stderr));
-    let output = output.replace(&engine.host().folder().display().to_string(), "ROOT");
+    let output = output.replace(&engine.host().directory().display().to_string(), "ROOT");
     let output = IDENTIFIER.replace_all(&output, |found: &Captures<'_>| {
         let is_word = !found[0].bytes().any(|byte| byte.is_ascii_digit());
         if is_word { found[0].to_owned() } else { "ID".to_owned() }

@@ -46,7 +46,7 @@ fn run_script(engine: &impl Engine) {
     let mut command = engine.host().command("env");
     command
         .arg("-C")
-        .arg(engine.host().folder())
+        .arg(engine.host().directory())
         .args(["timeout", "-s", "INT", "180", PYTHON, SCRIPT]);
     Output::of(command.arg(engine.socket()).arg(IMAGE)).ok();
 }

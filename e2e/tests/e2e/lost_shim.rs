@@ -60,7 +60,7 @@ struct Launch {
 impl Site {
     fn start() -> Option<Self> {
         let host = can_run().then(|| Lab::new().host("node"))?;
-        let directory = host.folder().join("cdi");
+        let directory = host.directory().join("cdi");
         let held = directory.join("held");
         let script = format!(
             "[ -e {0}.done ] || : >{0}; while [ -e {0} ]; do /bin/sleep 0.05; done",

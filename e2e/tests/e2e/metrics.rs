@@ -50,7 +50,7 @@ fn metrics_have_dockers_names() {
     let version = concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"");
     assert!(before.contains(version), "{before}");
 
-    let archive = lab.folder().join("image.tar");
+    let archive = lab.directory().join("image.tar");
     std::fs::write(&archive, busybox_image_tar(IMAGE)).expect("written");
     daemon.docker(&["load", "--input", archive.to_str().expect("a plain path")]).ok();
     let address = daemon.host().address().to_string();
@@ -94,10 +94,14 @@ fn an_unavailable_address_is_reported() {
     let cluster = Cluster::start(1);
     let host = cluster[0].host();
     let mut second = host.command(swarm_testkit::swarm_binary());
-    let folder = host.folder().join("second");
-    second.arg("daemon").arg("--data-root").arg(folder.join("data"));
-    second.arg("--exec-root").arg(folder.join("exec")).arg("--pidfile").arg(folder.join("pid"));
-    second.arg("--host").arg(format!("unix://{}", folder.join("sock").display()));
+    let directory = host.directory().join("second");
+    second.arg("daemon").arg("--data-root").arg(directory.join("data"));
+    second
+        .arg("--exec-root")
+        .arg(directory.join("exec"))
+        .arg("--pidfile")
+        .arg(directory.join("pid"));
+    second.arg("--host").arg(format!("unix://{}", directory.join("sock").display()));
     second.args(["--bridge", "none", "--metrics-addr", "192.0.2.1:9323"]);
     let error = swarm_testkit::Output::of(&mut second).refused();
     assert!(error.contains("192.0.2.1:9323 (--metrics-addr)"), "{error}");

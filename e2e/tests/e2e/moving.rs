@@ -121,9 +121,9 @@ fn a_copy_of_a_managers_data_is_refused_while_the_manager_runs() {
     }
     let mut cluster = Cluster::swarm_of(3, 0);
     assert_eq!(cluster[2].stop(), 0);
-    let folder = |daemon: &Daemon| daemon.data_root().join("swarm");
-    let own = folder(&cluster[2]);
-    let other = folder(&cluster[1]);
+    let directory = |daemon: &Daemon| daemon.data_root().join("swarm");
+    let own = directory(&cluster[2]);
+    let other = directory(&cluster[1]);
     let kept = own.with_extension("kept");
     std::fs::rename(&own, &kept).expect("move the data away");
     let copied = std::process::Command::new("cp").arg("-a").args([&other, &own]).status();
@@ -147,15 +147,15 @@ fn a_copy_of_a_managers_data_is_refused_while_the_manager_runs() {
         }
     }
     // It must not take part without any data either, since it has voted before.
-    for has_folder in [true, false] {
-        if !has_folder {
+    for has_directory in [true, false] {
+        if !has_directory {
             std::fs::remove_dir_all(own.join("raft")).expect("remove the directory");
         }
         cluster[2].restart();
         let error = cluster[2].docker(&["node", "ls"]).refused();
         assert!(error.contains("is missing, and this manager had one"), "{error}");
         assert_eq!(cluster[2].stop(), 0);
-        assert_eq!(own.join("raft").exists(), has_folder, "nothing must be changed");
+        assert_eq!(own.join("raft").exists(), has_directory, "nothing must be changed");
     }
 }
 

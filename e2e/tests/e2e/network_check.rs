@@ -205,7 +205,7 @@ fn run_in(daemon: &Daemon, network: &str, line: &str) {
     let mut command = daemon.host().command("nsenter");
     if !network.is_empty() {
         let id = daemon.docker_line(&format!("network inspect -f {{{{.Id}}}} {network}")).ok();
-        let path = daemon.host().folder().join("exec/routers").join(id).join("netns");
+        let path = daemon.host().directory().join("exec/routers").join(id).join("netns");
         command.arg(format!("--net={}", path.display()));
     }
     Output::of(command.args(["sh", "-c", line])).ok();

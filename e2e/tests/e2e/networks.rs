@@ -57,7 +57,7 @@ fn containers_find_each_other_as_on_docker() {
 
 /// Gives a host a name server on its loopback address that knows `outside.test`.
 fn serve_upstream(host: &Host) {
-    let file = host.folder().join("resolv.conf");
+    let file = host.directory().join("resolv.conf");
     std::fs::write(&file, "nameserver 127.0.0.53\n").expect("write");
     host.shell(&format!("mount --bind {} /etc/resolv.conf", file.display())).ok();
     host.shell(
@@ -273,17 +273,17 @@ fn a_full_disk_refuses_new_networks_and_nothing_else() {
     }
     let cluster = single();
     let engine = &cluster[0];
-    let in_folders = |script: &str| {
+    let in_directories = |script: &str| {
         let root = engine.data_root();
         engine.host().shell(&format!(
             "cd {} && for f in network containers; do {script}; done",
             root.display()
         ))
     };
-    in_folders("mount -t tmpfs -o size=1m tmpfs $f").ok();
+    in_directories("mount -t tmpfs -o size=1m tmpfs $f").ok();
     engine.docker_line("network create net").ok();
     serve(engine, "web", "");
-    in_folders("cat /dev/zero > $f/filler");
+    in_directories("cat /dev/zero > $f/filler");
     let refused = engine.docker_line("network create other").refused();
     assert!(refused.contains("no space left on device"), "{refused}");
     engine.docker_line("network connect net web").ok();

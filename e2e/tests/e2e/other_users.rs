@@ -15,8 +15,8 @@ fn as_other_user(daemon: &Daemon, script: &str, arguments: &[&Path]) -> String {
 }
 
 /// Searches directories as an unprivileged user, for the secret and for setuid programs.
-fn search(daemon: &Daemon, folders: &[&Path]) -> (String, String) {
-    let run = |script: &str| as_other_user(daemon, script, folders);
+fn search(daemon: &Daemon, directories: &[&Path]) -> (String, String) {
+    let run = |script: &str| as_other_user(daemon, script, directories);
     let found = run(&format!("grep -rl {SECRET} \"$@\" 2>/dev/null"));
     (found, run("find \"$@\" -perm -4000 2>/dev/null"))
 }
@@ -29,7 +29,7 @@ fn other_users_can_not_read_secrets_or_run_setuid_programs() {
     let lab = Lab::new();
     let host = lab.host("node1");
     // The lab's own directory is private; the daemon's files must not depend on that.
-    make_accessible(host.folder());
+    make_accessible(host.directory());
     let daemon = Daemon::start_with_umask(host, 0o000, &[]);
     let image = file_on(&daemon, "image.tar", &busybox_image_tar(IMAGE));
     daemon.docker(&["load", "--input", image.to_str().expect("plain")]).ok();
@@ -45,17 +45,17 @@ fn other_users_can_not_read_secrets_or_run_setuid_programs() {
     daemon.docker(&[&run[..], &[IMAGE, "sh", "-c", &script]].concat()).ok();
     await_running(&daemon, "web", 1);
     swarm_e2e::await_output(&daemon, &["logs", "own"], |output| output.contains(SECRET));
-    let folder = daemon.host().folder().to_owned();
-    let folders = [folder.join("data"), folder.join("exec")];
-    let folders = folders.each_ref().map(|folder| folder.as_path());
-    assert_eq!(search(&daemon, &folders), (String::new(), String::new()));
+    let directory = daemon.host().directory().to_owned();
+    let directories = [directory.join("data"), directory.join("exec")];
+    let directories = directories.each_ref().map(|directory| directory.as_path());
+    assert_eq!(search(&daemon, &directories), (String::new(), String::new()));
     // Check that the search itself works.
-    let open = folder.join("open");
+    let open = directory.join("open");
     std::fs::write(&open, SECRET).expect("write");
     assert_eq!(search(&daemon, &[&open]).0, open.to_str().expect("plain"));
     // A container's user does not need access to its files on the host.
     let user = ["run", "--rm", "--user", "65534", "--volume", "kept:/data", IMAGE];
-    std::fs::set_permissions(folders[0], std::os::unix::fs::PermissionsExt::from_mode(0o700))
+    std::fs::set_permissions(directories[0], std::os::unix::fs::PermissionsExt::from_mode(0o700))
         .expect("close the data root");
     assert_eq!(daemon.docker(&[&user[..], &["cat", "/data/file"]].concat()).ok(), SECRET);
 }
@@ -67,9 +67,10 @@ fn other_users_can_not_open_a_lock() {
         return;
     }
     let host = Lab::new().host("node1");
-    make_accessible(host.folder());
+    make_accessible(host.directory());
     let mut daemon = Daemon::start_with_umask(host, 0o000, &[]);
-    let locks = ["data", "exec"].map(|root| daemon.host().folder().join(root).join("daemon.lock"));
+    let locks =
+        ["data", "exec"].map(|root| daemon.host().directory().join(root).join("daemon.lock"));
     let locks = locks.each_ref().map(|lock| lock.as_path());
     let opened =
         |daemon: &Daemon| as_other_user(daemon, "for f; do cat $f && echo open; done", &locks);
@@ -84,10 +85,10 @@ fn other_users_can_not_open_a_lock() {
 }
 
 /// Makes this directory and those above it readable for everybody.
-fn make_accessible(folder: &Path) {
+fn make_accessible(directory: &Path) {
     let mode: std::fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     let temporary = std::env::temp_dir();
-    for folder in folder.ancestors().take_while(|folder| *folder != temporary) {
-        std::fs::set_permissions(folder, mode.clone()).expect("change the permissions");
+    for directory in directory.ancestors().take_while(|directory| *directory != temporary) {
+        std::fs::set_permissions(directory, mode.clone()).expect("change the permissions");
     }
 }

@@ -30,27 +30,28 @@ subjectAltName = DNS:swarm-worker
 ";
 
 /// Runs `openssl` in this directory and returns its output.
-fn openssl(folder: &Path, arguments: &str) -> String {
+fn openssl(directory: &Path, arguments: &str) -> String {
     let mut command = Command::new("openssl");
-    Output::of(command.current_dir(folder).args(arguments.split(' '))).ok()
+    Output::of(command.current_dir(directory).args(arguments.split(' '))).ok()
 }
 
 /// Replaces the node certificate in `certificates` with one that expired in January 2020, signed by the root in
-/// `folder`.
-fn expire(folder: &Path, certificates: &Path) {
+/// `directory`.
+fn expire(directory: &Path, certificates: &Path) {
     let certificate = certificates.join("swarm-node.crt");
     let print = "x509 -noout -subject -nameopt RFC2253 -in";
-    let subject = openssl(folder, &format!("{print} {}", certificate.display()));
+    let subject = openssl(directory, &format!("{print} {}", certificate.display()));
     let names = subject.trim_start_matches("subject=").replace(',', "/");
     let new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout node.key";
-    openssl(folder, &format!("req -new {new_key} -subj /{names} -out node.csr"));
-    fs::write(folder.join("authority.cnf"), AUTHORITY).expect("write a file");
-    fs::write(folder.join("index"), "").expect("write a file");
+    openssl(directory, &format!("req -new {new_key} -subj /{names} -out node.csr"));
+    fs::write(directory.join("authority.cnf"), AUTHORITY).expect("write a file");
+    fs::write(directory.join("index"), "").expect("write a file");
     let validity = "-startdate 20200101000000Z -enddate 20200102000000Z";
     let by = "-config authority.cnf -cert root.crt -keyfile root.key";
-    openssl(folder, &format!("ca -batch -notext {by} {validity} -in node.csr -out node.crt"));
-    fs::copy(folder.join("node.crt"), certificate).expect("replace the certificate");
-    fs::copy(folder.join("node.key"), certificates.join("swarm-node.key")).expect("replace a key");
+    openssl(directory, &format!("ca -batch -notext {by} {validity} -in node.csr -out node.crt"));
+    fs::copy(directory.join("node.crt"), certificate).expect("replace the certificate");
+    fs::copy(directory.join("node.key"), certificates.join("swarm-node.key"))
+        .expect("replace a key");
 }
 
 #[test]
@@ -59,17 +60,17 @@ fn a_node_reports_its_expired_certificate_and_how_to_rejoin() {
         return;
     }
     let mut cluster = Cluster::swarm_of(1, 1);
-    let folder = cluster.lab().folder().to_owned();
+    let directory = cluster.lab().directory().to_owned();
     let new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout root.key";
-    openssl(&folder, &format!("req -x509 {new_key} -subj /CN=mine -days 3650 -out root.crt"));
-    let file = |name: &str| folder.join(name).to_str().expect("plain").to_owned();
+    openssl(&directory, &format!("req -x509 {new_key} -subj /CN=mine -days 3650 -out root.crt"));
+    let file = |name: &str| directory.join(name).to_str().expect("plain").to_owned();
     let root = file("root.crt");
     let key = file("root.key");
     let rotate = ["swarm", "ca", "--rotate", "--quiet", "--ca-cert", &root, "--ca-key", &key];
     cluster[0].docker(&rotate).ok();
 
     assert_eq!(cluster[1].stop(), 0);
-    expire(&folder, &cluster[1].data_root().join("swarm/certificates"));
+    expire(&directory, &cluster[1].data_root().join("swarm/certificates"));
     cluster[1].restart();
     let error = ["info", "--format", "{{.Swarm.Error}}"];
     let expect = format!(

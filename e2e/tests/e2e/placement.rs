@@ -12,7 +12,7 @@ use swarm_e2e::{
 /// Starts a swarm of daemons with these flags; the first one is the manager.
 fn start_with_flags(lab: &Lab, flags: &[&[&str]]) -> Vec<Daemon> {
     let image = busybox_image_tar(IMAGE);
-    let path = lab.folder().join("image.tar");
+    let path = lab.directory().join("image.tar");
     std::fs::write(&path, image).expect("write the image");
     let start = |(index, flags): (usize, &&[&str])| {
         let daemon = Daemon::start(lab.host(&format!("node{}", index + 1)), flags);

@@ -28,18 +28,18 @@ pub(crate) fn layer(files: &[(&str, &str)]) -> Vec<u8> {
     archive.into_inner().expect("an archive")
 }
 
-/// Writes the plugin `NAME:1` into the folder of a registry.
+/// Writes the plugin `NAME:1` into the directory of a registry.
 pub(crate) fn publish(registry: &Path, name: &str, layers: &[Vec<u8>]) {
     let write = |path: String, content: &[u8]| {
         let path = registry.join("docker/registry/v2").join(path);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
         fs::write(path, content).expect("a file");
     };
-    let add = |folder: &str, kind: &str, content: &[u8]| {
+    let add = |directory: &str, kind: &str, content: &[u8]| {
         let hex = hex::encode(Sha256::digest(content));
         let digest = format!("sha256:{hex}");
         write(format!("blobs/sha256/{}/{hex}/data", &hex[..2]), content);
-        write(format!("repositories/{name}/{folder}/sha256/{hex}/link"), digest.as_bytes());
+        write(format!("repositories/{name}/{directory}/sha256/{hex}/link"), digest.as_bytes());
         json!({ "mediaType": format!("application/vnd.docker.{kind}"), "digest": digest, "size": content.len() })
     };
     let interface = json!({ "types": ["docker.volumedriver/1.0"], "socket": "test.sock" });
@@ -65,8 +65,8 @@ fn the_layers_of_a_plugin_make_one_root() {
     }
     let daemon = Daemon::start(Lab::new().host("node"), &[]);
     let registry = start_registry(daemon.host(), 5000, None);
-    let outside = daemon.host().folder().join("outside");
-    fs::create_dir(&outside).expect("a folder");
+    let outside = daemon.host().directory().join("outside");
+    fs::create_dir(&outside).expect("a directory");
     let link = outside.to_str().expect("a plain path");
     let lower = [("a/kept", "1"), ("a/gone", "1"), ("b/hidden", "1"), ("c", "1"), ("link", link)];
     let upper =

@@ -33,21 +33,21 @@ fn stock(lab: &Lab) -> StockEngine {
     let host = lab.host("stock");
     let script = "mount -t tmpfs run /run && mkdir -p /run/docker/plugins \"$0\" && \
                   mount --bind \"$0\" /run/docker/plugins";
-    Output::of(host.command("sh").args(["-c", script]).arg(host.folder().join("plugins"))).ok();
+    Output::of(host.command("sh").args(["-c", script]).arg(host.directory().join("plugins"))).ok();
     StockEngine::start(host, &[])
 }
 
-/// Starts the plugin `disk` on a socket; returns its folder and its process. It ends with its host.
+/// Starts the plugin `disk` on a socket; returns its directory and its process. It ends with its host.
 fn serve(host: &Host) -> (PathBuf, Child) {
-    let socket = host.folder().join("plugins/disk.sock");
-    let folder = host.folder().join("disk");
-    fs::create_dir_all(host.folder().join("plugins")).unwrap();
+    let socket = host.directory().join("plugins/disk.sock");
+    let directory = host.directory().join("disk");
+    fs::create_dir_all(host.directory().join("plugins")).unwrap();
     let mut command = host.command(PYTHON);
     let _ = fs::remove_file(&socket);
     let process =
-        command.arg(SCRIPT).args([&socket, &folder]).stderr(Stdio::null()).spawn().unwrap();
+        command.arg(SCRIPT).args([&socket, &directory]).stderr(Stdio::null()).spawn().unwrap();
     wait_until(PATIENCE, "the plugin", || std::os::unix::net::UnixStream::connect(&socket).ok());
-    (folder, process)
+    (directory, process)
 }
 
 /// Creates a managed plugin, which gets Python from the host.
@@ -69,37 +69,37 @@ fn create_plugin(engine: &impl Engine, name: &str, kind: &str, greeting: &str) -
 
 /// Creates a managed plugin whose config binds the host's `/usr`.
 pub(crate) fn create_from(engine: &impl Engine, name: &str, config: &serde_json::Value) -> Output {
-    let folder = tempfolder(engine, "context");
-    fs::create_dir(folder.join("rootfs")).unwrap();
-    fs::copy(SCRIPT, folder.join("rootfs/plugin.py")).unwrap();
+    let directory = tempdirectory(engine, "context");
+    fs::create_dir(directory.join("rootfs")).unwrap();
+    fs::copy(SCRIPT, directory.join("rootfs/plugin.py")).unwrap();
     for link in ["bin", "lib", "lib64"] {
-        symlink(format!("usr/{link}"), folder.join("rootfs").join(link)).unwrap();
+        symlink(format!("usr/{link}"), directory.join("rootfs").join(link)).unwrap();
     }
-    fs::write(folder.join("config.json"), config.to_string()).unwrap();
-    engine.docker(&["plugin", "create", name, &folder.to_string_lossy()])
+    fs::write(directory.join("config.json"), config.to_string()).unwrap();
+    engine.docker(&["plugin", "create", name, &directory.to_string_lossy()])
 }
 
-fn tempfolder(engine: &impl Engine, name: &str) -> PathBuf {
-    let folder = engine.host().folder().join(name);
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir(&folder).unwrap();
-    folder
+fn tempdirectory(engine: &impl Engine, name: &str) -> PathBuf {
+    let directory = engine.host().directory().join(name);
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir(&directory).unwrap();
+    directory
 }
 
 /// The host's side of a managed plugin's `/data`.
 fn data_of(engine: &impl Engine, plugin: &str) -> PathBuf {
     let id = engine.docker_line(&format!("plugin inspect -f {{{{.Id}}}} {plugin}")).ok();
-    engine.host().folder().join("data/plugins").join(id).join("propagated-mount")
+    engine.host().directory().join("data/plugins").join(id).join("propagated-mount")
 }
 
-fn calls(folder: &Path, call: &str) -> usize {
-    let text = fs::read_to_string(folder.join("calls")).unwrap_or_default();
+fn calls(directory: &Path, call: &str) -> usize {
+    let text = fs::read_to_string(directory.join("calls")).unwrap_or_default();
     text.lines().filter(|line| line.trim_end() == call).count()
 }
 
 #[track_caller]
-fn await_calls(folder: &Path, call: &str, count: usize) {
-    wait_until(PATIENCE, call, || (calls(folder, call) == count).then_some(()));
+fn await_calls(directory: &Path, call: &str, count: usize) {
+    wait_until(PATIENCE, call, || (calls(directory, call) == count).then_some(()));
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn plugins_outlive_the_daemon_and_place_tasks() {
     });
     node.docker_line("restart -t 0 stays").ok();
     node.kill_machine();
-    fs::remove_dir_all(node.host().folder().join("exec/plugin-mounts")).unwrap();
+    fs::remove_dir_all(node.host().directory().join("exec/plugin-mounts")).unwrap();
     node.restart();
     await_calls(&data, "VolumeDriver.Mount v1", 3);
     await_output(node, &["exec", "stays", "touch", "/v/again"], str::is_empty);
@@ -270,14 +270,14 @@ pub(crate) fn plugin_process(daemon: &Daemon) -> String {
         .unwrap_or_default()
 }
 
-fn logs_of(folder: &Path, container: &str) -> String {
-    let log = fs::read(folder.join("logs").join(container)).unwrap_or_default();
+fn logs_of(directory: &Path, container: &str) -> String {
+    let log = fs::read(directory.join("logs").join(container)).unwrap_or_default();
     String::from_utf8_lossy(&log).into_owned()
 }
 
 #[track_caller]
-fn await_log(folder: &Path, container: &str, text: &str) {
-    wait_until(PATIENCE, text, || logs_of(folder, container).contains(text).then_some(()));
+fn await_log(directory: &Path, container: &str, text: &str) {
+    wait_until(PATIENCE, text, || logs_of(directory, container).contains(text).then_some(()));
 }
 
 /// Runs a container with a log driver until it prints `first`; each `touch /go` then prints `again N`.

@@ -137,7 +137,7 @@ fn datagrams(daemon: &Daemon) {
 /// Returns the proxy process that serves the container's ports over IPv6.
 fn proxy(daemon: &Daemon) -> Pid {
     let id = daemon.inspect("web", "{{.Id}}");
-    let file = daemon.host().folder().join("exec/containers").join(id).join("proxy.lock");
+    let file = daemon.host().directory().join("exec/containers").join(id).join("proxy.lock");
     let process = fs::read_to_string(file).expect("the proxy's file");
     Pid::from_raw(process.parse().expect("a process ID"))
 }

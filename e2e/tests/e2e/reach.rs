@@ -75,12 +75,12 @@ fn a_copy_of_a_worker_is_refused_and_stops_nothing() {
     run_on(&cluster[0], "node2", "web");
     let running = processes(&cluster[1]);
     let host = cluster.lab().host("copy");
-    let folder = host.folder().join("data");
-    std::fs::create_dir_all(&folder).expect("a folder");
+    let directory = host.directory().join("data");
+    std::fs::create_dir_all(&directory).expect("a directory");
     let copied = Command::new("cp")
         .arg("-a")
         .arg(cluster[1].data_root().join("swarm"))
-        .arg(&folder)
+        .arg(&directory)
         .status()
         .expect("run cp");
     assert!(copied.success());

@@ -56,7 +56,7 @@ fn one_manager_continues_alone_after_the_loss_of_the_quorum() {
     let id = cluster[0].docker(&["info", "--format", "{{.Swarm.Cluster.ID}}"]).ok();
     cluster[1].kill_machine();
     cluster[2].kill_machine();
-    let file = cluster.lab().folder().join("none.backup");
+    let file = cluster.lab().directory().join("none.backup");
     let output = wait_until(PATIENCE, "the loss of the quorum to be noticed", || {
         swarm(&cluster[0], &["backup", file.to_str().expect("plain")]).err()
     });
@@ -195,7 +195,8 @@ fn a_swarm_is_backed_up_and_restored_elsewhere() {
     };
     let id = inspect(&cluster[0], "Cluster.ID");
     let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
-    let file = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
+    let file =
+        |name: &str| cluster.lab().directory().join(name).to_str().expect("plain").to_owned();
     let plain = file("plain");
     let sealed = file("sealed");
     let key = file("key");
@@ -285,7 +286,7 @@ fn nodes_can_rejoin_after_a_backup_older_than_the_root_rotation_is_restored() {
         return;
     }
     let mut cluster = Cluster::swarm_of(1, 1);
-    let file = cluster.lab().folder().join("old.backup").to_str().expect("plain").to_owned();
+    let file = cluster.lab().directory().join("old.backup").to_str().expect("plain").to_owned();
     swarm(&cluster[0], &["backup", &file]).expect("a backup");
     cluster[0].docker(&["swarm", "ca", "--rotate", "--quiet"]).ok();
 
@@ -345,9 +346,9 @@ fn an_interrupted_force_new_cluster_is_completed() {
     // must use its own address.
     force(&cluster[0], &["--listen-addr", "10.77.0.1:2377"]);
     cluster[0].stop();
-    let folder = cluster[1].data_root().join("swarm");
-    fs::remove_dir_all(&folder).expect("removed");
-    copy_folder(&cluster[0].data_root().join("swarm"), &folder);
+    let directory = cluster[1].data_root().join("swarm");
+    fs::remove_dir_all(&directory).expect("removed");
+    copy_directory(&cluster[0].data_root().join("swarm"), &directory);
     cluster[1].restart();
     force(&cluster[1], &[]);
     assert_eq!(services(&cluster[1]), ["web"]);
@@ -375,14 +376,14 @@ fn a_manager_makes_backups_automatically() {
         return;
     }
     let lab = Lab::new();
-    let folder = lab.folder().join("backups");
-    let path = folder.to_str().expect("plain");
+    let directory = lab.directory().join("backups");
+    let path = directory.to_str().expect("plain");
     let flags = ["--backup-dir", path, "--backup-interval", "10s", "--backup-keep", "1"];
     let daemon = Daemon::start(lab.host("node1"), &flags);
-    assert!(!folder.exists(), "there must be no backups without a manager");
+    assert!(!directory.exists(), "there must be no backups without a manager");
     daemon.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
     let kept = || -> Vec<PathBuf> {
-        let names = fs::read_dir(&folder).into_iter().flatten();
+        let names = fs::read_dir(&directory).into_iter().flatten();
         names.map(|entry| entry.expect("lists").path()).collect()
     };
     let first = wait_until(PATIENCE, "a backup", || {
@@ -425,7 +426,7 @@ fn record_bodies(segment: &[u8]) -> Vec<usize> {
     bodies
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
     assert!(status.success(), "{} to {}", from.display(), to.display());
 }
@@ -522,13 +523,13 @@ fn data_of_another_node_and_old_data_are_refused() {
     let mut cluster = Cluster::swarm_of(3, 0);
     create_sleepers(&cluster[0], "web", 0);
     let raft = |daemon: &Daemon| daemon.data_root().join("swarm/raft");
-    let kept = cluster.lab().folder().join("kept");
-    fs::create_dir(&kept).expect("a folder");
+    let kept = cluster.lab().directory().join("kept");
+    fs::create_dir(&kept).expect("a directory");
 
     // Put the log of one manager in the place of another's.
     cluster[1].stop();
     fs::rename(raft(&cluster[1]), kept.join("own")).expect("renamed");
-    copy_folder(&raft(&cluster[0]), &raft(&cluster[1]));
+    copy_directory(&raft(&cluster[0]), &raft(&cluster[1]));
     cluster[1].restart();
     let output = membership(&cluster[1]);
     for part in ["error: ", "belongs to manager", "cannot be used by another node"] {
@@ -538,7 +539,7 @@ fn data_of_another_node_and_old_data_are_refused() {
     fs::remove_dir_all(raft(&cluster[1])).expect("removed");
 
     // Put back the manager's own old log. It has acknowledged more entries since then.
-    copy_folder(&kept.join("own"), &raft(&cluster[1]));
+    copy_directory(&kept.join("own"), &raft(&cluster[1]));
     cluster[1].restart();
     wait_until(PATIENCE, "it to be back", || {
         nodes(&cluster[0]).contains(&"node2: Ready Reachable".to_owned()).then_some(())
@@ -549,7 +550,7 @@ fn data_of_another_node_and_old_data_are_refused() {
     });
     cluster[1].kill();
     fs::remove_dir_all(raft(&cluster[1])).expect("removed");
-    copy_folder(&kept.join("own"), &raft(&cluster[1]));
+    copy_directory(&kept.join("own"), &raft(&cluster[1]));
     cluster[1].restart();
     let output = wait_until(PATIENCE, "it to notice", || {
         let output = membership(&cluster[1]);
@@ -570,10 +571,10 @@ fn a_removed_manager_does_not_come_back_with_its_old_data() {
     }
     let mut cluster = Cluster::swarm_of(3, 0);
     create_sleepers(&cluster[0], "web", 0);
-    let folder = cluster[2].data_root().join("swarm");
-    let kept = cluster.lab().folder().join("kept");
+    let directory = cluster[2].data_root().join("swarm");
+    let kept = cluster.lab().directory().join("kept");
     cluster[2].stop();
-    copy_folder(&folder, &kept);
+    copy_directory(&directory, &kept);
     for arguments in [&["node", "demote", "node3"][..], &["node", "rm", "--force", "node3"]] {
         wait_until(PATIENCE, "it to be removed", || {
             cluster[0].docker(arguments).success().then_some(())
@@ -590,8 +591,8 @@ fn a_removed_manager_does_not_come_back_with_its_old_data() {
         assert_eq!(nodes(&cluster[0]), two);
         create_sleepers(&cluster[0], &format!("after{times}"), 0);
         cluster[2].stop();
-        fs::remove_dir_all(&folder).expect("removed");
-        copy_folder(&kept, &folder);
+        fs::remove_dir_all(&directory).expect("removed");
+        copy_directory(&kept, &directory);
     }
     assert_eq!(nodes(&cluster[1]), two);
 }
@@ -611,7 +612,7 @@ fn copied_data_becomes_a_swarm_on_another_machine() {
     // A manager is stopped, and its data is copied to another machine.
     cluster[2].stop();
     spare.stop();
-    copy_folder(&cluster[2].data_root().join("swarm"), &spare.data_root().join("swarm"));
+    copy_directory(&cluster[2].data_root().join("swarm"), &spare.data_root().join("swarm"));
     for lost in 0..2 {
         cluster[lost].kill_machine();
     }
@@ -661,7 +662,8 @@ fn locked_managers_are_backed_up_and_recovered_with_their_key() {
     cluster[1].docker(&["swarm", "join", "--token", &token, &remote]).ok();
     create_sleepers(&cluster[0], "web", 0);
     let key = cluster[0].docker(&["swarm", "unlock-key", "--quiet"]).ok();
-    let path = |name: &str| cluster.lab().folder().join(name).to_str().expect("plain").to_owned();
+    let path =
+        |name: &str| cluster.lab().directory().join(name).to_str().expect("plain").to_owned();
     let file = path("sealed");
     let key_file = path("key");
     fs::write(&key_file, &key).expect("written");

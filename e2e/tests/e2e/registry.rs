@@ -27,7 +27,7 @@ fn images_are_pulled_and_services_keep_their_digest() {
     let lab = Lab::new();
     let flags = ["--insecure-registry", "10.77.0.1:5000", "--insecure-registry", "10.77.0.1:5001"];
     let manager = Daemon::start(lab.host("node1"), &flags);
-    let helper = lab.folder().join("docker-credential-test");
+    let helper = lab.directory().join("docker-credential-test");
     let setting = format!("--credential-helper=10.77.0.1:5001={}", helper.display());
     let worker = Daemon::start(lab.host("node2"), &[&flags[..], &[&setting]].concat());
     let open = Registry::start(manager.host(), 5000, None);
@@ -89,11 +89,11 @@ fn pull_with_password(engine: &Daemon) {
     let secret = "127.0.0.1:5001/team/secret:v1";
     let output = engine.docker(&["pull", secret]).refused();
     assert!(output.contains("no basic auth credentials"), "{output}");
-    let folder = engine.host().folder().join("docker-config");
+    let directory = engine.host().directory().join("docker-config");
     let entry = json!({ "auth": BASIC });
     let config = json!({ "auths": { "127.0.0.1:5001": entry, "10.77.0.1:5001": entry } });
-    std::fs::create_dir_all(&folder).expect("make the CLI's folder");
-    std::fs::write(folder.join("config.json"), config.to_string()).expect("log the CLI in");
+    std::fs::create_dir_all(&directory).expect("make the CLI's directory");
+    std::fs::write(directory.join("config.json"), config.to_string()).expect("log the CLI in");
     let output = engine.docker(&["pull", secret]).ok();
     assert!(output.contains(&format!("Downloaded newer image for {secret}")), "{output}");
 }
@@ -208,7 +208,7 @@ fn ask_helper(manager: &Daemon, worker: &Daemon, helper: &std::path::Path) {
     };
     install("echo hunter2; echo hunter2 >&2; exit 3");
     let expired = json!({ "auths": { "10.77.0.1:5001": { "auth": "dXNlcjpleHBpcmVk" } } });
-    let config = manager.host().folder().join("docker-config/config.json");
+    let config = manager.host().directory().join("docker-config/config.json");
     std::fs::write(config, expired.to_string()).expect("log the CLI in");
     let image = "10.77.0.1:5001/team/secret:v2";
     let flags =

@@ -16,7 +16,7 @@ fn open(archive: &str) -> (Lab, Daemon) {
     let mut tar = Command::new("tar");
     // Overlayfs marks a directory that was replaced with an attribute.
     tar.args(["--numeric-owner", "--xattrs", "--xattrs-include=trusted.overlay.*"]);
-    Output::of(tar.arg("-C").arg(host.folder()).arg("-xzf").arg(archive)).ok();
+    Output::of(tar.arg("-C").arg(host.directory()).arg("-xzf").arg(archive)).ok();
     (lab, Daemon::start(host, &[]))
 }
 
@@ -77,11 +77,11 @@ fn check(daemon: &Daemon) {
     let logs = await_output(daemon, &["logs", "kept"], |output| output.lines().count() >= 2);
     assert!(logs.lines().all(|line| line == "old data"), "{logs} within {PATIENCE:?}");
     let volume = inspected(&["volume", "inspect", "kept"], "{{.Labels}} {{.Mountpoint}}");
-    let (labels, folder) = volume.split_once("] ").expect("two fields");
+    let (labels, directory) = volume.split_once("] ").expect("two fields");
     assert_eq!(labels, "map[kept:yes");
     // The path must be in the data root that was opened.
-    assert!(Path::new(folder).starts_with(daemon.data_root()), "{folder}");
-    let content = std::fs::read_to_string(Path::new(folder).join("file"));
+    assert!(Path::new(directory).starts_with(daemon.data_root()), "{directory}");
+    let content = std::fs::read_to_string(Path::new(directory).join("file"));
     assert_eq!(content.expect("the volume's file"), "from the image\n");
 }
 
@@ -184,7 +184,7 @@ fn assert_runs_on_its_networks(container: &Value) {
 
 /// Runs each command in the archive's file `expected`, and waits until it prints the lines that follow it there.
 fn await_expected_lines(daemon: &Daemon) {
-    let path = daemon.host().folder().join("expected");
+    let path = daemon.host().directory().join("expected");
     let expected = std::fs::read_to_string(path).expect("the archive's expectations");
     for section in expected.split("$ ").skip(1) {
         let (command, lines) = section.split_once('\n').expect("a command and its lines");

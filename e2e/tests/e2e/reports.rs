@@ -12,13 +12,14 @@ const TIMED_OUT: i32 = 124;
 /// Runs a shell command on the daemon's host, with the CLI's settings and the image in `$I`.
 fn shell_with_cli(engine: &Daemon, line: &str) -> Output {
     let host = engine.host();
-    let folder = host.folder().join("shell");
-    std::fs::create_dir_all(&folder).expect("a folder to work in");
+    let directory = host.directory().join("shell");
+    std::fs::create_dir_all(&directory).expect("a directory to work in");
     let mut command = host.command("timeout");
-    let line = format!("cd {} && {{ {line}; }}", folder.display());
+    let line = format!("cd {} && {{ {line}; }}", directory.display());
     command.args(["60", "sh", "-c", &line]).env("I", IMAGE);
-    command.env("DOCKER_HOST", format!("unix://{}", host.folder().join("docker.sock").display()));
-    command.env("DOCKER_CONFIG", host.folder().join("docker-config"));
+    command
+        .env("DOCKER_HOST", format!("unix://{}", host.directory().join("docker.sock").display()));
+    command.env("DOCKER_CONFIG", host.directory().join("docker-config"));
     Output::of(&mut command)
 }
 

@@ -16,10 +16,10 @@ fn files_outlive_restarts_and_end_with_their_task() {
     let mut cluster = swarm(2);
     let container = serve_files(&cluster[0], &cluster[1]);
     assert_eq!(mounts(&cluster[0]), Vec::<String>::new(), "the manager runs no task");
-    let folders = mounts(&cluster[1]);
-    assert_eq!(folders.len(), 1);
+    let directories = mounts(&cluster[1]);
+    assert_eq!(directories.len(), 1);
     let mut as_owner = cluster[1].host().command("setpriv");
-    as_owner.args(["--reuid=1000", "--regid=2000", "--clear-groups", "ls", &folders[0]]);
+    as_owner.args(["--reuid=1000", "--regid=2000", "--clear-groups", "ls", &directories[0]]);
     assert!(Output::of(&mut as_owner).refused().contains("Permission denied"));
     assert_not_on_disk(&cluster[1]);
 
@@ -150,9 +150,9 @@ fn mounts(node: &Daemon) -> Vec<String> {
 }
 
 fn await_no_files(node: &Daemon) {
-    let folder = node.host().folder().join("exec/secrets");
+    let directory = node.host().directory().join("exec/secrets");
     wait_until(PATIENCE, "the files to be removed", || {
-        let is_empty = fs::read_dir(&folder).expect("the folder").next().is_none();
+        let is_empty = fs::read_dir(&directory).expect("the directory").next().is_none();
         (is_empty && mounts(node).is_empty()).then_some(())
     });
 }
@@ -160,6 +160,6 @@ fn await_no_files(node: &Daemon) {
 /// Searches the node's directories and its log from outside its mount namespace, where only the disk is visible.
 fn assert_not_on_disk(node: &Daemon) {
     let mut grep = std::process::Command::new("grep");
-    grep.args(["-rls", PASSWORD]).arg(node.host().folder());
+    grep.args(["-rls", PASSWORD]).arg(node.host().directory());
     assert_eq!(Output::of(&mut grep).stdout, "");
 }

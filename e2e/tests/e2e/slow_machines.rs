@@ -34,7 +34,7 @@ fn a_slow_probe_for_overlay_networks_runs_once_and_succeeds() {
         return;
     }
     let mut cluster = Cluster::start(1);
-    let directory = cluster[0].host().folder().join("bin");
+    let directory = cluster[0].host().directory().join("bin");
     fs::create_dir(&directory).expect("create a directory");
     write_script(&directory.join("nft"), SLOW_NFT);
     let launcher = directory.join("launcher");

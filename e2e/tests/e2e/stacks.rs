@@ -72,7 +72,7 @@ impl<'a> Client<'a> {
 
     /// Deploys a file with this content, from the directory of the engine's host.
     fn deploy_text(&self, text: impl AsRef<[u8]>, flags_and_name: &str) -> Output {
-        let path = self.engine.host().folder().join("stack.yml");
+        let path = self.engine.host().directory().join("stack.yml");
         std::fs::write(&path, text).expect("write a stack file");
         self.deploy(&path.display().to_string(), flags_and_name)
     }

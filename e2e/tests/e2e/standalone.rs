@@ -24,7 +24,7 @@ impl Engine for Manager {
 
 impl Manager {
     pub(crate) fn start(host: Host, flags: &[&str], discovery: &str) -> Self {
-        let socket = format!("unix://{}", host.folder().join("docker.sock").display());
+        let socket = format!("unix://{}", host.directory().join("docker.sock").display());
         let arguments = [&["manage", "-H", &socket], flags, &[discovery]].concat();
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         let child = Self::launch(&host, &arguments);
@@ -108,7 +108,7 @@ pub(crate) fn engines(lab: &Lab, count: usize) -> (Vec<StockEngine>, String) {
 
 /// Loads the image into the engines.
 pub(crate) fn load(lab: &Lab, engines: &[StockEngine]) {
-    let tar = lab.folder().join("image.tar");
+    let tar = lab.directory().join("image.tar");
     std::fs::write(&tar, busybox_image_tar(IMAGE)).expect("write the image");
     for engine in engines {
         engine.docker(&["load", "--input", &tar.display().to_string()]).ok();

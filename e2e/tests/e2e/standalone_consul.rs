@@ -76,7 +76,7 @@ fn denial_is_no_empty_pool(lab: &Lab, url: &str, token: &str) {
     for said in [manager.docker(&["ps"]).refused(), list(manager.host(), &[], url).refused()] {
         assert!(said.contains(expect), "{said}");
     }
-    let file = lab.folder().join("token");
+    let file = lab.directory().join("token");
     fs::write(&file, format!("{token}\n")).expect("write the token");
     let file = file.display().to_string();
     for variables in [
@@ -122,12 +122,12 @@ fn the_policy_of_the_guide_is_enough_for_a_real_consul() {
 
     // Everything runs on one host, which ends the processes when it is dropped.
     let host = lab.host("node");
-    let folder = host.folder().display();
+    let directory = host.directory().display();
     let cgroup = host.cgroup().path().display().to_string();
     let commands = [
         format!(
-            "daemon -H tcp://127.0.0.1:2375 --data-root={folder}/data --exec-root={folder}/exec \
-             --pidfile={folder}/pid --plugin-dir={folder}/plugins --cgroup-parent={cgroup} \
+            "daemon -H tcp://127.0.0.1:2375 --data-root={directory}/data --exec-root={directory}/exec \
+             --pidfile={directory}/pid --plugin-dir={directory}/plugins --cgroup-parent={cgroup} \
              --cluster-store={url} --cluster-advertise=eth0:2375"
         ),
         format!("join --advertise 127.0.0.1:2375 {url}"),
@@ -161,8 +161,8 @@ fn the_tls_variables_work_with_a_real_consul() {
         return;
     }
     let lab = Lab::new();
-    make_certificates(lab.folder());
-    let file = |name: &str| lab.folder().join(name).display().to_string();
+    make_certificates(lab.directory());
+    let file = |name: &str| lab.directory().join(name).display().to_string();
     let settings = json!({
         "ports": {"https": 8501},
         "verify_incoming_https": true,

@@ -64,7 +64,7 @@ fn events_of_all_engines_come_once_whenever_one_begins_to_listen() {
         expect.clone()
     };
     make(&manager, &["a1", "b1", "c1"]);
-    let file = lab.folder().join("listened");
+    let file = lab.directory().join("listened");
     let listener = listen(&manager, &begin, &file);
     let all = make(&manager, &["d1", "e1", "f1", "g1"]);
     wait_until(PATIENCE, "all events", || {
@@ -80,7 +80,7 @@ fn events_of_all_engines_come_once_whenever_one_begins_to_listen() {
     create_alone("h1");
     let other = Manager::start(lab.host("other"), &[], &list);
     other.await_status(&["Healthy"; 2]);
-    let file = lab.folder().join("later");
+    let file = lab.directory().join("later");
     let _listener = listen(&other, &begin, &file);
     let mut all = make(&other, &["j1", "k1"]);
     all.extend([("create h1 node1".to_owned(), 1), ("create i1 node2".to_owned(), 1)]);

@@ -95,7 +95,7 @@ fn what_a_hanging_primary_served_ends_with_an_error() {
         &["wait", "one"],
     ];
     let mut followers = followers.map(|words| {
-        let output = pair.lab.folder().join(words[0]);
+        let output = pair.lab.directory().join(words[0]);
         let mut command = asked.docker_command(words);
         let file = File::create(&output).expect("a file");
         let child = command.stdin(Stdio::null()).stdout(file).stderr(Stdio::null()).spawn();

@@ -56,7 +56,7 @@ impl Process {
 
     /// Like [`Process::manager`], with the store's URL.
     pub(crate) fn manager_at(host: Host, store: &str, ttl: Duration) -> Self {
-        let socket = format!("unix://{}", host.folder().join("docker.sock").display());
+        let socket = format!("unix://{}", host.directory().join("docker.sock").display());
         let own = format!("{}:{PORT}", host.address());
         let ttl = format!("{}ms", ttl.as_millis());
         let store = format!("{store}/{PREFIX}");
@@ -67,7 +67,7 @@ impl Process {
     }
 
     pub(crate) fn restart(&mut self) {
-        let log = self.host.folder().join("standalone.log");
+        let log = self.host.directory().join("standalone.log");
         let log = File::options().create(true).append(true).open(log).expect("a log file");
         let mut command = self.host.command(swarm_binary());
         command.args(&self.arguments).stdin(Stdio::null()).stdout(log);
@@ -75,7 +75,7 @@ impl Process {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.host.folder().join("standalone.log")).unwrap_or_default()
+        fs::read_to_string(self.host.directory().join("standalone.log")).unwrap_or_default()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -296,11 +296,11 @@ fn agents_come_and_go_at_a_store_that_asks_for_certificates() {
         return;
     }
     let lab = Lab::new();
-    make_certificates(lab.folder());
-    let store = Etcd::start_with_tls(lab.host("store"), lab.folder());
+    make_certificates(lab.directory());
+    let store = Etcd::start_with_tls(lab.host("store"), lab.directory());
     let url = format!("{}/{PREFIX}", store.url());
     let option = |name: &str, file: &str| {
-        format!("--discovery-opt=kv.{name}={}", lab.folder().join(file).display())
+        format!("--discovery-opt=kv.{name}={}", lab.directory().join(file).display())
     };
     let authority = option("cacertfile", "ca.pem");
     let own = [option("certfile", "client.pem"), option("keyfile", "client-key.pem")];
@@ -392,7 +392,7 @@ fn high_availability_as_documented() {
     }
     let lab = Lab::new();
     let store = Etcd::start(vec![lab.host("store")]);
-    let tar = lab.folder().join("image.tar");
+    let tar = lab.directory().join("image.tar");
     fs::write(&tar, busybox_image_tar(IMAGE)).expect("write the image");
     let engines: Vec<StockEngine> = (0..2)
         .map(|number| {

@@ -25,12 +25,12 @@ fn nodes_with(engines: &[impl Engine], image: &str) -> Vec<String> {
 }
 
 /// `docker build` with the classic builder, which needs no plugin.
-fn build(manager: &Manager, folder: &Path, flags: &[&str]) -> Output {
-    build_with(Command::new("docker").env("DOCKER_BUILDKIT", "0"), manager, folder, flags)
+fn build(manager: &Manager, directory: &Path, flags: &[&str]) -> Output {
+    build_with(Command::new("docker").env("DOCKER_BUILDKIT", "0"), manager, directory, flags)
 }
 
 fn build_with(docker: &mut Command, manager: &Manager, context: &Path, flags: &[&str]) -> Output {
-    docker.env("DOCKER_CONFIG", manager.host().folder().join("docker-config"));
+    docker.env("DOCKER_CONFIG", manager.host().directory().join("docker-config"));
     docker.arg("--host").arg(format!("unix://{}", manager.socket().display()));
     Output::of(docker.arg("build").args(flags).arg(context))
 }
@@ -41,12 +41,12 @@ fn buildkit_builds_through_the_manager() {
         return;
     }
     let Some((lab, engines, manager)) = pool(2) else { return };
-    let folder = write_context(&lab);
+    let directory = write_context(&lab);
     let build = |flags: &[&str]| {
         build_with(
             Command::new(BUILDKIT_CLIENT).env("DOCKER_BUILDKIT", "1"),
             &manager,
-            &folder,
+            &directory,
             flags,
         )
     };
@@ -56,9 +56,9 @@ fn buildkit_builds_through_the_manager() {
     await_output(&manager, &["run", "--rm", "team/built:v1"], |said| said == "good day");
 
     // An archive goes to the engine that builds it. Only the build request says which one that is.
-    let archive = lab.folder().join("context.tar");
+    let archive = lab.directory().join("context.tar");
     let mut tar = Command::new("tar");
-    Output::of(tar.arg("-cf").arg(&archive).arg("-C").arg(&folder).arg("Dockerfile")).ok();
+    Output::of(tar.arg("-cf").arg(&archive).arg("-C").arg(&directory).arg("Dockerfile")).ok();
     for node in ["node1", "node2"] {
         let mut docker = Command::new(BUILDKIT_CLIENT);
         docker.env("DOCKER_BUILDKIT", "1").stdin(File::open(&archive).expect("open the archive"));
@@ -75,12 +75,12 @@ fn buildkit_builds_through_the_manager() {
     assert!(refused.contains("[node==node9]"), "{refused}");
 }
 
-/// Writes the build context to the lab's folder `context`.
+/// Writes the build context to the lab's directory `context`.
 fn write_context(lab: &Lab) -> PathBuf {
-    let folder = lab.folder().join("context");
-    std::fs::create_dir_all(&folder).expect("make a folder");
-    std::fs::write(folder.join("Dockerfile"), DOCKERFILE).expect("write");
-    folder
+    let directory = lab.directory().join("context");
+    std::fs::create_dir_all(&directory).expect("make a directory");
+    std::fs::write(directory.join("Dockerfile"), DOCKERFILE).expect("write");
+    directory
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn images_go_to_all_engines_and_are_made_on_one() {
     // A loaded image is on all engines, and containers can use it at once.
     let said = manager.docker(&["load", "--input", "/nowhere"]);
     assert!(!said.success());
-    let path = lab.folder().join("image.tar");
+    let path = lab.directory().join("image.tar");
     std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
     let said = manager.docker(&["load", "--input", &path.display().to_string()]).ok();
     for node in ["node1", "node2"] {
@@ -113,36 +113,38 @@ fn images_go_to_all_engines_and_are_made_on_one() {
 }
 
 fn builds(lab: &Lab, manager: &Manager, engines: &[impl Engine]) {
-    let folder = write_context(lab);
+    let directory = write_context(lab);
     let on = |node: &str| format!("constraint:node=={node}");
     let flags =
         ["--build-arg", &on("node2"), "--build-arg", "WORD=good day", "--tag", "team/built:v1"];
-    let said = build(manager, &folder, &flags).ok();
+    let said = build(manager, &directory, &flags).ok();
     for line in ["node2: Step 1/4 : FROM alpine:latest", "node2: Successfully tagged team/built:v1"]
     {
         assert!(said.lines().any(|own| own == line), "{said}");
     }
     assert_eq!(nodes_with(engines, "team/built"), ["node2"]);
     assert_eq!(manager.docker(&["run", "--rm", "team/built:v1"]).ok(), "good day");
-    let quiet = build(manager, &folder, &["--quiet", "--build-arg", &on("node1")]).ok();
+    let quiet = build(manager, &directory, &["--quiet", "--build-arg", &on("node1")]).ok();
     assert!(quiet.starts_with("sha256:") && quiet.lines().count() == 1, "{quiet}");
 
-    let refused = build(manager, &folder, &["--build-arg", &on("node9")]).refused();
+    let refused = build(manager, &directory, &["--build-arg", &on("node9")]).refused();
     assert!(refused.contains("Unable to find a node that satisfies"), "{refused}");
     assert!(refused.contains("[node==node9]"), "{refused}");
-    std::fs::write(folder.join("Dockerfile"), "FROM alpine:latest\nRUN exit 7\n").expect("write");
-    let failed = build(manager, &folder, &["--tag", "failed"]);
+    std::fs::write(directory.join("Dockerfile"), "FROM alpine:latest\nRUN exit 7\n")
+        .expect("write");
+    let failed = build(manager, &directory, &["--tag", "failed"]);
     assert_eq!(failed.status, 7, "{failed}");
     assert!(failed.stderr.contains("returned a non-zero code: 7"), "{failed}");
 
     // Cancelling a build cancels it on the engine, too, even during a step without output.
-    std::fs::write(folder.join("Dockerfile"), "FROM alpine:latest\nRUN sleep 99\n").expect("write");
+    std::fs::write(directory.join("Dockerfile"), "FROM alpine:latest\nRUN sleep 99\n")
+        .expect("write");
     let await_step = |runs: bool| {
         let commands = ["ps", "--no-trunc", "--format", "{{.Command}}"];
         await_output(&engines[0], &commands, |said| said.contains("sleep 99") == runs);
     };
     let mut docker = manager.docker_command(&["build", "--build-arg", &on("node1")]);
-    docker.env("DOCKER_BUILDKIT", "0").arg(&folder).stdout(Stdio::null()).stderr(Stdio::null());
+    docker.env("DOCKER_BUILDKIT", "0").arg(&directory).stdout(Stdio::null()).stderr(Stdio::null());
     let mut docker = docker.spawn().expect("start docker");
     await_step(true);
     docker.kill().expect("kill docker");
@@ -151,7 +153,7 @@ fn builds(lab: &Lab, manager: &Manager, engines: &[impl Engine]) {
 }
 
 fn archives(lab: &Lab, manager: &Manager, engines: &[impl Engine]) {
-    let saved = lab.folder().join("saved.tar").display().to_string();
+    let saved = lab.directory().join("saved.tar").display().to_string();
     manager.docker(&["save", "--output", &saved, IMAGE, "team/built:v1"]).ok();
     manager.docker(&["rmi", "team/built:v1"]).ok();
     assert!(nodes_with(engines, "team/built").is_empty());
@@ -166,7 +168,7 @@ fn archives(lab: &Lab, manager: &Manager, engines: &[impl Engine]) {
     let absent = manager.docker(&["commit", "nobody"]).refused();
     assert!(absent.contains("No such container: nobody"), "{absent}");
 
-    let exported = lab.folder().join("exported.tar").display().to_string();
+    let exported = lab.directory().join("exported.tar").display().to_string();
     manager.docker(&["export", "--output", &exported, "from"]).ok();
     manager.docker(&["import", "--change", "CMD echo imported", &exported, "flat:1"]).ok();
     assert_eq!(nodes_with(engines, "flat:1"), ["node1", "node2"]);

@@ -83,7 +83,7 @@ fn containers_of_an_engine_that_leaves_the_pool_run_elsewhere_when_it_is_lost() 
     let lab = Lab::new();
     let (engines, list) = engines(&lab, 2);
     let addresses: Vec<&str> = list.trim_start_matches("nodes://").split(',').collect();
-    let file = lab.folder().join("engines");
+    let file = lab.directory().join("engines");
     fs::write(&file, addresses.join("\n")).expect("write the list");
     let discovery = format!("file://{}", file.display());
     let manager = Manager::start(lab.host("manager"), &["--heartbeat", "1s"], &discovery);
@@ -208,7 +208,7 @@ fn containers_of_a_stopped_engine_move_at_once_in_a_pool_of_two() {
         daemon
     });
     let list = format!("{}:2375,{}:2375", beside.host().address(), remote.host().address());
-    let socket = format!("unix://{}", lab.folder().join("manager.sock").display());
+    let socket = format!("unix://{}", lab.directory().join("manager.sock").display());
     let mut manage = beside.host().command(swarm_binary());
     let manage = manage.args(["manage", "-H", &socket, &list]).stdout(Stdio::null());
     let mut manager = manage.spawn().expect("start the manager");

@@ -25,7 +25,7 @@ fn our_own_daemons_are_engines_too() {
     }
     let lab = Lab::new();
     let (_daemons, manager) = pool(&lab);
-    let tar = lab.folder().join("image.tar");
+    let tar = lab.directory().join("image.tar");
     std::fs::write(&tar, busybox_image_tar(IMAGE)).expect("write the image");
     let tar = tar.display().to_string();
     // Commands with their expected output.

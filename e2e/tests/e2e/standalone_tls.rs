@@ -23,8 +23,8 @@ impl Drop for Process {
     }
 }
 
-fn files(folder: &Path, name: &str) -> Vec<String> {
-    let flag = |flag: &str, file: &str| format!("--{flag}={}", folder.join(file).display());
+fn files(directory: &Path, name: &str) -> Vec<String> {
+    let flag = |flag: &str, file: &str| format!("--{flag}={}", directory.join(file).display());
     vec![
         flag("tlscacert", "ca.pem"),
         flag("tlscert", &format!("{name}.pem")),
@@ -40,7 +40,7 @@ fn manage(host: &Host, flags: &[String], listen: &str) -> Process {
 
 fn docker_over_tcp(host: &Host, flags: &[String], manager: &str, arguments: &[&str]) -> Output {
     let mut command = host.command("docker");
-    command.env("DOCKER_CONFIG", host.folder().join("docker-config"));
+    command.env("DOCKER_CONFIG", host.directory().join("docker-config"));
     Output::of(command.args(["--host", manager]).args(flags).args(arguments))
 }
 
@@ -50,13 +50,14 @@ fn certificates_are_shown_and_asked_for_on_both_sides() {
         return;
     }
     let lab = Lab::new();
-    make_certificates(lab.folder());
-    let with = |name: &str, flag: &str| [files(lab.folder(), name), vec![flag.to_owned()]].concat();
+    make_certificates(lab.directory());
+    let with =
+        |name: &str, flag: &str| [files(lab.directory(), name), vec![flag.to_owned()]].concat();
     let engine_flags = [with("server", "--tlsverify"), vec!["--host=tcp://0.0.0.0:2376".into()]];
     let engine_flags = engine_flags.concat();
     let engine_flags: Vec<&str> = engine_flags.iter().map(String::as_str).collect();
     let engine = StockEngine::start(lab.host("node1"), &engine_flags);
-    let tar = lab.folder().join("image.tar");
+    let tar = lab.directory().join("image.tar");
     std::fs::write(&tar, busybox_image_tar(IMAGE)).expect("write the image");
     engine.docker(&["load", "--input", &tar.display().to_string()]).ok();
 

@@ -117,18 +117,18 @@ fn builds_and_networks_are_steered_in_a_mixed_pool() {
     let stock = StockEngine::start(own, &flags);
     let manager = Manager::start(lab.host("manager"), &[], &list);
     manager.await_status(&["Healthy"; 2]);
-    let tar = lab.folder().join("image.tar");
+    let tar = lab.directory().join("image.tar");
     std::fs::write(&tar, busybox_image_tar(IMAGE)).expect("write the image");
     manager.docker(&["load", "--input", &tar.display().to_string()]).ok();
 
-    let folder = lab.folder().join("context");
-    std::fs::create_dir(&folder).expect("a folder");
-    std::fs::write(folder.join("Dockerfile"), "FROM alpine:latest\nRUN echo 1 > /1\n")
+    let directory = lab.directory().join("context");
+    std::fs::create_dir(&directory).expect("a directory");
+    std::fs::write(directory.join("Dockerfile"), "FROM alpine:latest\nRUN echo 1 > /1\n")
         .expect("a Dockerfile");
     let build = |constraint: &str| {
         let argument = format!("constraint:{constraint}");
-        let folder = folder.display().to_string();
-        manager.docker(&["build", "--quiet", "--build-arg", &argument, &folder])
+        let directory = directory.display().to_string();
+        manager.docker(&["build", "--quiet", "--build-arg", &argument, &directory])
     };
     for constraint in ["engine==docker", "engine==swarm", "node==stock1"] {
         assert!(build(constraint).ok().contains("sha256:"), "{constraint}");

@@ -93,7 +93,7 @@ impl<E: Engine> Load for E {
 }
 
 fn image(lab: &Lab) -> String {
-    let path = lab.folder().join("busybox.tar");
+    let path = lab.directory().join("busybox.tar");
     std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
     path.to_str().expect("a plain path").to_owned()
 }

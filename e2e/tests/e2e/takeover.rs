@@ -39,7 +39,7 @@ fn takes_over(driver: &str) {
     let lab = Lab::new();
     let mut stock = StockEngine::start(lab.host("stock"), &["--storage-driver", driver]);
     let mut ours = Daemon::start(lab.host("ours"), &["--bip", "10.88.0.1/24"]);
-    let from = stock.host().folder().join("data");
+    let from = stock.host().directory().join("data");
     let to = ours.data_root();
     fill(&stock);
     ours.docker_line("volume create clash").ok();
@@ -95,7 +95,7 @@ fn takes_over(driver: &str) {
     assert_eq!(ours.docker_line("logs quiet").ok(), "2");
     ours.docker_line("start stopped").ok();
     assert!(ours.docker_line("start --attach linked").ok().contains("friend"));
-    let archive = ours.host().folder().join("app.tar").display().to_string();
+    let archive = ours.host().directory().join("app.tar").display().to_string();
     ours.docker_line(&format!("save -o {archive} app:2")).ok();
     ours.docker_line_with(
         "exec web",
@@ -165,7 +165,7 @@ fn summary(engine: &impl Engine) -> Vec<String> {
 
 /// On a disk that is too small, the command refuses. If it is forced, it fails, and works once there is space.
 fn survives_a_full_disk(ours: &Daemon, from: &Path) {
-    let disk = ours.host().folder().join("small");
+    let disk = ours.host().directory().join("small");
     fs::create_dir(&disk).unwrap();
     let mount = |options| {
         let mut command = ours.host().command("mount");
@@ -206,8 +206,8 @@ fn fingerprint(root: &Path) -> String {
     Output::of(Command::new("find").arg(root).args(["-printf", "%p %U %m %s %T@\n"])).ok()
 }
 
-/// The file at `path` in one of a folder's subfolders.
-fn find(folder: &Path, path: &str) -> PathBuf {
-    let mut paths = fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path().join(path));
+/// The file at `path` in one of a directory's subdirectories.
+fn find(directory: &Path, path: &str) -> PathBuf {
+    let mut paths = fs::read_dir(directory).unwrap().flatten().map(|entry| entry.path().join(path));
     paths.find(|path| path.exists()).expect("a layer with the file")
 }

@@ -15,11 +15,11 @@ fn the_api_over_tcp_requires_a_client_certificate() {
         return;
     }
     let lab = Lab::new();
-    make_certificates(lab.folder());
+    make_certificates(lab.directory());
     let flags: Vec<String> = ["tlscacert=ca.pem", "tlscert=server.pem", "tlskey=server-key.pem"]
         .iter()
         .map(|flag| flag.split_once('=').expect("a flag and its file"))
-        .map(|(flag, file)| format!("--{flag}={}", lab.folder().join(file).display()))
+        .map(|(flag, file)| format!("--{flag}={}", lab.directory().join(file).display()))
         .chain(["--tlsverify".into(), "--host=tcp://0.0.0.0:2376".into()])
         .collect();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -27,11 +27,15 @@ fn the_api_over_tcp_requires_a_client_certificate() {
     let user = lab.host("user");
 
     let version = ["version", "--format", "{{.Server.Os}}"];
-    assert_eq!(docker_with_certificate(&user, lab.folder(), "client", &version).ok(), "linux");
+    assert_eq!(docker_with_certificate(&user, lab.directory(), "client", &version).ok(), "linux");
     let information = ["info", "--format", "{{.Name}}"];
-    assert_eq!(docker_with_certificate(&user, lab.folder(), "client", &information).ok(), "server");
+    assert_eq!(
+        docker_with_certificate(&user, lab.directory(), "client", &information).ok(),
+        "server"
+    );
     for (certificate, why) in [("stranger", "signed by another CA"), ("", "none at all")] {
-        let output = docker_with_certificate(&user, lab.folder(), certificate, &version).refused();
+        let output =
+            docker_with_certificate(&user, lab.directory(), certificate, &version).refused();
         assert!(output.contains("tls: ") || output.contains("x509: "), "{why}: {output}");
     }
     let mut plain = user.command("docker");
@@ -74,9 +78,9 @@ fn stock_dockerd_admits_the_same_clients() {
 
 fn check_access(start: impl Fn(Host, &[&str]) -> Box<dyn Engine>) {
     let lab = Lab::new();
-    make_certificates(lab.folder());
+    make_certificates(lab.directory());
     let user = lab.host("user");
-    let file = |flag: &str, name: &str| format!("{flag}={}", lab.folder().join(name).display());
+    let file = |flag: &str, name: &str| format!("{flag}={}", lab.directory().join(name).display());
     let own = [
         file("--tlscacert", "ca.pem"),
         file("--tlscert", "server.pem"),
@@ -86,7 +90,7 @@ fn check_access(start: impl Fn(Host, &[&str]) -> Box<dyn Engine>) {
     let nothing = ["--tlscert=", "--tlskey="].map(str::to_owned);
     let is_admitted = |host: &Host, address: &str, certificate: Option<&[String; 2]>| {
         let mut command = host.command("docker");
-        command.env("DOCKER_CONFIG", lab.folder().join("docker-config"));
+        command.env("DOCKER_CONFIG", lab.directory().join("docker-config"));
         command.args(["-H", address]);
         if let Some(certificate) = certificate {
             // The server's identity does not matter here.
@@ -127,29 +131,29 @@ fn tls_variables_in_the_environment_do_not_allow_plain_http() {
 
 fn docker_with_certificate(
     user: &Host,
-    folder: &Path,
+    directory: &Path,
     certificate: &str,
     arguments: &[&str],
 ) -> Output {
     let mut command = user.command("docker");
-    command.env("DOCKER_CONFIG", folder.join("docker-config"));
+    command.env("DOCKER_CONFIG", directory.join("docker-config"));
     command.args(["-H", "tcp://10.77.0.1:2376"]);
-    command.arg("--tlsverify").arg("--tlscacert").arg(folder.join("ca.pem"));
+    command.arg("--tlsverify").arg("--tlscacert").arg(directory.join("ca.pem"));
     if certificate.is_empty() {
         command.args(["--tlscert", "", "--tlskey", ""]);
     } else {
-        command.arg("--tlscert").arg(folder.join(format!("{certificate}.pem")));
-        command.arg("--tlskey").arg(folder.join(format!("{certificate}-key.pem")));
+        command.arg("--tlscert").arg(directory.join(format!("{certificate}.pem")));
+        command.arg("--tlskey").arg(directory.join(format!("{certificate}-key.pem")));
     }
     Output::of(command.args(arguments))
 }
 
 /// Creates two CAs. The first one signs the client's certificate and the server's, which is valid for a lab's first
 /// three hosts. The second one signs the certificate `stranger`.
-pub(crate) fn make_certificates(folder: &Path) {
+pub(crate) fn make_certificates(directory: &Path) {
     let openssl = |arguments: &str| {
         let mut command = Command::new("openssl");
-        Output::of(command.current_dir(folder).args(arguments.split_whitespace())).ok();
+        Output::of(command.current_dir(directory).args(arguments.split_whitespace())).ok();
     };
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
     for ca in ["ca", "other"] {
@@ -159,7 +163,7 @@ pub(crate) fn make_certificates(folder: &Path) {
     }
     let hosts = "IP:10.77.0.1,IP:10.77.0.2,IP:10.77.0.3";
     let extensions = format!("subjectAltName={hosts}\nextendedKeyUsage=serverAuth,clientAuth\n");
-    std::fs::write(folder.join("extensions"), extensions).expect("write the extensions");
+    std::fs::write(directory.join("extensions"), extensions).expect("write the extensions");
     for (name, ca) in [("server", "ca"), ("client", "ca"), ("stranger", "other")] {
         openssl(&format!("req -new {key} -keyout {name}-key.pem -out {name}.csr -subj /CN={name}"));
         // Without extensions, OpenSSL before 3.2 makes certificates of version 1, as many users have them.

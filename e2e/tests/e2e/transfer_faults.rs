@@ -90,14 +90,14 @@ fn a_transfer_that_breaks_off_fails_and_leaves_nothing() {
     }
     let lab = Lab::new();
     let host = lab.host("node");
-    let data = host.folder().join("data").display().to_string();
+    let data = host.directory().join("data").display().to_string();
     host.shell(&format!("mkdir {data} && mount -t tmpfs -o size=64m tmpfs {data}")).ok();
     let sh = |daemon: &Daemon, script: &str| daemon.host().shell(&format!("cd {data}; {script}"));
     let registry = start_registry(&host, 5000, None);
     let relay = Relay::start(&host);
     let mut daemon = Daemon::start(host, &[]);
     load_image(&daemon);
-    let archive = lab.folder().join("large.tar");
+    let archive = lab.directory().join("large.tar");
     write_large_image(&archive, LARGE, 2, LAYER_BYTES);
     daemon.docker_line(&format!("load --input {}", archive.display())).ok();
     daemon.docker_line(&format!("create --name stopped --network none {LARGE} none")).ok();

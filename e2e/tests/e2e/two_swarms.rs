@@ -46,7 +46,7 @@ fn an_old_backup_does_not_replace_a_running_majority() {
     }
     let mut cluster = Cluster::swarm_of(3, 1);
     cluster.load(&busybox_image_tar(IMAGE));
-    let file = cluster.lab().folder().join("old.backup").to_str().expect("plain").to_owned();
+    let file = cluster.lab().directory().join("old.backup").to_str().expect("plain").to_owned();
     swarm(&cluster[0], &["backup", &file]).expect("a backup");
     // The first manager loses its disk.
     cluster[0].kill_machine();

@@ -32,11 +32,11 @@ struct Report {
 /// Starts the node, and summarises its report.
 pub(crate) fn measure() -> Result<Vec<Samples>> {
     let host = Lab::new().host("node");
-    let folder = host.folder().join("exec");
-    std::fs::create_dir(&folder)?;
-    Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs"]).arg(&folder)).ok();
+    let directory = host.directory().join("exec");
+    std::fs::create_dir(&directory)?;
+    Output::of(host.command("mount").args(["-t", "tmpfs", "tmpfs"]).arg(&directory)).ok();
     let mut command = host.command(std::env::current_exe()?);
-    let report = Output::of(command.arg("--overlay-node").arg(folder)).ok();
+    let report = Output::of(command.arg("--overlay-node").arg(directory)).ok();
     let Report { load, additions, removals } = serde_json::from_str(&report)?;
     let goal = Goal::Milliseconds(10.0);
     Ok(vec![
@@ -47,8 +47,8 @@ pub(crate) fn measure() -> Result<Vec<Samples>> {
 }
 
 /// The main function of the node's process.
-pub(crate) fn run_node(folder: &Path) -> Result<()> {
-    let report = tokio::runtime::Runtime::new()?.block_on(node::run(folder))?;
+pub(crate) fn run_node(directory: &Path) -> Result<()> {
+    let report = tokio::runtime::Runtime::new()?.block_on(node::run(directory))?;
     Ok(serde_json::to_writer(std::io::stdout(), &report)?)
 }
 

@@ -17,7 +17,7 @@ pub trait ContainerFiles {
     async fn stat_path(&self, id: &str, path: &str) -> EngineResult<PathStat>;
     /// Describes and packs a path.
     async fn archive_path(&self, id: &str, path: &str) -> EngineResult<(PathStat, ArchiveStream)>;
-    /// Unpacks an archive into a folder.
+    /// Unpacks an archive into a directory.
     async fn extract_archive(
         &self,
         id: &str,

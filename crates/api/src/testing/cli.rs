@@ -37,8 +37,8 @@ async fn stock_cli_prints_the_cluster() {
     if !swarm_testkit::require_command("docker") {
         return;
     }
-    let folder = tempfile::tempdir().expect("folder");
-    let path = folder.path().join("api.sock");
+    let directory = tempfile::tempdir().expect("directory");
+    let path = directory.path().join("api.sock");
     let listener = Listener::Unix(UnixListener::bind(&path).expect("socket"));
     let api = Api::manager(control());
     let (stop, stopped) = oneshot::channel::<()>();

@@ -39,10 +39,10 @@ impl Authority {
     }
 }
 
-fn files(folder: &Path, authority: &Authority) -> TlsFiles {
+fn files(directory: &Path, authority: &Authority) -> TlsFiles {
     let (cert, key) = authority.issue();
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         std::fs::write(&path, text).expect("write");
         path
     };
@@ -87,8 +87,8 @@ async fn ping(port: u16, authority: &Authority, identity: Option<(String, String
 async fn client_certificates_decide_access() {
     let ours = Authority::new();
     let foreign = Authority::new();
-    let folder = tempfile::tempdir().expect("folder");
-    let files = files(folder.path(), &ours);
+    let directory = tempfile::tempdir().expect("directory");
+    let files = files(directory.path(), &ours);
     // Whether these clients may connect: without a certificate, with a foreign one, with one of ours, and with our CA's
     // own.
     for (clients, expected) in [
@@ -134,22 +134,22 @@ async fn client_certificates_decide_access() {
 
 #[test]
 fn errors_name_the_file() {
-    let folder = tempfile::tempdir().expect("folder");
-    let good = files(folder.path(), &Authority::new());
+    let directory = tempfile::tempdir().expect("directory");
+    let good = files(directory.path(), &Authority::new());
     let check = |files: TlsFiles, expected: &str| {
         let error = server_config(&files, ClientCertificates::Required).expect_err(expected);
         assert!(error.to_string().contains(expected), "{error}");
     };
     check(TlsFiles { cert: "/nowhere".into(), ..good.clone() }, "could not read TLS file /nowhere");
     check(TlsFiles { key: good.cert.clone(), ..good.clone() }, "could not parse TLS file");
-    std::fs::write(folder.path().join("empty.pem"), "").expect("write");
+    std::fs::write(directory.path().join("empty.pem"), "").expect("write");
     check(
-        TlsFiles { ca_cert: folder.path().join("empty.pem"), ..good.clone() },
+        TlsFiles { ca_cert: directory.path().join("empty.pem"), ..good.clone() },
         "could not use the CA of",
     );
     let (_, other) = Authority::new().issue();
-    std::fs::write(folder.path().join("other.pem"), other).expect("write");
-    let files = TlsFiles { key: folder.path().join("other.pem"), ..good };
+    std::fs::write(directory.path().join("other.pem"), other).expect("write");
+    let files = TlsFiles { key: directory.path().join("other.pem"), ..good };
     assert!(matches!(
         server_config(&files, ClientCertificates::NotAsked),
         Err(TlsError::Configure(_))

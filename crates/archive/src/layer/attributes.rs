@@ -13,7 +13,7 @@ use super::beneath::Place;
 use super::sys::set_xattr;
 use crate::tarball::Member;
 
-/// Attributes that control overlayfs. An archive that could set them could graft any folder into an image.
+/// Attributes that control overlayfs. An archive that could set them could graft any directory into an image.
 const FOREIGN_XATTRS: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
 
 /// Like [`apply`] for a regular file that is still open, which saves looking it up several times.
@@ -32,7 +32,7 @@ pub fn apply(member: &Member, place: &Place) -> io::Result<()> {
     let name = place.name();
     let uid = Uid::from_raw(member.uid);
     let gid = Gid::from_raw(member.gid);
-    fchownat(place.folder(), name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    fchownat(place.directory(), name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
     if member.kind != EntryType::Symlink {
         place.set_mode(Mode::from_bits_truncate(member.mode))?;
     }

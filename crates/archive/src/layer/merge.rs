@@ -1,4 +1,4 @@
-//! Applies an unpacked layer to a plain folder, for roots that are no overlay.
+//! Applies an unpacked layer to a plain directory, for roots that are no overlay.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt, lchown};
 use std::path::Path;
@@ -9,10 +9,10 @@ use swarm_files::tree_removal::remove_tree;
 use super::whiteout;
 
 /// Moves the files of `layer` into `root`, and carries out its deletions. Follows no links, provided that nothing else
-/// changes the two folders.
+/// changes the two directories.
 pub fn merge(layer: &Path, root: &Path) -> io::Result<()> {
-    let mut folders = vec![(layer.to_owned(), root.to_owned())];
-    while let Some((from, to)) = folders.pop() {
+    let mut directories = vec![(layer.to_owned(), root.to_owned())];
+    while let Some((from, to)) = directories.pop() {
         if whiteout::is_opaque(&from) || !fs::symlink_metadata(&to).is_ok_and(|it| it.is_dir()) {
             remove(&to)?;
             fs::create_dir(&to)?;
@@ -24,7 +24,7 @@ pub fn merge(layer: &Path, root: &Path) -> io::Result<()> {
             let status = entry.metadata()?;
             let target = to.join(entry.file_name());
             if status.is_dir() {
-                folders.push((entry.path(), target));
+                directories.push((entry.path(), target));
                 continue;
             }
             remove(&target)?;

@@ -21,7 +21,7 @@ use swarm_files::root::Root;
 
 use crate::tarball::{COPY_BYTES, copy_with, inside};
 
-/// The file's name in a layer's folder.
+/// The file's name in a layer's directory.
 pub const FILE: &str = "tar-split.json.gz";
 
 const CONTENT: u8 = 1;
@@ -131,9 +131,9 @@ pub fn length(split: impl Read) -> io::Result<u64> {
     })
 }
 
-/// Writes the archive that `split` describes, with the files in `folder`.
-pub fn join(split: impl Read, folder: &Path, output: &mut impl Write) -> io::Result<()> {
-    let root = Root::open(folder)?;
+/// Writes the archive that `split` describes, with the files in `directory`.
+pub fn join(split: impl Read, directory: &Path, output: &mut impl Write) -> io::Result<()> {
+    let root = Root::open(directory)?;
     let mut buffer = vec![0; COPY_BYTES];
     for part in parts(split) {
         match part? {
@@ -207,13 +207,13 @@ mod tests {
     use super::*;
 
     fn joined(lines: &str) -> Result<String, String> {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("a"), "content").expect("a file");
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("a"), "content").expect("a file");
         let mut split = GzEncoder::new(Vec::new(), Compression::fast());
         split.write_all(lines.as_bytes()).expect("in memory");
         let split = split.finish().expect("in memory");
         let mut output = Vec::new();
-        join(&*split, folder.path(), &mut output).map_err(|error| error.to_string())?;
+        join(&*split, directory.path(), &mut output).map_err(|error| error.to_string())?;
         assert_eq!(length(&*split).expect("a length"), output.len() as u64);
         Ok(String::from_utf8(output).expect("text"))
     }

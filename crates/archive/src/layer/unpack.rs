@@ -1,8 +1,8 @@
-//! Unpacks a tar stream into a folder and preserves everything that a root file system needs.
+//! Unpacks a tar stream into a directory and preserves everything that a root file system needs.
 //!
 //! Owners, modes, times, extended attributes, hard links and devices come out as archived. Deletions become overlayfs
-//! whiteouts (see `whiteout`). Nothing lands outside the folder (see `beneath`), which is the archive's root: absolute
-//! names and links, and those with too many `..`, start there, as in Docker.
+//! whiteouts (see `whiteout`). Nothing lands outside the directory (see `beneath`), which is the archive's root:
+//! absolute names and links, and those with too many `..`, start there, as in Docker.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -15,7 +15,7 @@ use nix::unistd::{linkat, symlinkat};
 use tar::EntryType;
 
 use super::attributes;
-use super::beneath::{Place, Root, is_folder, is_whiteout};
+use super::beneath::{Place, Root, is_directory, is_whiteout};
 use super::split::Splitter;
 use super::sys::start_writeback;
 use super::whiteout::{self, Marker};
@@ -35,10 +35,10 @@ pub struct Unpacked {
     pub has_overwritten: bool,
 }
 
-/// Unpacks `source`, an uncompressed tar stream, into `folder`, and writes its split data to `split`.
-pub fn unpack(source: impl Read, folder: &Path, split: impl Write) -> io::Result<Unpacked> {
+/// Unpacks `source`, an uncompressed tar stream, into `directory`, and writes its split data to `split`.
+pub fn unpack(source: impl Read, directory: &Path, split: impl Write) -> io::Result<Unpacked> {
     let mut splitter = Splitter::new(source, split);
-    let mut unpacker = Unpacker::new(&mut splitter, folder)?;
+    let mut unpacker = Unpacker::new(&mut splitter, directory)?;
     while let Some(member) = unpacker.tarball.next()? {
         note_content(&mut unpacker.tarball, &member)?;
         unpacker.member(&member).map_err(|error| {
@@ -102,11 +102,11 @@ impl<R: Read> Unpacker<R> {
         })
     }
 
-    /// Finds the place of a member, and creates the folders above it.
+    /// Finds the place of a member, and creates the directories above it.
     pub fn locate(&self, path: &Path) -> io::Result<Place> {
         match self.root.place(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.root.create_folders(path.parent().unwrap_or(Path::new("")))?;
+                self.root.create_directories(path.parent().unwrap_or(Path::new("")))?;
                 self.root.place(path)
             }
             place => place,
@@ -115,7 +115,7 @@ impl<R: Read> Unpacker<R> {
 
     fn member(&mut self, member: &Member) -> io::Result<()> {
         if member.path.as_os_str().is_empty() {
-            return self.root_folder(member);
+            return self.root_directory(member);
         }
         let place = self.locate(&member.path)?;
         place.keeping_time(|| self.place(member, &place))
@@ -154,15 +154,15 @@ impl<R: Read> Unpacker<R> {
     pub fn create(&mut self, member: &Member, place: &Place) -> io::Result<()> {
         let name = place.name();
         let private = Mode::from_bits_truncate(0o600);
-        let node = |kind, device| mknodat(place.folder(), name, kind, private, device);
+        let node = |kind, device| mknodat(place.directory(), name, kind, private, device);
         let device = makedev(member.device.0, member.device.1);
         match member.kind {
             EntryType::Directory => {
                 if place.status()?.is_none() {
-                    mkdirat(place.folder(), name, Mode::from_bits_truncate(0o700))?;
+                    mkdirat(place.directory(), name, Mode::from_bits_truncate(0o700))?;
                 }
             }
-            EntryType::Symlink => symlinkat(target(member)?, place.folder(), name)?,
+            EntryType::Symlink => symlinkat(target(member)?, place.directory(), name)?,
             EntryType::Link => self.hard_link(target(member)?, place)?,
             EntryType::Char => node(SFlag::S_IFCHR, device)?,
             EntryType::Block => node(SFlag::S_IFBLK, device)?,
@@ -179,19 +179,25 @@ impl<R: Read> Unpacker<R> {
     /// Links to an entry of the same archive.
     fn hard_link(&self, target: &Path, place: &Place) -> io::Result<()> {
         let target = self.root.place(&inside(target))?;
-        Ok(linkat(target.folder(), target.name(), place.folder(), place.name(), AtFlags::empty())?)
+        Ok(linkat(
+            target.directory(),
+            target.name(),
+            place.directory(),
+            place.name(),
+            AtFlags::empty(),
+        )?)
     }
 
     fn create_file(&mut self, member: &Member, place: &Place) -> io::Result<File> {
         let flags =
             OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let private = Mode::from_bits_truncate(0o600);
-        let mut file = File::from(openat(place.folder(), place.name(), flags, private)?);
+        let mut file = File::from(openat(place.directory(), place.name(), flags, private)?);
         self.done.size_bytes += self.tarball.write_content(member, &mut file)?;
         Ok(file)
     }
 
-    fn root_folder(&self, member: &Member) -> io::Result<()> {
+    fn root_directory(&self, member: &Member) -> io::Result<()> {
         if !member.kind.is_dir() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -206,10 +212,10 @@ fn is_file(member: &Member) -> bool {
     matches!(member.kind, EntryType::Regular | EntryType::Continuous)
 }
 
-/// Removes the existing entry to make way for a new one; a folder may stay for a folder. Returns the status of what was
-/// removed.
+/// Removes the existing entry to make way for a new one; a directory may stay for a directory. Returns the status of
+/// what was removed.
 fn clear(place: &Place, kind: EntryType) -> io::Result<Option<FileStat>> {
-    let status = place.status()?.filter(|status| !(kind.is_dir() && is_folder(status)));
+    let status = place.status()?.filter(|status| !(kind.is_dir() && is_directory(status)));
     if status.is_some() {
         place.remove()?;
     }

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use nix::sys::stat::{Mode, SFlag, mknodat};
 
-use super::beneath::{Place, is_folder};
+use super::beneath::{Place, is_directory};
 use super::sys::set_xattr;
 
 pub(crate) const PREFIX: &[u8] = b".wh.";
@@ -22,7 +22,7 @@ pub(crate) const OPAQUE: &[u8] = b".wh..wh..opq";
 pub(super) enum Marker<'a> {
     /// An ordinary entry.
     None,
-    /// The folder hides everything that lower layers have in it.
+    /// The directory hides everything that lower layers have in it.
     Opaque,
     /// The named entry is deleted.
     Deleted(&'a OsStr),
@@ -51,19 +51,19 @@ pub(super) fn marker(name: &OsStr) -> Marker<'_> {
 /// Hides what lower layers have at `place`.
 pub(super) fn delete(place: &Place) -> io::Result<()> {
     match place.status()? {
-        None => Ok(mknodat(place.folder(), place.name(), SFlag::S_IFCHR, Mode::empty(), 0)?),
-        Some(status) if is_folder(&status) => make_opaque(place),
+        None => Ok(mknodat(place.directory(), place.name(), SFlag::S_IFCHR, Mode::empty(), 0)?),
+        Some(status) if is_directory(&status) => make_opaque(place),
         Some(_) => Ok(()),
     }
 }
 
-/// Whether a folder hides the content of the same folder in lower layers.
-pub(super) fn is_opaque(folder: &std::path::Path) -> bool {
+/// Whether a directory hides the content of the same directory in lower layers.
+pub(super) fn is_opaque(directory: &std::path::Path) -> bool {
     let mut value = [0];
-    rustix::fs::lgetxattr(folder, OPAQUE_ATTRIBUTE, &mut value[..]).is_ok() && value == *b"y"
+    rustix::fs::lgetxattr(directory, OPAQUE_ATTRIBUTE, &mut value[..]).is_ok() && value == *b"y"
 }
 
-/// Makes the folder at `place` hide the content of the same folder in lower layers.
+/// Makes the directory at `place` hide the content of the same directory in lower layers.
 pub(super) fn make_opaque(place: &Place) -> io::Result<()> {
     set_xattr(&place.through_proc(), OPAQUE_ATTRIBUTE, b"y")
 }

@@ -1,4 +1,4 @@
-//! A folder whose entries are being packed.
+//! A directory whose entries are being packed.
 
 use std::ffi::OsString;
 use std::fs::{self, File, ReadDir};
@@ -9,11 +9,11 @@ use swarm_files::root::through_proc;
 
 use super::{Source, failed};
 
-/// How many names of the folders being read are held for sorting. Larger folders are sorted in parts.
+/// How many names of the directories being read are held for sorting. Larger directories are sorted in parts.
 const SORTED_NAMES_MAX: usize = 128 * 1024;
 
 pub(super) struct Level<'a> {
-    pub(super) folder: File,
+    pub(super) directory: File,
     /// How the names of its entries begin in the archive.
     pub(super) prefix: Vec<u8>,
     pub(super) source: Source<'a>,
@@ -25,13 +25,17 @@ pub(super) struct Level<'a> {
 }
 
 impl<'a> Level<'a> {
-    /// None if the folder has disappeared.
-    pub(super) fn open(folder: File, prefix: Vec<u8>, source: Source<'a>) -> Result<Option<Self>> {
-        let entries = match fs::read_dir(through_proc(&folder)) {
+    /// None if the directory has disappeared.
+    pub(super) fn open(
+        directory: File,
+        prefix: Vec<u8>,
+        source: Source<'a>,
+    ) -> Result<Option<Self>> {
+        let entries = match fs::read_dir(through_proc(&directory)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             entries => entries.map_err(failed(&prefix))?,
         };
-        Ok(Some(Self { folder, prefix, source, entries, names: Vec::new(), part: 0 }))
+        Ok(Some(Self { directory, prefix, source, entries, names: Vec::new(), part: 0 }))
     }
 
     /// The next name. `held` counts the names in the current parts of all levels.

@@ -19,10 +19,10 @@ const LABEL: &str = "security.selinux";
 pub(super) struct Marks {
     /// The attributes for the archive, as PAX records.
     pub(super) records: Vec<(String, Vec<u8>)>,
-    /// The folder hides what lower layers have in it.
+    /// The directory hides what lower layers have in it.
     pub(super) is_opaque: bool,
-    /// The content is in a lower layer. Depending on the kernel's defaults, overlayfs renames folders (`redirect_dir`)
-    /// and changes attributes (`metacopy`) without copying it.
+    /// The content is in a lower layer. Depending on the kernel's defaults, overlayfs renames directories
+    /// (`redirect_dir`) and changes attributes (`metacopy`) without copying it.
     pub(super) is_elsewhere: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Packs folders that look like the upper directory of an overlay.
+//! Packs directories that look like the upper directory of an overlay.
 
 use std::fs;
 use std::path::Path;
@@ -13,9 +13,10 @@ fn mark(path: &Path, name: &str, value: &[u8]) {
 }
 
 /// The members with their contents.
-fn packed(folder: &Path, source: Source<'_>) -> Vec<String> {
+fn packed(directory: &Path, source: Source<'_>) -> Vec<String> {
     let mut archive = Vec::new();
-    pack_folder(&File::open(folder).expect("a folder"), source, &mut archive).expect("packed");
+    pack_directory(&File::open(directory).expect("a directory"), source, &mut archive)
+        .expect("packed");
     let mut archive = tar::Archive::new(&*archive);
     let members = archive.entries().expect("an archive").map(|member| {
         let mut member = member.expect("a member");
@@ -31,11 +32,11 @@ fn the_marks_of_overlayfs_become_those_of_images() {
     if !swarm_testkit::require_root() {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let upper = folder.path().join("upper");
-    let merged = folder.path().join("merged");
+    let directory = tempfile::tempdir().expect("a directory");
+    let upper = directory.path().join("upper");
+    let merged = directory.path().join("merged");
     for path in [upper.join("emptied"), upper.join("renamed"), merged.join("renamed")] {
-        fs::create_dir_all(path).expect("a folder");
+        fs::create_dir_all(path).expect("a directory");
     }
     mknod(&upper.join("gone"), SFlag::S_IFCHR, Mode::empty(), 0).expect("a whiteout");
     mark(&upper.join("emptied"), "trusted.overlay.opaque", b"y");
@@ -44,7 +45,7 @@ fn the_marks_of_overlayfs_become_those_of_images() {
     fs::write(upper.join("chmod"), "\0\0\0\0").expect("a file");
     mark(&upper.join("chmod"), "trusted.overlay.metacopy", b"");
     fs::write(merged.join("chmod"), "real").expect("a file");
-    let merged = Root::open(&merged).expect("a folder");
+    let merged = Root::open(&merged).expect("a directory");
     assert_eq!(
         packed(&upper, Source::Upper(&merged)),
         [
@@ -62,16 +63,16 @@ fn the_marks_of_overlayfs_become_those_of_images() {
 
 #[test]
 fn hard_links_of_every_kind_of_file_stay_links() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = |name: &str| folder.path().join(name);
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| directory.path().join(name);
     mknod(&path("fifo"), SFlag::S_IFIFO, Mode::S_IRUSR, 0).expect("a FIFO");
     std::os::unix::fs::symlink("nowhere", path("link")).expect("a link");
     for name in ["fifo", "link"] {
         fs::hard_link(path(name), path(&format!("{name}2"))).expect("a hard link");
     }
     let mut archive = Vec::new();
-    let folder = File::open(folder.path()).expect("a folder");
-    pack_folder(&folder, Source::Files, &mut archive).expect("packed");
+    let directory = File::open(directory.path()).expect("a directory");
+    pack_directory(&directory, Source::Files, &mut archive).expect("packed");
     let mut archive = tar::Archive::new(&*archive);
     let members = archive.entries().expect("an archive").flatten();
     let kinds: Vec<_> = members.map(|member| member.header().entry_type()).collect();
@@ -80,14 +81,14 @@ fn hard_links_of_every_kind_of_file_stay_links() {
 
 #[test]
 fn a_file_that_looks_like_a_deletion_gets_into_no_layer() {
-    let folder = tempfile::tempdir().expect("a folder");
-    fs::create_dir(folder.path().join("etc")).expect("a folder");
-    fs::write(folder.path().join("etc/.wh.passwd"), "").expect("a file");
-    assert_eq!(packed(folder.path(), Source::Files), ["etc/", "etc/.wh.passwd"]);
-    let upper = File::open(folder.path());
-    let merged = Root::open(folder.path());
-    let upper = upper.expect("a folder");
-    let merged = merged.expect("a folder");
-    let error = pack_folder(&upper, Source::Upper(&merged), io::sink()).expect_err("refused");
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::create_dir(directory.path().join("etc")).expect("a directory");
+    fs::write(directory.path().join("etc/.wh.passwd"), "").expect("a file");
+    assert_eq!(packed(directory.path(), Source::Files), ["etc/", "etc/.wh.passwd"]);
+    let upper = File::open(directory.path());
+    let merged = Root::open(directory.path());
+    let upper = upper.expect("a directory");
+    let merged = merged.expect("a directory");
+    let error = pack_directory(&upper, Source::Upper(&merged), io::sink()).expect_err("refused");
     assert!(error.to_string().contains("can't hold /etc/.wh.passwd"), "{error}");
 }

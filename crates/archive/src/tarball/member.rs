@@ -7,7 +7,7 @@ use tar::EntryType;
 
 use super::sparse::Sparse;
 
-/// A file, a folder, a link or a device of an archive.
+/// A file, a directory, a link or a device of an archive.
 #[derive(Debug)]
 pub struct Member {
     /// Whether it is a file, a directory, a link or a device.

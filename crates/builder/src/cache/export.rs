@@ -24,8 +24,8 @@ impl Cache {
                 continue;
             }
             // A snapshot that has moved is copied if the store has its layer on top of other layers only.
-            let (folder, is_own) = snapshot.folder();
-            let (diff_id, chain) = assembly.push_folder(&folder, is_own, cancel)?;
+            let (directory, is_own) = snapshot.directory();
+            let (diff_id, chain) = assembly.push_directory(&directory, is_own, cancel)?;
             if is_own {
                 // Before the move, so that the record always leads to the files.
                 snapshot.with_entry(|entry| entry.record.layer = Some(Layer { diff_id, chain }));

@@ -27,15 +27,15 @@ impl Cache {
     /// This blocks.
     pub(crate) fn open(engine: Engine, rules: Vec<Prune>) -> Result<Self> {
         let failed = |error| io_error("reading the build cache")(error);
-        let folder = engine.builder_folder().join("cache");
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
+        let directory = engine.builder_directory().join("cache");
+        DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(failed)?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(failed)?;
         let boot = boot.trim().to_owned();
         let pinned = engine.images().pinned_layers();
         let mut unneeded = pinned.clone();
         let mut records = Vec::new();
         let mut has_newer = false;
-        for entry in fs::read_dir(&folder).map_err(failed)? {
+        for entry in fs::read_dir(&directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             let text = fs::read(path.join(FILE)).unwrap_or_default();
             if serde_json::from_slice::<Versioned>(&text).is_ok_and(|it| it.version > VERSION) {
@@ -66,7 +66,7 @@ impl Cache {
         let state = Mutex::new(state);
         Ok(Self(Arc::new(Inner {
             engine,
-            folder,
+            directory,
             boot,
             rules,
             runtime,
@@ -80,8 +80,8 @@ impl Cache {
 }
 
 /// Whether an entry has all its files.
-fn is_complete(record: &Record, folder: &Path, boot: &str, pinned: &BTreeSet<Digest>) -> bool {
-    if folder.join(FILES).is_dir() {
+fn is_complete(record: &Record, directory: &Path, boot: &str, pinned: &BTreeSet<Digest>) -> bool {
+    if directory.join(FILES).is_dir() {
         return !record.is_retired
             && record.unflushed_in.as_ref().is_none_or(|written| written == boot);
     }
@@ -100,13 +100,13 @@ pub(super) fn measure(
 ) -> io::Result<u64> {
     let mut bytes = 0;
     let mut linked = HashSet::new();
-    let mut folders = vec![files.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
+    let mut directories = vec![files.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let status = entry.metadata()?;
             if status.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if status.file_type().is_socket() {
                 on_socket(&entry.path())?;
             } else if status.nlink() < 2 || linked.insert(status.ino()) {
@@ -124,21 +124,21 @@ mod tests {
 
     #[test]
     fn only_flushed_files_outlive_a_boot() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let chain = Digest::of(b"layer");
         let flushed = Record::new(Kind::Snapshot, Digest::of(b"key"), "");
         let unflushed = Record { unflushed_in: Some("first".to_owned()), ..flushed.clone() };
         let layer = Some(Layer { diff_id: chain.clone(), chain: chain.clone() });
         let moved = Record { layer, ..unflushed.clone() };
         let pinned = BTreeSet::from([chain]);
-        let check = |record, boot| is_complete(record, folder.path(), boot, &pinned);
+        let check = |record, boot| is_complete(record, directory.path(), boot, &pinned);
         assert!(!check(&flushed, "first"), "it has no files");
         assert!(check(&moved, "second"), "the store has flushed them");
         assert!(
-            !is_complete(&moved, folder.path(), "second", &BTreeSet::new()),
+            !is_complete(&moved, directory.path(), "second", &BTreeSet::new()),
             "the layer is gone"
         );
-        fs::create_dir(folder.path().join(FILES)).expect("created");
+        fs::create_dir(directory.path().join(FILES)).expect("created");
         assert!(check(&flushed, "second") && check(&unflushed, "first"));
         assert!(!check(&unflushed, "second"));
     }

@@ -1,4 +1,4 @@
-//! The work after builds, for which no client waits: measures folders, prunes, flushes, and saves records.
+//! The work after builds, for which no client waits: measures directories, prunes, flushes, and saves records.
 
 use std::fs::{self, File};
 use std::io;
@@ -38,7 +38,7 @@ impl Cache {
 
     /// Removes the entries that a rule chooses. This blocks.
     pub(crate) fn prune(&self, rule: &Prune) -> Result<Vec<Usage>> {
-        let disk = nix::sys::statvfs::statvfs(&self.0.folder);
+        let disk = nix::sys::statvfs::statvfs(&self.0.directory);
         let free_bytes =
             disk.map_or(u64::MAX, |disk| disk.blocks_available() * disk.fragment_size());
         let mut chosen = choose(self.usage(), rule, SystemTime::now(), free_bytes)?;
@@ -56,7 +56,7 @@ impl Cache {
     }
 
     fn flush(&self) -> io::Result<()> {
-        Ok(nix::unistd::syncfs(File::open(&self.0.folder)?)?)
+        Ok(nix::unistd::syncfs(File::open(&self.0.directory)?)?)
     }
 
     pub(super) fn schedule_maintenance(&self) {
@@ -78,7 +78,7 @@ impl Cache {
             entry.is_unsaved = false;
             entry.record.clone()
         });
-        let saved = record.map_or(Ok(()), |record| record.save(&self.0.folder.join(id)));
+        let saved = record.map_or(Ok(()), |record| record.save(&self.0.directory.join(id)));
         self.change(&[id.to_owned()], |entry| entry.is_unsaved |= saved.is_err());
         saved
     }
@@ -93,7 +93,7 @@ impl Cache {
         // The copy of a context changes again, so it lasts for one boot only.
         let unflushed =
             self.ids(|it| it.record.unflushed_in.is_some() && it.record.kind != Kind::Context);
-        let is_own = |id: &String| self.0.folder.join(id).join(FILES).exists();
+        let is_own = |id: &String| self.0.directory.join(id).join(FILES).exists();
         if !unflushed.iter().any(is_own) || self.flush().is_ok() {
             self.change(&unflushed, |entry| {
                 (entry.record.unflushed_in, entry.is_unsaved) = (None, true)
@@ -106,15 +106,15 @@ impl Cache {
         }
     }
 
-    /// Updates the sizes of the folders that builds have changed.
+    /// Updates the sizes of the directories that builds have changed.
     fn measure(&self) {
         for id in self.ids(|entry| entry.is_unmeasured && entry.users == 0) {
-            let folder = self.0.folder.join(&id).join(FILES);
+            let directory = self.0.directory.join(&id).join(FILES);
             let id = [id];
             let uses = |entry: &Entry| entry.record.use_count;
             let before = self.state().entries.get(&id[0]).map(uses);
-            // This fails if a build changes the folder meanwhile. That build asks for another measurement.
-            if let Ok(bytes) = load::measure(&folder, |_| Ok(())) {
+            // This fails if a build changes the directory meanwhile. That build asks for another measurement.
+            if let Ok(bytes) = load::measure(&directory, |_| Ok(())) {
                 self.change(&id, |entry| {
                     entry.is_unmeasured = before != Some(uses(entry));
                     (entry.record.size_bytes, entry.is_unsaved) = (bytes, true);
@@ -127,7 +127,7 @@ impl Cache {
     fn remove(&self, mut ids: Vec<String>) -> Vec<String> {
         let mut layers = Vec::new();
         ids.retain(|id| {
-            let folder = self.0.folder.join(id);
+            let directory = self.0.directory.join(id);
             let maintaining = self.maintaining();
             let mut state = self.state();
             if state.entries.get(id).is_none_or(|entry| entry.users > 0) {
@@ -136,10 +136,11 @@ impl Cache {
             state.unlist(id);
             let layer = state.entries.remove(id).and_then(|entry| entry.record.layer);
             drop((state, maintaining));
-            layers.extend(layer.filter(|_| !folder.join(FILES).exists()).map(|layer| layer.chain));
+            layers
+                .extend(layer.filter(|_| !directory.join(FILES).exists()).map(|layer| layer.chain));
             // The record goes first, so that the next daemon removes what a crash leaves.
             if let Err(error) =
-                fs::remove_file(folder.join(FILE)).and_then(|()| remove_tree(&folder))
+                fs::remove_file(directory.join(FILE)).and_then(|()| remove_tree(&directory))
             {
                 tracing::warn!(id, %error, "removing an entry of the build cache failed");
             }
@@ -158,7 +159,7 @@ impl Cache {
         for (id, entry) in &self.state().entries {
             if let Some(layer) = &entry.record.layer
                 && chains.contains(&layer.chain)
-                && !self.0.folder.join(id).join(FILES).exists()
+                && !self.0.directory.join(id).join(FILES).exists()
             {
                 chains.retain(|chain| *chain != layer.chain);
             }

@@ -21,7 +21,7 @@ pub(crate) enum Kind {
     Snapshot,
     Download,
     Checkout,
-    /// The copy of a client's folder.
+    /// The copy of a client's directory.
     Context,
     CacheMount,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Record {
     pub(crate) layer: Option<Layer>,
     /// The boot in which the files were written, until they have reached the disk. No other boot can trust them.
     pub(crate) unflushed_in: Option<String>,
-    /// A folder that changes is not used again.
+    /// A directory that changes is not used again.
     pub(crate) is_retired: bool,
 }
 
@@ -109,10 +109,10 @@ impl Record {
     }
 
     /// Replaces the file without waiting for the disk. If a power cut damages it, the entry is dropped.
-    pub(super) fn save(&self, folder: &Path) -> io::Result<()> {
-        let new = folder.join("record.new");
+    pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
+        let new = directory.join("record.new");
         fs::write(&new, serde_json::to_vec(self)?)?;
-        fs::rename(new, folder.join(FILE))
+        fs::rename(new, directory.join(FILE))
     }
 }
 

@@ -12,16 +12,16 @@ use swarm_dockerfile::{Patterns, wildcard};
 use crate::tree::walk::names;
 use crate::tree::{resolve, status};
 
-/// A file or a folder to copy.
+/// A file or a directory to copy.
 pub(super) struct Item {
     /// Its name in the source, which a link keeps; empty for the root.
     pub(super) name: PathBuf,
     /// Where it is on this machine.
     pub(super) path: PathBuf,
     pub(super) status: Metadata,
-    /// The names and paths of the folders above it that are copied too, outermost first.
+    /// The names and paths of the directories above it that are copied too, outermost first.
     pub(super) parents: Vec<(PathBuf, PathBuf)>,
-    /// What is left out of a folder.
+    /// What is left out of a directory.
     pub(super) exclude: Patterns,
 }
 
@@ -44,20 +44,22 @@ pub(super) fn select<'a>(
     let mut is_found = false;
     for path in expand(root, &parts, &is_pattern, keeps_parents).map_err(failed)? {
         let name = PathBuf::from(path.file_name().unwrap_or_default());
-        let folder = resolve(root, path.parent().unwrap_or(&path)).map_err(failed)?;
+        let directory = resolve(root, path.parent().unwrap_or(&path)).map_err(failed)?;
         // With its parents, a link is copied as a link.
         let real = if keeps_parents {
-            folder.join(&name)
+            directory.join(&name)
         } else {
             resolve(root, &path).map_err(failed)?
         };
         let Some(status) = status(&root.join(&real)).map_err(failed)? else { continue };
         let kept: PathBuf = path.iter().skip(dropped).collect();
         is_found = true;
-        // The patterns start at the kept parents, or else inside a folder.
+        // The patterns start at the kept parents, or else inside a directory.
         let is_excluded = match (keeps_parents, status.is_dir()) {
-            (true, is_folder) => exclude.matches(&kept) && !(is_folder && exclude.has_exceptions()),
-            (false, is_folder) => !is_folder && has_wildcards && exclude.matches(&name),
+            (true, is_directory) => {
+                exclude.matches(&kept) && !(is_directory && exclude.has_exceptions())
+            }
+            (false, is_directory) => !is_directory && has_wildcards && exclude.matches(&name),
         };
         if is_excluded {
             continue;
@@ -82,7 +84,7 @@ pub(super) fn select<'a>(
 }
 
 /// The paths that the parts match; the last part may not exist. None is below another one. With `is_recursive`, `**`
-/// matches any number of folders.
+/// matches any number of directories.
 fn expand(
     root: &Path,
     parts: &[&str],
@@ -101,14 +103,14 @@ fn expand(
                 });
                 continue;
             }
-            let folder = root.join(resolve(root, &path)?);
-            if !status(&folder)?.is_some_and(|status| status.is_dir()) {
+            let directory = root.join(resolve(root, &path)?);
+            if !status(&directory)?.is_some_and(|status| status.is_dir()) {
                 continue;
             }
-            for name in names(&folder)? {
+            for name in names(&directory)? {
                 if is_recursive && *part == "**" {
-                    let is_folder = fs::symlink_metadata(folder.join(&name))?.is_dir();
-                    paths.extend(is_folder.then(|| path.join(name)));
+                    let is_directory = fs::symlink_metadata(directory.join(&name))?.is_dir();
+                    paths.extend(is_directory.then(|| path.join(name)));
                 } else if wildcard::matches(part, &name) {
                     next.insert(path.join(name));
                 }

@@ -22,8 +22,8 @@ use crate::tree::digest::{Attributes, check};
 use crate::tree::walk::{Visit, walk};
 use crate::tree::{resolve, status};
 
-/// The mode of folders that a copy needs but does not bring.
-const FOLDER_MODE: u32 = 0o755;
+/// The mode of directories that a copy needs but does not bring.
+const DIRECTORY_MODE: u32 = 0o755;
 /// A new directory inherits this bit from its parent, and the parent's group with it.
 const SET_GROUP_ID: u32 = 0o2000;
 /// A mode without this bit is meant for files, since it would lock even the owner out of a directory.
@@ -57,7 +57,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Creates the directories of a path that are missing. `--chmod` does not apply to them.
-    pub(super) fn create_folders(&self, target: &Path) -> io::Result<()> {
+    pub(super) fn create_directories(&self, target: &Path) -> io::Result<()> {
         let mut path = self.root.to_owned();
         for name in target {
             path.push(name);
@@ -71,7 +71,7 @@ impl<'a> Writer<'a> {
             let default_group = if inherited_bit == 0 { 0 } else { inherited.gid() };
             let (uid, gid) = self.owner.unwrap_or((0, default_group));
             lchown(&path, Some(uid), Some(gid))?;
-            fs::set_permissions(&path, Permissions::from_mode(FOLDER_MODE | inherited_bit))?;
+            fs::set_permissions(&path, Permissions::from_mode(DIRECTORY_MODE | inherited_bit))?;
         }
         Ok(())
     }
@@ -81,9 +81,9 @@ impl<'a> Writer<'a> {
     pub(super) fn create_destination(&self, target: &Path) -> io::Result<()> {
         let path = self.root.join(target);
         let is_new = status(&path)?.is_none();
-        self.create_folders(target)?;
+        self.create_directories(target)?;
         let octal = self.mode.as_ref().filter(|mode| mode.is_octal());
-        match octal.map(|mode| mode.apply(FOLDER_MODE, true)) {
+        match octal.map(|mode| mode.apply(DIRECTORY_MODE, true)) {
             Some(mode) if is_new && mode & OWNER_MAY_SEARCH != 0 => {
                 fs::set_permissions(&path, Permissions::from_mode(mode))
             }
@@ -93,10 +93,10 @@ impl<'a> Writer<'a> {
 
     /// Creates a directory that `--parents` keeps above a source, unless it exists. Returns its path without links.
     pub(super) fn copy_parent(&mut self, source: &Path, target: &Path) -> io::Result<PathBuf> {
-        let (real, is_new) = self.begin_folder(target)?;
+        let (real, is_new) = self.begin_directory(target)?;
         if is_new {
             let status = fs::symlink_metadata(source)?;
-            self.end_folder(source, &status, &real)?;
+            self.end_directory(source, &status, &real)?;
             if self.permissions(status.mode(), true).mode() & OWNER_MAY_SEARCH == 0 {
                 fs::set_permissions(self.root.join(&real), status.permissions())?;
             }
@@ -104,7 +104,7 @@ impl<'a> Writer<'a> {
         Ok(real)
     }
 
-    /// Copies what is in `source` into the folder `target`.
+    /// Copies what is in `source` into the directory `target`.
     pub(super) fn copy_content(
         &mut self,
         source: &Path,
@@ -113,24 +113,25 @@ impl<'a> Writer<'a> {
     ) -> Result<(), (PathBuf, io::Error)> {
         self.links.clear();
         // Each open directory, and whether a link has led to it.
-        let mut folders: Vec<(PathBuf, bool)> = Vec::new();
+        let mut directories: Vec<(PathBuf, bool)> = Vec::new();
         walk(source, exclude, |visit| {
             match visit {
                 Visit::Entry(name, status) => {
-                    let folder = folders.last().map_or(target, |(folder, _)| folder.as_path());
-                    let target = folder.join(name.file_name().unwrap_or_default());
+                    let directory =
+                        directories.last().map_or(target, |(directory, _)| directory.as_path());
+                    let target = directory.join(name.file_name().unwrap_or_default());
                     if status.is_dir() {
-                        let (real, _) = self.begin_folder(&target)?;
+                        let (real, _) = self.begin_directory(&target)?;
                         let is_behind_link = real != target;
-                        folders.push((real, is_behind_link));
+                        directories.push((real, is_behind_link));
                     } else {
                         self.copy_entry(&source.join(name), status, &target)?;
                     }
                 }
                 Visit::End(name, status) => {
                     // The copy only passes through a directory behind a link, so that one keeps its mode and owner.
-                    if let Some((target, false)) = folders.pop() {
-                        self.end_folder(&source.join(name), status, &target)?;
+                    if let Some((target, false)) = directories.pop() {
+                        self.end_directory(&source.join(name), status, &target)?;
                     }
                 }
             }
@@ -138,7 +139,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Copies a single file that is not a folder.
+    /// Copies a single file that is not a directory.
     pub(super) fn copy_file(
         &mut self,
         source: &Path,
@@ -149,9 +150,9 @@ impl<'a> Writer<'a> {
         self.copy_entry(source, status, target)
     }
 
-    /// Creates a folder unless it exists. A link to a folder is followed, as systems with a merged `/usr` need. Returns
-    /// the folder's own path, and whether it is new.
-    pub(super) fn begin_folder(&self, target: &Path) -> io::Result<(PathBuf, bool)> {
+    /// Creates a directory unless it exists. A link to a directory is followed, as systems with a merged `/usr` need.
+    /// Returns the directory's own path, and whether it is new.
+    pub(super) fn begin_directory(&self, target: &Path) -> io::Result<(PathBuf, bool)> {
         check(&self.cancel)?;
         match fs::create_dir(self.root.join(target)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -167,8 +168,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Gives a folder the attributes of `source`.
-    pub(super) fn end_folder(
+    /// Gives a directory the attributes of `source`.
+    pub(super) fn end_directory(
         &mut self,
         source: &Path,
         status: &Metadata,
@@ -193,7 +194,7 @@ impl<'a> Writer<'a> {
                 "cannot replace to directory /{target} with file"
             )));
         }
-        // Through links among the folders, two names may have the same target.
+        // Through links among the directories, two names may have the same target.
         self.links.retain(|_, first| *first != path);
         fs::remove_file(&path)?;
         self.create(source, status, &path)
@@ -263,10 +264,10 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn permissions(&self, mode: u32, is_folder: bool) -> Permissions {
+    fn permissions(&self, mode: u32, is_directory: bool) -> Permissions {
         let mode = mode & 0o7777;
         Permissions::from_mode(
-            self.mode.as_ref().map_or(mode, |wanted| wanted.apply(mode, is_folder)),
+            self.mode.as_ref().map_or(mode, |wanted| wanted.apply(mode, is_directory)),
         )
     }
 }

@@ -17,21 +17,22 @@ const CONNECTIONS_MAX: usize = 64;
 /// A socket and its connections, which end when this is dropped.
 pub(crate) struct Agent {
     short_path: String,
-    _folder: File,
+    _directory: File,
     _listener: JoinSet<()>,
 }
 
 impl Agent {
-    /// Creates the socket `name` in `folder`.
+    /// Creates the socket `name` in `directory`.
     pub(crate) fn listen(
         client: Arc<dyn Client>,
         id: &str,
-        folder: &Path,
+        directory: &Path,
         name: &str,
     ) -> Result<Self> {
         let failed = |error| io_error("creating the socket of the SSH agent")(error);
-        let folder = File::open(folder).map_err(failed)?;
-        let short_path = format!("/proc/{}/fd/{}/{name}", std::process::id(), folder.as_raw_fd());
+        let directory = File::open(directory).map_err(failed)?;
+        let short_path =
+            format!("/proc/{}/fd/{}/{name}", std::process::id(), directory.as_raw_fd());
         let socket = UnixListener::bind(&short_path).map_err(failed)?;
         let id = id.to_owned();
         let mut listener = JoinSet::new();
@@ -46,7 +47,7 @@ impl Agent {
                 }
             }
         });
-        Ok(Self { short_path, _folder: folder, _listener: listener })
+        Ok(Self { short_path, _directory: directory, _listener: listener })
     }
 
     /// A path of the socket that is within the kernel's limit of 107 bytes.

@@ -13,7 +13,7 @@ use swarm_engine::build::Overlay;
 use swarm_image::Digest;
 
 use super::Agent;
-use super::secrets::{SecretFolder, grant};
+use super::secrets::{SecretDirectory, grant};
 use crate::cache::record::{Kind, Record};
 use crate::files::Owner;
 use crate::job::Job;
@@ -31,7 +31,7 @@ pub(super) struct Mounts {
     /// Variables with secrets.
     pub(super) secrets: Vec<String>,
     owners: Vec<Owner>,
-    secret_folder: Option<SecretFolder>,
+    secret_directory: Option<SecretDirectory>,
 }
 
 /// A cache mount that is not locked yet.
@@ -44,7 +44,7 @@ struct CacheMount<'a> {
     targets: Vec<(&'a str, bool)>,
 }
 
-/// The key of a cache mount's folders. Another owner or mode gives other folders, as in BuildKit.
+/// The key of a cache mount's directories. Another owner or mode gives other directories, as in BuildKit.
 pub(crate) fn cache_mount_key(id: &str, access: Access) -> Digest {
     Digest::of(format!("cache mount {} {} {} {id}", access.uid, access.gid, access.mode).as_bytes())
 }
@@ -166,26 +166,26 @@ impl Mounts {
     ) -> Result<()> {
         let CacheMount { id, sharing, access, seed, targets } = cache;
         let cancel = job.cancel.clone();
-        let create = move |folder: &Path| {
+        let create = move |directory: &Path| {
             match seed {
                 Some((source, view)) => {
-                    copy::into_empty(&step::everything(&source.path), &[view], folder, &cancel)?
+                    copy::into_empty(&step::everything(&source.path), &[view], directory, &cancel)?
                 }
-                None => copy::create_root(folder)?,
+                None => copy::create_root(directory)?,
             }
-            grant(folder, access).map_err(io_error("creating a cache mount"))
+            grant(directory, access).map_err(io_error("creating a cache mount"))
         };
         let record = Record::new(Kind::CacheMount, key, &format!("cached mount {id}"));
-        let folder = job.cache.lock_folder(record, sharing, create).await?;
+        let directory = job.cache.lock_directory(record, sharing, create).await?;
         for (target, is_writable) in targets {
-            self.points.push(point("bind", &folder.path(), target, is_writable));
+            self.points.push(point("bind", &directory.path(), target, is_writable));
         }
-        self.owners.push(Arc::new(folder));
+        self.owners.push(Arc::new(directory));
         Ok(())
     }
 
     fn add_secret(&mut self, job: &Job, secret: &[u8], target: &str, access: Access) -> Result<()> {
-        let path = self.secret_folder(job)?.join(self.points.len().to_string());
+        let path = self.secret_directory(job)?.join(self.points.len().to_string());
         let written = fs::write(&path, secret).and_then(|()| grant(&path, access));
         written.map_err(io_error(format!("writing the secret for {target}")))?;
         self.points.push(point("bind", &path, target, false));
@@ -193,21 +193,21 @@ impl Mounts {
     }
 
     fn add_agent(&mut self, job: &Job, id: &str, target: &str, access: Access) -> Result<()> {
-        let folder = self.secret_folder(job)?;
+        let directory = self.secret_directory(job)?;
         let name = self.points.len().to_string();
-        self.owners.push(Arc::new(Agent::listen(job.client.clone(), id, &folder, &name)?));
-        grant(&folder.join(&name), access).map_err(io_error(format!("creating {target}")))?;
-        self.points.push(point("bind", &folder.join(name), target, false));
+        self.owners.push(Arc::new(Agent::listen(job.client.clone(), id, &directory, &name)?));
+        grant(&directory.join(&name), access).map_err(io_error(format!("creating {target}")))?;
+        self.points.push(point("bind", &directory.join(name), target, false));
         if self.defaults.is_empty() {
             self.defaults.push(format!("SSH_AUTH_SOCK={target}"));
         }
         Ok(())
     }
 
-    fn secret_folder(&mut self, job: &Job) -> Result<PathBuf> {
-        let folder =
-            self.secret_folder.take().map_or_else(|| SecretFolder::mount(&job.engine), Ok)?;
-        Ok(self.secret_folder.insert(folder).path().to_owned())
+    fn secret_directory(&mut self, job: &Job) -> Result<PathBuf> {
+        let directory =
+            self.secret_directory.take().map_or_else(|| SecretDirectory::mount(&job.engine), Ok)?;
+        Ok(self.secret_directory.insert(directory).path().to_owned())
     }
 }
 

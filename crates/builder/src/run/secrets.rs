@@ -12,9 +12,9 @@ use swarm_engine::Engine;
 use swarm_engine::build::Scratch;
 
 /// A mounted tmpfs that only root can enter.
-pub(super) struct SecretFolder(Scratch);
+pub(super) struct SecretDirectory(Scratch);
 
-impl SecretFolder {
+impl SecretDirectory {
     pub(super) fn mount(engine: &Engine) -> Result<Self> {
         let scratch = engine.scratch()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
@@ -28,7 +28,7 @@ impl SecretFolder {
     }
 }
 
-impl Drop for SecretFolder {
+impl Drop for SecretDirectory {
     fn drop(&mut self) {
         let _ = umount2(self.path(), MntFlags::MNT_DETACH);
     }

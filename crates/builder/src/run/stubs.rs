@@ -13,7 +13,7 @@ use swarm_engine::Engine;
 
 use crate::tree::{resolve, status};
 
-const FOLDERS: [&str; 5] = ["", "dev", "etc", "proc", "sys"];
+const DIRECTORIES: [&str; 5] = ["", "dev", "etc", "proc", "sys"];
 const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
 /// The paths that did not exist before a step, deepest first.
@@ -21,11 +21,11 @@ pub(super) struct Stubs(Vec<PathBuf>);
 
 /// The layer with the usual mount points.
 pub(super) fn layer(engine: &Engine) -> Result<PathBuf> {
-    let layer = engine.builder_folder().join("stubs");
+    let layer = engine.builder_directory().join("stubs");
     let create = || -> io::Result<()> {
-        for folder in FOLDERS.map(|name| layer.join(name)) {
-            fs::create_dir_all(&folder)?;
-            fs::set_permissions(folder, Permissions::from_mode(0o755))?;
+        for directory in DIRECTORIES.map(|name| layer.join(name)) {
+            fs::create_dir_all(&directory)?;
+            fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         }
         FILES.iter().try_for_each(|name| {
             File::options().create(true).append(true).open(layer.join(name)).map(drop)
@@ -40,7 +40,7 @@ pub(super) fn layer(engine: &Engine) -> Result<PathBuf> {
 impl Stubs {
     /// Notes which parts of the mounts' targets are missing in `root`.
     pub(super) fn find(root: &Path, targets: &[String]) -> Self {
-        let targets = targets.iter().map(String::as_str).chain(FOLDERS).chain(FILES);
+        let targets = targets.iter().map(String::as_str).chain(DIRECTORIES).chain(FILES);
         let mut missing = Vec::new();
         for path in targets.filter_map(|target| resolve(root, Path::new(target)).ok()) {
             let is_missing = |part: &&Path| matches!(status(&root.join(part)), Ok(None));
@@ -51,7 +51,7 @@ impl Stubs {
         Self(missing)
     }
 
-    /// Removes those that are still empty. The folder above each keeps its time.
+    /// Removes those that are still empty. The directory above each keeps its time.
     pub(super) fn remove(self, root: &Path) {
         for stub in self.0 {
             let _ = remove(root, &stub);
@@ -65,13 +65,13 @@ fn remove(root: &Path, stub: &Path) -> io::Result<()> {
         return Ok(());
     }
     let path = root.join(stub);
-    let folder = root.join(stub.parent().unwrap_or(stub));
+    let directory = root.join(stub.parent().unwrap_or(stub));
     let status = fs::symlink_metadata(&path)?;
-    let time = fs::metadata(&folder)?.modified()?;
+    let time = fs::metadata(&directory)?.modified()?;
     if status.is_dir() {
         fs::remove_dir(path)?;
     } else if status.len() == 0 {
         fs::remove_file(path)?;
     }
-    File::open(folder)?.set_times(FileTimes::new().set_modified(time))
+    File::open(directory)?.set_times(FileTimes::new().set_modified(time))
 }

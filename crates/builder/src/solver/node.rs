@@ -83,7 +83,7 @@ async fn evaluate(
 fn needed_paths(plan: &Plan, id: NodeId) -> Vec<String> {
     let mut paths = BTreeSet::new();
     for operation in plan.nodes.iter().map(|node| &node.operation) {
-        if let Operation::Run(base, _) | Operation::Copy(base, _) | Operation::Folder(base, _) =
+        if let Operation::Run(base, _) | Operation::Copy(base, _) | Operation::Directory(base, _) =
             operation
             && *base == id
         {

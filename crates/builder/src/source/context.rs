@@ -1,4 +1,4 @@
-//! Folders of the client. The cache keeps a copy of each, so that the next build transfers only what has changed.
+//! Directories of the client. The cache keeps a copy of each, so that the next build transfers only what has changed.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use crate::job::Job;
 use crate::{DirectoryView, Reporter, Selection, copy, step};
 
 impl Job {
-    /// Gets `paths` of a folder, without what `ignore` or else the folder's `.dockerignore` matches.
+    /// Gets `paths` of a directory, without what `ignore` or else the directory's `.dockerignore` matches.
     pub(crate) async fn sync_context(
         &self,
         name: &str,
@@ -37,25 +37,25 @@ impl Job {
         let exclude = ignore.unwrap_or_default().to_vec();
         let selection = Selection { name: name.to_owned(), paths, exclude };
         let sync = |reporter| async move {
-            let key = step::key(&("folder", name, self.client.folder_key(name)))?;
+            let key = step::key(&("folder", name, self.client.directory_key(name)))?;
             if self.request.no_cache.as_ref().is_some_and(Vec::is_empty) {
                 self.cache.forget(&key);
             }
             let record = Record::new(Kind::Context, key, &format!("local source for {name}"));
-            let folder =
-                self.cache.lock_folder(record, Sharing::Private, copy::create_root).await?;
+            let directory =
+                self.cache.lock_directory(record, Sharing::Private, copy::create_root).await?;
             // After a transfer that has failed or was cancelled, a thread may still write to the copy.
-            folder.set_reusable(false);
-            self.transfer(&selection, &folder.path(), "context", &reporter).await?;
-            folder.set_reusable(true);
-            let mut view = DirectoryView::new(folder.path(), folder);
+            directory.set_reusable(false);
+            self.transfer(&selection, &directory.path(), "context", &reporter).await?;
+            directory.set_reusable(true);
+            let mut view = DirectoryView::new(directory.path(), directory);
             view.has_digests = true;
             Ok(view.into())
         };
         self.progress.task(format!("{prefix} {what}"), sync).await
     }
 
-    /// Gets a few small files of a folder, without the cache.
+    /// Gets a few small files of a directory, without the cache.
     pub(crate) async fn fetch(
         &self,
         name: &str,
@@ -82,7 +82,7 @@ impl Job {
             total.store(bytes, Ordering::Relaxed);
             reporter.advance(&name, bytes, 0);
         };
-        self.client.sync_folder(selection, copy, &received).await?;
+        self.client.sync_directory(selection, copy, &received).await?;
         self.cache.flush_ahead(total.load(Ordering::Relaxed));
         reporter.complete(&name, total.load(Ordering::Relaxed)).await;
         Ok(())

@@ -39,7 +39,7 @@ const FIXED: [(&str, &str); 8] = [
     ("LC_ALL", "C"),
     ("GIT_CONFIG_NOSYSTEM", "1"),
     ("GIT_TERMINAL_PROMPT", "0"),
-    // Neither a URL nor a submodule may name a folder or a program of this machine.
+    // Neither a URL nor a submodule may name a directory or a program of this machine.
     ("GIT_ALLOW_PROTOCOL", "http:https:git:ssh"),
     ("GIT_SSH_COMMAND", SSH),
     // Like a registry, a web server that sends nothing for a minute counts as dead.
@@ -54,7 +54,7 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 struct Repository<'a> {
     remote: &'a str,
     options: Vec<String>,
-    folder: PathBuf,
+    directory: PathBuf,
     variables: Vec<(&'static str, String)>,
 }
 
@@ -73,11 +73,11 @@ impl Job {
     pub(crate) async fn check_out(&self, git: &Git) -> Result<Files> {
         let draft = self.cache.draft()?;
         let work = self.engine.scratch()?;
-        let folder = work.path().join("repository");
-        copy::create_root(&folder)?;
+        let directory = work.path().join("repository");
+        copy::create_root(&directory)?;
         let Login { url, options, mut variables } = Login::of(&git.remote);
         variables.extend(self.token(&url).await?);
-        let mut repository = Repository { remote: &url, options, folder, variables };
+        let mut repository = Repository { remote: &url, options, directory, variables };
         let needs_agent = !url.starts_with("http") && self.client.has_agent("default").await?;
         let agent = needs_agent
             .then(|| Agent::listen(self.client.clone(), "default", work.path(), "agent"));
@@ -105,7 +105,7 @@ impl Job {
         if git.checksum.as_deref().is_some_and(|expected| !commit.starts_with(expected)) {
             repository.verify(&object, &commit).await?;
         }
-        let checkout = repository.folder;
+        let checkout = repository.directory;
         let git_owned = git.clone();
         let target = draft.files();
         blocking(move || keep(&checkout, &git_owned, &target).map(|()| drop(work))).await?;
@@ -157,11 +157,11 @@ impl Repository<'_> {
             self.git(&["fetch", "--quiet", "--tags", "origin"]).await?;
         }
         self.git(&["checkout", "--quiet", "--detach", commit]).await?;
-        if with_submodules && self.folder.join(".gitmodules").exists() {
+        if with_submodules && self.directory.join(".gitmodules").exists() {
             self.git(&["submodule", "--quiet", "update", "--init", "--recursive"]).await?;
         }
         self.git(&["remote", "set-url", "--", "origin", &without_password(self.remote)]).await?;
-        let _ = fs::remove_file(self.folder.join(".git/FETCH_HEAD"));
+        let _ = fs::remove_file(self.directory.join(".git/FETCH_HEAD"));
         Ok(())
     }
 
@@ -185,12 +185,12 @@ impl Repository<'_> {
         let is_inherited =
             |name: &std::ffi::OsStr| INHERITED.iter().any(|it| name.eq_ignore_ascii_case(it));
         let mut command = Command::new("git");
-        command.args(&self.options).args(arguments).current_dir(&self.folder).process_group(0);
+        command.args(&self.options).args(arguments).current_dir(&self.directory).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name)));
         command.envs(FIXED).envs(self.variables.iter().cloned());
-        // The folders above this one may belong to a repository.
-        command.env("GIT_CEILING_DIRECTORIES", self.folder.parent().unwrap_or(&self.folder));
+        // The directories above this one may belong to a repository.
+        command.env("GIT_CEILING_DIRECTORIES", self.directory.parent().unwrap_or(&self.directory));
         let mut child =
             command.spawn().map_err(io_error("a Git source needs the program git on the node"))?;
         let mut group = Group(child.id().and_then(|id| id.try_into().ok()).map(Pid::from_raw));
@@ -239,27 +239,28 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
 
 /// Moves the wanted part of a checkout to `target`.
 fn keep(checkout: &Path, git: &Git, target: &Path) -> Result<()> {
-    let failed =
-        |error| io_error(format!("reading the folder {:?} of the repository", git.folder))(error);
+    let failed = |error| {
+        io_error(format!("reading the folder {:?} of the repository", git.directory))(error)
+    };
     let mut hidden = Vec::new();
     let found = walk(checkout, &Patterns::default(), |visit| {
         if let Visit::Entry(path, status) = visit
             && path.ends_with(".git")
-            && !git.keeps_git_folder
+            && !git.keeps_git_directory
         {
             hidden.push((checkout.join(path), status.is_dir()));
         }
         Ok(())
     });
     found.map_err(|(_, error)| failed(error))?;
-    for (path, is_folder) in hidden.into_iter().rev() {
-        if is_folder { remove_tree(path) } else { fs::remove_file(path) }.map_err(failed)?;
+    for (path, is_directory) in hidden.into_iter().rev() {
+        if is_directory { remove_tree(path) } else { fs::remove_file(path) }.map_err(failed)?;
     }
-    let folder = checkout.join(resolve(checkout, Path::new(&git.folder)).map_err(failed)?);
-    if !status(&folder).map_err(failed)?.is_some_and(|status| status.is_dir()) {
-        return Err(Error::invalid(format!("the repository has no folder {:?}", git.folder)));
+    let directory = checkout.join(resolve(checkout, Path::new(&git.directory)).map_err(failed)?);
+    if !status(&directory).map_err(failed)?.is_some_and(|status| status.is_dir()) {
+        return Err(Error::invalid(format!("the repository has no folder {:?}", git.directory)));
     }
-    fs::rename(folder, target).map_err(failed)
+    fs::rename(directory, target).map_err(failed)
 }
 
 #[cfg(test)]

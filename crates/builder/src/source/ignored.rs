@@ -25,11 +25,11 @@ pub(crate) fn remove(root: &Path, dockerfile: &str, own_patterns: Option<Pattern
     }
     // Clients send these two even if they are ignored, since the daemon needs them.
     for name in [dockerfile, IGNORE_FILE].map(Path::new) {
-        if let (Some(folder), Some(last)) = (name.parent(), name.file_name())
-            && let Ok(folder) = resolve(root, folder)
-            && patterns.matches(&folder.join(last))
+        if let (Some(directory), Some(last)) = (name.parent(), name.file_name())
+            && let Ok(directory) = resolve(root, directory)
+            && patterns.matches(&directory.join(last))
         {
-            let _ = fs::remove_file(root.join(folder).join(last));
+            let _ = fs::remove_file(root.join(directory).join(last));
         }
     }
     Ok(())

@@ -34,9 +34,9 @@ impl Upload {
     }
 }
 
-fn store(stream: &mut (dyn Read + Send), folder: &Path) -> Result<()> {
+fn store(stream: &mut (dyn Read + Send), directory: &Path) -> Result<()> {
     let failed = |error| io_error("reading the context")(error);
-    copy::create_root(folder)?;
+    copy::create_root(directory)?;
     let mut head = Vec::new();
     stream.take(HEADER_BYTES).read_to_end(&mut head).map_err(failed)?;
     let is_tar = head.get(MAGIC) == Some(b"ustar")
@@ -44,11 +44,11 @@ fn store(stream: &mut (dyn Read + Send), folder: &Path) -> Result<()> {
         || is_archive(&head[..]);
     let whole = head.as_slice().chain(stream);
     if is_tar {
-        // As with a client's folder, the files belong to root.
-        return unpack(whole, folder, Some((0, 0)), &CancellationToken::new());
+        // As with a client's directory, the files belong to root.
+        return unpack(whole, directory, Some((0, 0)), &CancellationToken::new());
     }
     // One byte more than the limit gets the file refused when it is read.
     let mut limited = whole.take(DOCKERFILE_BYTES_MAX as u64 + 1);
-    let file = File::create_new(folder.join("Dockerfile"));
+    let file = File::create_new(directory.join("Dockerfile"));
     file.and_then(|mut file| io::copy(&mut limited, &mut file)).map(drop).map_err(failed)
 }

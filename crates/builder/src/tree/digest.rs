@@ -1,6 +1,6 @@
 //! The digest of files for a cache key: names, kinds, content, hard links, modes, owners and attributes, but no times.
 //!
-//! A file in the copy of a client's folder carries the digest of its content, so that it is read only once.
+//! A file in the copy of a client's directory carries the digest of its content, so that it is read only once.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;

@@ -7,32 +7,32 @@ use std::path::{Path, PathBuf};
 
 use swarm_dockerfile::Patterns;
 
-/// An entry below the folder that is walked.
+/// An entry below the directory that is walked.
 pub(crate) enum Visit<'a> {
-    /// Any entry, by its relative path. The content of a folder follows.
+    /// Any entry, by its relative path. The content of a directory follows.
     Entry(&'a Path, &'a Metadata),
-    /// The content of this folder has ended.
+    /// The content of this directory has ended.
     End(&'a Path, &'a Metadata),
 }
 
-/// A folder that is being read.
+/// A directory that is being read.
 struct Level {
     /// The names that are left, the last one first.
     names: Vec<OsString>,
     status: Option<Metadata>,
-    /// False while the folder is excluded and no exception in it has been found.
+    /// False while the directory is excluded and no exception in it has been found.
     is_visited: bool,
 }
 
 /// Visits what `exclude` does not match. An error names its relative path.
 pub(crate) fn walk(
-    folder: &Path,
+    directory: &Path,
     exclude: &Patterns,
     mut visit: impl FnMut(Visit<'_>) -> io::Result<()>,
 ) -> Result<(), (PathBuf, io::Error)> {
     let mut path = PathBuf::new();
     let mut run = || {
-        let mut levels = vec![Level { names: names(folder)?, status: None, is_visited: true }];
+        let mut levels = vec![Level { names: names(directory)?, status: None, is_visited: true }];
         while let Some(level) = levels.last_mut() {
             let Some(name) = level.names.pop() else {
                 if let Some(status) = level.status.as_ref().filter(|_| level.is_visited) {
@@ -43,7 +43,7 @@ pub(crate) fn walk(
                 continue;
             };
             path.push(name);
-            let full = folder.join(&path);
+            let full = directory.join(&path);
             let is_visited = !exclude.matches(&path);
             let status = fs::symlink_metadata(&full)?;
             if is_visited {
@@ -61,7 +61,7 @@ pub(crate) fn walk(
     run().map_err(|error| (path, error))
 }
 
-/// Visits the excluded folders above an exception.
+/// Visits the excluded directories above an exception.
 fn visit_parents(
     levels: &mut [Level],
     path: &Path,
@@ -76,9 +76,9 @@ fn visit_parents(
     Ok(())
 }
 
-/// The names in a folder, the last one first.
-pub(crate) fn names(folder: &Path) -> io::Result<Vec<OsString>> {
-    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name()));
+/// The names in a directory, the last one first.
+pub(crate) fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
     let mut names: Vec<OsString> = names.collect::<io::Result<_>>()?;
     names.sort_unstable_by(|a, b| b.cmp(a));
     Ok(names)

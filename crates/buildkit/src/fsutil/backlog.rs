@@ -19,7 +19,7 @@ const PART_BYTES: usize = 256 << 10;
 
 pub(super) struct Backlog {
     /// Where the file is made. It has no name.
-    folder: PathBuf,
+    directory: PathBuf,
     file: Option<File>,
     oldest: Bytes,
     /// The lengths of the parts in the file that follow `offset`.
@@ -29,9 +29,9 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(folder: &Path) -> Self {
+    pub(super) fn new(directory: &Path) -> Self {
         Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             file: None,
             oldest: Bytes::new(),
             parts: VecDeque::new(),
@@ -45,7 +45,7 @@ impl Backlog {
         if self.newest.len() >= PART_BYTES {
             let file = match &mut self.file {
                 Some(file) => file,
-                none => none.insert(tempfile::tempfile_in(&self.folder)?),
+                none => none.insert(tempfile::tempfile_in(&self.directory)?),
             };
             file.write_all(&self.newest)?;
             self.parts.push_back(self.newest.len());

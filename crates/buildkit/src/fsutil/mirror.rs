@@ -1,7 +1,7 @@
-//! Makes a folder equal to a sender's list, and keeps the files that have not changed.
+//! Makes a directory equal to a sender's list, and keeps the files that have not changed.
 //!
-//! The sender is not trusted. An entry's parent must be a folder that this list has made, and names must ascend, so no
-//! entry replaces an earlier one. Therefore no path leads through a link, and nothing is written outside the copy.
+//! The sender is not trusted. An entry's parent must be a directory that this list has made, and names must ascend, so
+//! no entry replaces an earlier one. Therefore no path leads through a link, and nothing is written outside the copy.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -17,8 +17,9 @@ use rustix::io::Errno;
 use super::backlog::Backlog;
 use super::{CAPABILITY, NANOS_PER_SECOND, Packet, Stat};
 
-/// Even in a large context, this many files of at most this size are compared if they look unchanged. The plugin names a folder by its last
-/// component only, and a checkout gives many files the same time, so `staging/app/env` can pass for `prod/app/env`.
+/// Even in a large context, this many files of at most this size are compared if they look unchanged. The plugin names
+/// a directory by its last component only, and a checkout gives many files the same time, so `staging/app/env` can pass
+/// for `prod/app/env`.
 const REFETCHED_MAX: usize = 1000;
 const REFETCHED_BYTES_MAX: i64 = 16 << 10;
 
@@ -31,29 +32,29 @@ pub(super) enum Need {
     Proof,
 }
 
-/// The copy of a folder while it is updated.
+/// The copy of a directory while it is updated.
 pub(super) struct Mirror {
     path: PathBuf,
     root: File,
-    /// The folders that further entries may be in, from the root down.
-    open: Vec<Folder>,
+    /// The directories that further entries may be in, from the root down.
+    open: Vec<Directory>,
     hasher: RandomState,
     refetched: usize,
     /// Hard links are made once their targets have arrived.
     links: Backlog,
-    /// Folders get their times last, since each new entry changes them.
-    folders: Backlog,
+    /// Directories get their times last, since each new entry changes them.
+    directories: Backlog,
 }
 
-struct Folder {
+struct Directory {
     path: Vec<u8>,
     last_name: Vec<u8>,
-    /// The hashes of the listed names; `None` in a new folder, which has nothing to keep or remove.
+    /// The hashes of the listed names; `None` in a new directory, which has nothing to keep or remove.
     listed: Option<Vec<u64>>,
 }
 
 impl Mirror {
-    /// Waits until a cancelled transfer into the same folder has made its last change.
+    /// Waits until a cancelled transfer into the same directory has made its last change.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let path = path.canonicalize()?;
         let root = File::open(&path)?;
@@ -61,11 +62,11 @@ impl Mirror {
         let is_empty = fs::read_dir(&path)?.next().is_none();
         Ok(Self {
             root,
-            open: vec![Folder::new(Vec::new(), !is_empty)],
+            open: vec![Directory::new(Vec::new(), !is_empty)],
             hasher: RandomState::new(),
             refetched: 0,
             links: Backlog::new(&path),
-            folders: Backlog::new(&path),
+            directories: Backlog::new(&path),
             path,
         })
     }
@@ -100,8 +101,8 @@ impl Mirror {
                 if !old.is_some_and(|old| is_kept && has_same_access(&old, stat)) {
                     self.set_access(stat)?;
                 }
-                self.folders.push(&later())?;
-                self.open.push(Folder::new(stat.path.clone(), is_kept));
+                self.directories.push(&later())?;
+                self.open.push(Directory::new(stat.path.clone(), is_kept));
             }
             _ if is_hard_link => self.links.push(&later())?,
             _ if is_kept && stat.size == 0 => {}
@@ -141,8 +142,8 @@ impl Mirror {
 
     /// Ends the list, and removes what it did not have.
     pub(super) fn end_list(&mut self) -> io::Result<()> {
-        while let Some(folder) = self.open.pop() {
-            self.remove_unlisted(folder)?;
+        while let Some(directory) = self.open.pop() {
+            self.remove_unlisted(directory)?;
         }
         Ok(())
     }
@@ -152,7 +153,7 @@ impl Mirror {
         while let Some(stat) = self.links.pop()?.and_then(|packet| packet.stat) {
             self.link(&stat).map_err(about(&stat.path))?;
         }
-        while let Some(stat) = self.folders.pop()?.and_then(|packet| packet.stat) {
+        while let Some(stat) = self.directories.pop()?.and_then(|packet| packet.stat) {
             self.set_time(&stat).map_err(about(&stat.path))?;
         }
         Ok(())
@@ -170,7 +171,7 @@ impl Mirror {
         is_wanted
     }
 
-    /// Checks that a path may come next. Returns whether its folder was there before.
+    /// Checks that a path may come next. Returns whether its directory was there before.
     fn enter(&mut self, path: &[u8]) -> io::Result<bool> {
         if !is_clean(path) {
             return Err(io::Error::other("invalid path"));
@@ -179,24 +180,24 @@ impl Mirror {
             Some(slash) => (&path[..slash], &path[slash + 1..]),
             None => (&path[..0], path),
         };
-        let depth = self.open.iter().rposition(|folder| folder.path == parent);
+        let depth = self.open.iter().rposition(|directory| directory.path == parent);
         let depth = depth.filter(|depth| self.open[*depth].last_name.as_slice() < name);
         let depth = depth.ok_or_else(|| io::Error::other("out of order, or not in a folder"))?;
-        for folder in self.open.split_off(depth + 1) {
-            self.remove_unlisted(folder)?;
+        for directory in self.open.split_off(depth + 1) {
+            self.remove_unlisted(directory)?;
         }
-        let folder = &mut self.open[depth];
-        name.clone_into(&mut folder.last_name);
-        if let Some(listed) = &mut folder.listed {
+        let directory = &mut self.open[depth];
+        name.clone_into(&mut directory.last_name);
+        if let Some(listed) = &mut directory.listed {
             listed.push(self.hasher.hash_one(name));
         }
-        Ok(folder.listed.is_some())
+        Ok(directory.listed.is_some())
     }
 
-    fn remove_unlisted(&self, folder: Folder) -> io::Result<()> {
-        let Some(mut listed) = folder.listed else { return Ok(()) };
+    fn remove_unlisted(&self, directory: Directory) -> io::Result<()> {
+        let Some(mut listed) = directory.listed else { return Ok(()) };
         listed.sort_unstable();
-        for entry in fs::read_dir(self.resolve(&folder.path))? {
+        for entry in fs::read_dir(self.resolve(&directory.path))? {
             let entry = entry?;
             if listed.binary_search(&self.hasher.hash_one(entry.file_name().as_bytes())).is_err() {
                 remove(&entry.path())?;
@@ -241,7 +242,7 @@ impl Mirror {
     }
 }
 
-impl Folder {
+impl Directory {
     fn new(path: Vec<u8>, is_old: bool) -> Self {
         Self { path, last_name: Vec::new(), listed: is_old.then(Vec::new) }
     }

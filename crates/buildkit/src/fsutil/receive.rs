@@ -1,4 +1,4 @@
-//! Receives a folder: asks for the files that the copy lacks, and writes them.
+//! Receives a directory: asks for the files that the copy lacks, and writes them.
 //!
 //! A sender lists no digests, so a file with its old size and time may still have changed. Such files are asked for
 //! too, and compared with the copy.

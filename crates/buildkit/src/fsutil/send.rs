@@ -1,4 +1,4 @@
-//! Sends a folder, for `--output type=local`. It follows no links and opens only regular files.
+//! Sends a directory, for `--output type=local`. It follows no links and opens only regular files.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -65,10 +65,11 @@ pub(crate) fn send(
 
 impl Sender<'_> {
     /// The last name comes first.
-    fn children(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
-        let entries = fs::read_dir(self.root.join(folder))?;
-        let mut paths: Vec<_> =
-            entries.map(|entry| Ok(folder.join(entry?.file_name()))).collect::<io::Result<_>>()?;
+    fn children(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        let entries = fs::read_dir(self.root.join(directory))?;
+        let mut paths: Vec<_> = entries
+            .map(|entry| Ok(directory.join(entry?.file_name())))
+            .collect::<io::Result<_>>()?;
         paths.sort_unstable_by(|a, b| b.as_os_str().cmp(a.as_os_str()));
         Ok(paths)
     }

@@ -1,4 +1,4 @@
-//! Copies folders from our sender to our receiver, and gives the receiver lists that it must refuse.
+//! Copies directories from our sender to our receiver, and gives the receiver lists that it must refuse.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -32,7 +32,7 @@ fn write(path: impl AsRef<Path>, content: &str, millis: u64) {
 }
 
 #[test]
-fn a_copy_follows_its_folder_and_keeps_unchanged_files() {
+fn a_copy_follows_its_directory_and_keeps_unchanged_files() {
     let from = tempdir().unwrap();
     let to = tempdir().unwrap();
     let from = from.path();
@@ -89,8 +89,8 @@ fn more_files_than_requests_arrive() {
     assert_eq!(sync(from.path(), to.path()), 1200);
 
     // The copy gets the same sparse file, which makes the context too large to compare.
-    for folder in [&from, &to] {
-        let huge = File::create_new(folder.path().join("huge")).unwrap();
+    for directory in [&from, &to] {
+        let huge = File::create_new(directory.path().join("huge")).unwrap();
         huge.set_len(1 << 30).unwrap();
         huge.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(1500)).unwrap();
     }
@@ -120,8 +120,8 @@ fn new_content_with_the_old_size_and_time_is_noticed() {
 
 #[test]
 fn a_backlog_keeps_its_order_through_its_file() {
-    let folder = tempdir().unwrap();
-    let mut backlog = Backlog::new(folder.path());
+    let directory = tempdir().unwrap();
+    let mut backlog = Backlog::new(directory.path());
     let mut popped = Vec::new();
     for id in 0..2000 {
         backlog.push(&Packet::new(Kind::Data, id, vec![0; 1000].into())).unwrap();
@@ -136,23 +136,23 @@ fn a_backlog_keeps_its_order_through_its_file() {
 #[test]
 fn a_bad_list_is_refused_and_changes_nothing_outside() {
     const FILE: u32 = 0o644;
-    const FOLDER: u32 = 1 << 31 | 0o755;
+    const DIRECTORY: u32 = 1 << 31 | 0o755;
     const LINK: u32 = 1 << 27;
     type Entry = (&'static str, u32, &'static str);
     let lists: [(&[Entry], &str); 8] = [
         (&[("../new", FILE, "")], "invalid path"),
-        (&[("/", FOLDER, "")], "invalid path"),
-        (&[("..", FOLDER, "")], "invalid path"),
+        (&[("/", DIRECTORY, "")], "invalid path"),
+        (&[("..", DIRECTORY, "")], "invalid path"),
         (&[("a", LINK, ".."), ("a/new", FILE, "")], "not in a folder"),
-        (&[("a", FOLDER, ""), ("a", LINK, "..")], "out of order"),
+        (&[("a", DIRECTORY, ""), ("a", LINK, "..")], "out of order"),
         (&[("b", FILE, ""), ("a", FILE, "")], "out of order"),
         (&[("a", FILE, "../outside")], "invalid target of a hard link"),
         (&[("a", LINK, ".."), ("b", FILE, "a/outside")], "invalid target of a hard link"),
     ];
     for (list, expect) in lists {
-        let folder = tempdir().unwrap();
-        let copy = folder.path().join("copy");
-        let outside = folder.path().join("outside");
+        let directory = tempdir().unwrap();
+        let copy = directory.path().join("copy");
+        let outside = directory.path().join("outside");
         fs::create_dir(&copy).unwrap();
         write(&outside, "kept", 1500);
         let (uid, gid) = outside.metadata().map(|it| (it.uid(), it.gid())).unwrap();
@@ -162,7 +162,7 @@ fn a_bad_list_is_refused_and_changes_nothing_outside() {
         let packets = stats.chain([None]).map(|stat| Ok(Packet { stat, ..Packet::default() }));
         let error = receive::receive(&copy, packets, drop).unwrap_err().to_string();
         assert!(error.contains(expect), "{list:?}: {error}");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
         assert_eq!(outside.metadata().unwrap().nlink(), 1);
     }
 }

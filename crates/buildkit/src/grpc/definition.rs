@@ -21,12 +21,12 @@ const RESULT: &str = "result";
 pub(super) enum Source {
     /// What a job has built, by its ID.
     Result(String),
-    /// A folder with the one file at this URL.
+    /// A directory with the one file at this URL.
     Download(String),
     /// The content of the archive at this URL.
     Archive(String),
-    /// A folder of a repository. The URL ends in `#REF`.
-    Git { url: String, folder: String },
+    /// A directory of a repository. The URL ends in `#REF`.
+    Git { url: String, directory: String },
 }
 
 impl Source {
@@ -48,7 +48,7 @@ impl Source {
     pub(super) fn context_url(self) -> Result<String> {
         match self {
             Self::Archive(url) => Ok(url),
-            Self::Git { url, folder } => Ok(format!("{url}:{}", encoded(&folder))),
+            Self::Git { url, directory } => Ok(format!("{url}:{}", encoded(&directory))),
             Self::Result(_) | Self::Download(_) => Err(unsupported(LLB)),
         }
     }
@@ -62,7 +62,7 @@ impl Source {
             }
             ("git", id) => {
                 let fragment = id.split_once('#').map_or("", |(_, fragment)| fragment);
-                let (reference, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
+                let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
                 let query = [
                     attribute("git.checksum").map(|sum| format!("checksum={}", encoded(sum))),
                     attribute("git.keepgitdir").map(|_| "keep-git-dir=true".to_owned()),
@@ -72,7 +72,7 @@ impl Source {
                 let mark = if query.is_empty() { "" } else { "?" };
                 let url =
                     format!("{}{mark}{query}#{}", attribute("git.fullurl")?, encoded(reference));
-                Some(Self::Git { url, folder: folder.to_owned() })
+                Some(Self::Git { url, directory: directory.to_owned() })
             }
             _ => None,
         }
@@ -91,8 +91,8 @@ impl Source {
             Self::Download(url) if is_plain && copy.attempt_unpack_docker_compatibility => {
                 Some(Self::Archive(url))
             }
-            Self::Git { url, folder } if is_plain && copy.dir_copy_contents => {
-                Some(Self::Git { url, folder: format!("{folder}/{}", copy.src) })
+            Self::Git { url, directory } if is_plain && copy.dir_copy_contents => {
+                Some(Self::Git { url, directory: format!("{directory}/{}", copy.src) })
             }
             _ => None,
         }
@@ -138,9 +138,9 @@ mod tests {
         let unpack =
             copy(FileActionCopy { attempt_unpack_docker_compatibility: true, ..<_>::default() });
         assert_eq!(read("https://a.test/b", unpack.clone()).unwrap(), "https://a.test/b");
-        let folder =
+        let directory =
             copy(FileActionCopy { src: "d".into(), dir_copy_contents: true, ..<_>::default() });
-        assert_eq!(read("git://a.test/b#v1:c", folder).unwrap(), "git://a.test/b#v1:c%2Fd");
+        assert_eq!(read("git://a.test/b#v1:c", directory).unwrap(), "git://a.test/b#v1:c%2Fd");
         assert!(read("docker-image://a", unpack).is_err());
         assert!(read("https://a.test/b", op::Op::Exec(ExecOp::default())).is_err());
         assert!(Source::of(&Definition::default()).is_err());

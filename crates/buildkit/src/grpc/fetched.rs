@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 2 << 20;
 
 #[derive(Clone)]
 pub(super) enum Fetched {
-    Folder(DirectoryView),
+    Directory(DirectoryView),
     /// The start of a download, which has one byte more than the limit if it is too long.
     File(Bytes),
 }
@@ -37,7 +37,11 @@ impl Fetched {
     ) -> Result<Self> {
         let Source::Download(url) = source else {
             let url = source.context_url()?;
-            return shared.builder.fetch(&url, Arc::new(caller), progress).await.map(Self::Folder);
+            return shared
+                .builder
+                .fetch(&url, Arc::new(caller), progress)
+                .await
+                .map(Self::Directory);
         };
         let mut start = Vec::new();
         let mut body = web::get(&url).await?.body.take(FILE_BYTES_MAX + 1);
@@ -70,7 +74,7 @@ impl Fetched {
     async fn start(self, path: String) -> Result<Bytes> {
         let view = match self {
             Self::File(start) => return Ok(start),
-            Self::Folder(view) => view,
+            Self::Directory(view) => view,
         };
         blocking(move || {
             let missing = || Error::not_found(format!("open {path}: no such file or directory"));

@@ -133,11 +133,11 @@ impl Job {
                 .extend(named.into_iter().filter(|name| !self.caches.imports.contains(name)));
             let mut caller = self.caller(shared).await?;
             for (key, value) in attributes {
-                if let Some(name) = key.strip_prefix(options::FOLDER_SESSION) {
+                if let Some(name) = key.strip_prefix(options::DIRECTORY_SESSION) {
                     let session = shared.sessions.wait(value).await?;
-                    caller.folder_sessions.insert(name.to_owned(), session);
-                } else if let Some(name) = key.strip_prefix(options::FOLDER_KEY) {
-                    caller.folder_keys.insert(name.to_owned(), value.clone());
+                    caller.directory_sessions.insert(name.to_owned(), session);
+                } else if let Some(name) = key.strip_prefix(options::DIRECTORY_KEY) {
+                    caller.directory_keys.insert(name.to_owned(), value.clone());
                 }
             }
             if let Context::Remote(url) = &request.context

@@ -9,15 +9,15 @@ use swarm_image::Reference;
 
 use crate::unsupported;
 
-/// The options that say, for a folder, which session serves it and what identifies it.
-pub(super) const FOLDER_SESSION: &str = "local-sessionid:";
-pub(super) const FOLDER_KEY: &str = "sharedkey:localdir:";
+/// The options that say, for a directory, which session serves it and what identifies it.
+pub(super) const DIRECTORY_SESSION: &str = "local-sessionid:";
+pub(super) const DIRECTORY_KEY: &str = "sharedkey:localdir:";
 
 /// Options that are read elsewhere, or only describe the build.
 const PASSED: [&str; 6] =
     ["context", "contextkey", "source", "cmdline", "frontend.caps", "cache-imports"];
 const PASSED_PREFIXES: [&str; 5] =
-    [FOLDER_SESSION, FOLDER_KEY, "vcs:", "input-metadata:", "input:"];
+    [DIRECTORY_SESSION, DIRECTORY_KEY, "vcs:", "input-metadata:", "input:"];
 /// The build arguments with which `swarm manage` chooses an engine. It can't see those of the plugin.
 const STEERING: [&str; 2] = ["constraint:", "affinity:"];
 
@@ -29,14 +29,14 @@ pub(crate) fn request(
 ) -> Result<Request> {
     let option = |key: &str| options.get(key).filter(|value| !value.is_empty()).cloned();
     check_frontend(frontend, option("source"))?;
-    let folder = option("contextkey").unwrap_or_else(|| "context".to_owned());
-    let mut request = Request::new(match (input("context"), option(&folder)) {
+    let directory = option("contextkey").unwrap_or_else(|| "context".to_owned());
+    let mut request = Request::new(match (input("context"), option(&directory)) {
         (Some(context), _) => context?,
         (None, Some(url)) => Context::Remote(url),
-        (None, None) => Context::Folder(folder),
+        (None, None) => Context::Directory(directory),
     });
-    if matches!(request.context, Context::Folder(_)) {
-        request.dockerfile_context = Some(Context::Folder("dockerfile".to_owned()));
+    if matches!(request.context, Context::Directory(_)) {
+        request.dockerfile_context = Some(Context::Directory("dockerfile".to_owned()));
     }
     for (key, value) in options {
         let is_passed = PASSED.contains(&key.as_str())
@@ -85,7 +85,7 @@ fn check_frontend(frontend: &str, image: Option<String>) -> Result<()> {
 
 fn named_context(value: &str, input: impl Fn(&str) -> Option<Result<Context>>) -> Result<Context> {
     match value.split_once(':') {
-        Some(("local", name)) => Ok(Context::Folder(name.to_owned())),
+        Some(("local", name)) => Ok(Context::Directory(name.to_owned())),
         Some(("docker-image", name)) => Ok(Context::Image(name.trim_start_matches('/').to_owned())),
         Some(("input", name)) => {
             input(name).unwrap_or_else(|| Err(Error::invalid(format!("invalid input {name}"))))
@@ -99,7 +99,7 @@ fn set(request: &mut Request, key: &str, value: &str) -> Result<()> {
     let text = Some(value.to_owned()).filter(|value| !value.is_empty());
     match (key, value) {
         ("filename", _) => request.dockerfile = text.filter(|name| name != "Dockerfile"),
-        ("dockerfilekey", _) => request.dockerfile_context = text.map(Context::Folder),
+        ("dockerfilekey", _) => request.dockerfile_context = text.map(Context::Directory),
         ("cache-from", _) => request.cache.imports = list(value).map(str::to_owned).collect(),
         ("target", _) => request.target = text,
         ("hostname", _) => request.hostname = text,
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!((&request.arguments["A"], request.no_cache), (&"1".to_owned(), Some(vec![])));
         assert_eq!(request.host.extra_hosts.unwrap(), ["a:10.0.0.1", "b:fd00::1"]);
         assert!(matches!(&request.contexts["base"], Context::Image(name) if name == "box"));
-        assert!(matches!(request.dockerfile_context, Some(Context::Folder(_))));
+        assert!(matches!(request.dockerfile_context, Some(Context::Directory(_))));
         assert!(
             parse(&[("context", "https://a.test/b.git")]).unwrap().dockerfile_context.is_none()
         );

@@ -116,7 +116,7 @@ async fn caller(shared: &Shared, options: &BuildOptions) -> Result<Arc<Caller>> 
 async fn context(shared: &Shared, options: &BuildOptions, body: BodyReader) -> Result<Context> {
     Ok(match options.remote.as_str() {
         "" => Context::Upload(shared.builder.receive(body).await?),
-        IN_SESSION => Context::Folder("context".to_owned()),
+        IN_SESSION => Context::Directory("context".to_owned()),
         IN_UPLOAD => {
             let upload = shared.uploads.take(&options.id).await?.await;
             Context::Upload(upload.map_err(|_| Error::system("the upload was cancelled"))??)
@@ -134,8 +134,8 @@ fn request(context: Context, options: &BuildOptions) -> Request {
             .dockerfile
             .clone()
             .filter(|name| !["Dockerfile", "."].contains(&&**name)),
-        dockerfile_context: matches!(context, Context::Folder(_))
-            .then(|| Context::Folder("dockerfile".to_owned())),
+        dockerfile_context: matches!(context, Context::Directory(_))
+            .then(|| Context::Directory("dockerfile".to_owned())),
         target: options.target.clone(),
         arguments: options.arguments.clone(),
         labels: options.labels.clone(),

@@ -30,10 +30,10 @@ const HUB_HOSTS: [&str; 2] = ["registry-1.docker.io", "index.docker.io"];
 #[derive(Default)]
 pub(crate) struct Caller {
     pub(crate) session: Option<Session>,
-    /// The sessions of folders that several builds share, by the folder's name.
-    pub(crate) folder_sessions: HashMap<String, Session>,
-    /// What tells named contexts apart, by the folder's name.
-    pub(crate) folder_keys: HashMap<String, String>,
+    /// The sessions of directories that several builds share, by the directory's name.
+    pub(crate) directory_sessions: HashMap<String, Session>,
+    /// What tells named contexts apart, by the directory's name.
+    pub(crate) directory_keys: HashMap<String, String>,
     /// The credentials of `X-Registry-Config`, by the address of their registry.
     pub(crate) logins: Vec<(String, RegistryAuth)>,
 }
@@ -61,21 +61,21 @@ impl Caller {
 
 #[async_trait]
 impl Client for Caller {
-    fn folder_key(&self, name: &str) -> String {
-        let session = self.folder_sessions.get(name).or(self.session.as_ref());
-        let own = self.folder_keys.get(name).map(String::as_str);
+    fn directory_key(&self, name: &str) -> String {
+        let session = self.directory_sessions.get(name).or(self.session.as_ref());
+        let own = self.directory_keys.get(name).map(String::as_str);
         format!("{name}:{}", own.or(session.map(|it| &*it.shared_key)).unwrap_or_default())
     }
 
-    async fn sync_folder(
+    async fn sync_directory(
         &self,
         selection: &Selection,
         copy: &Path,
         received: &(dyn Fn(u64) + Send + Sync),
     ) -> Result<()> {
         let session =
-            self.folder_sessions.get(&selection.name).map_or_else(|| self.session(), Ok)?;
-        session.receive_folder(selection, copy, received).await
+            self.directory_sessions.get(&selection.name).map_or_else(|| self.session(), Ok)?;
+        session.receive_directory(selection, copy, received).await
     }
 
     async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>> {

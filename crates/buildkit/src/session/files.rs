@@ -1,4 +1,5 @@
-//! Transfers over a session: folders and archives, in both directions. Files are read and written on blocking threads.
+//! Transfers over a session: directories and archives, in both directions. Files are read and written on blocking
+//! threads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,8 +34,8 @@ const QUEUED_MAX: usize = 16;
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 impl Session {
-    /// Updates the copy of a folder of the client.
-    pub(super) async fn receive_folder(
+    /// Updates the copy of a directory of the client.
+    pub(super) async fn receive_directory(
         &self,
         selection: &Selection,
         copy: &Path,
@@ -82,7 +83,7 @@ impl Session {
     }
 
     /// Sends files to the client's exporter with this index. Returns their bytes.
-    pub(crate) async fn send_folder(&self, exporter: usize, view: DirectoryView) -> Result<u64> {
+    pub(crate) async fn send_directory(&self, exporter: usize, view: DirectoryView) -> Result<u64> {
         let (packets, outgoing) = mpsc::channel(QUEUED_MAX);
         let (incoming, mut replies) = mpsc::channel(QUEUED_MAX);
         let work = spawn_blocking(move || send::send(view.path(), &packets, &mut replies));

@@ -32,10 +32,10 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// `folder` is the node's directory for cluster volumes.
-    pub(super) async fn connect(location: Location, folder: &Path) -> Result<Self, Error> {
+    /// `directory` is the node's directory for cluster volumes.
+    pub(super) async fn connect(location: Location, directory: &Path) -> Result<Self, Error> {
         let root =
-            if location.published_dir.is_some() { Path::new(CONTAINED_ROOT) } else { folder };
+            if location.published_dir.is_some() { Path::new(CONTAINED_ROOT) } else { directory };
         let plugin = Plugin::connect(location).await?;
         let mut node = plugin.node();
         let methods = call("NodeGetCapabilities", QUESTION_TIMEOUT, Empty {}, |it| {

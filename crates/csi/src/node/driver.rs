@@ -111,5 +111,5 @@ async fn perform(shared: &SharedVolumes, step: &Step) -> Result<Option<PathBuf>,
 
 async fn connect(shared: &SharedVolumes, volume: &VolumeAssignment) -> Result<Client, Error> {
     let location = shared.plugins.find(driver_name(volume.driver.as_ref()))?;
-    Client::connect(location, &shared.folder).await
+    Client::connect(location, &shared.directory).await
 }

@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn records_are_read_again_and_unknown_ones_stay() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let records = Records(folder.path().join("records"));
+        let directory = tempfile::tempdir().expect("a directory");
+        let records = Records(directory.path().join("records"));
         assert_eq!(records.load(), []);
         let assignment = VolumeAssignment { id: "v".into(), serial: 7, ..Default::default() };
         let record = Record { assignment, is_leaving: true };

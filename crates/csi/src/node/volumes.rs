@@ -40,7 +40,7 @@ pub struct Mounted {
 pub struct NodeVolumes(Arc<SharedVolumes>);
 
 pub(super) struct SharedVolumes {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) records: Records,
     pub(super) plugins: Plugins,
     pub(super) state: watch::Sender<VolumesState>,
@@ -53,17 +53,17 @@ pub(super) struct VolumesState {
 }
 
 impl NodeVolumes {
-    /// Reads the records in `folder`, which also gets the mount points. It is created when a volume needs it.
-    pub fn open(folder: &Path, plugins: Plugins) -> Self {
+    /// Reads the records in `directory`, which also gets the mount points. It is created when a volume needs it.
+    pub fn open(directory: &Path, plugins: Plugins) -> Self {
         // Plugins have working directories of their own.
-        let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-        let records = Records(folder.join("records"));
+        let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+        let records = Records(directory.join("records"));
         let loaded = records.load().into_iter();
         let volumes =
             loaded.map(|it| (it.assignment.id.clone(), LocalVolume::restored(it))).collect();
         let state = watch::Sender::new(VolumesState { volumes, secrets: None });
         Self(Arc::new(SharedVolumes {
-            folder,
+            directory,
             records,
             plugins,
             state,

@@ -252,8 +252,8 @@ mod tests {
 
     #[test]
     fn keeps_the_id() {
-        let folder = tempfile::tempdir().expect("folder");
-        let id = engine_id(folder.path());
-        assert_eq!(engine_id(folder.path()), id);
+        let directory = tempfile::tempdir().expect("directory");
+        let id = engine_id(directory.path());
+        assert_eq!(engine_id(directory.path()), id);
     }
 }

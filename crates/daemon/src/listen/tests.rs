@@ -18,8 +18,8 @@ async fn refused(line: &str) -> String {
 
 #[tokio::test]
 async fn group_members_may_use_a_unix_socket() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("run/a.sock");
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("run/a.sock");
     let group = nix::unistd::getegid();
     let bound = bind(&format!("-G {group} -H unix://{}", path.display())).await.expect("bound");
     let file = fs::metadata(&path).expect("the socket");
@@ -31,8 +31,8 @@ async fn group_members_may_use_a_unix_socket() {
 
 #[tokio::test]
 async fn keeps_the_socket_of_another_daemon() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("a.sock");
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("a.sock");
     let line = format!("-H unix://{}", path.display());
     let first = bind(&line).await.expect("bound");
     assert!(refused(&line).await.ends_with("is served by another daemon"));
@@ -47,9 +47,9 @@ async fn keeps_the_socket_of_another_daemon() {
 
 #[tokio::test]
 async fn keeps_files_that_are_not_a_daemons_sockets() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let at = |name: &str| folder.path().join(name);
-    fs::create_dir(at("folder")).expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
+    let at = |name: &str| directory.path().join(name);
+    fs::create_dir(at("folder")).expect("a directory");
     fs::write(at("file"), "text").expect("a file");
     let _datagrams = UnixDatagram::bind(at("datagrams")).expect("a socket");
     for (name, expect) in [
@@ -69,8 +69,8 @@ async fn keeps_files_that_are_not_a_daemons_sockets() {
 
 #[tokio::test]
 async fn validates_the_flags_before_binding() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("a.sock");
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("a.sock");
     for (more, expect) in [
         ("-G no-such-group", "group no-such-group not found"),
         ("-H tcp://a/b", "invalid bind address (tcp://a/b)"),

@@ -84,7 +84,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_sandbox_is_offered_until_it_is_served() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let (sender, mut offered) = mpsc::unbounded_channel();
         let launch = move |socket| {
             let sender = sender.clone();
@@ -93,7 +93,7 @@ mod tests {
         };
         let sandboxes = ["bad", "good"].map(|id| (id.to_owned(), Sandbox::default()));
         let _supervisor =
-            Supervisor::start(folder.path().into(), sandboxes.into(), Box::new(launch));
+            Supervisor::start(directory.path().into(), sandboxes.into(), Box::new(launch));
         for expect in ["bad", "good", "bad", "bad"] {
             let next = timeout(DELAY_MAX * 4, offered.recv()).await.expect("an offer");
             assert_eq!(next.as_deref(), Some(expect));

@@ -19,7 +19,7 @@ pub(crate) struct CopyCommand {
     pub(crate) exclude: Vec<String>,
     pub(crate) is_linked: bool,
     pub(crate) keeps_parents: bool,
-    pub(crate) keeps_git_folder: Option<bool>,
+    pub(crate) keeps_git_directory: Option<bool>,
     pub(crate) unpacks: Option<bool>,
 }
 
@@ -54,7 +54,7 @@ impl CopyCommand {
         };
         if copy.is_add {
             copy.checksum = flags.text("checksum")?;
-            copy.keeps_git_folder = flags.boolean("keep-git-dir")?;
+            copy.keeps_git_directory = flags.boolean("keep-git-dir")?;
             copy.unpacks = flags.boolean("unpack")?;
         } else {
             // Heredocs alone need no other stage.

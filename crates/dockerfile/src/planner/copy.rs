@@ -69,8 +69,8 @@ impl StagePlanner<'_> {
 
     fn destination(&self, written: &str) -> Result<String> {
         let path = self.state.settings.absolute(written, self.inputs.budget)?;
-        let is_folder = matches!(written.rsplit('/').next(), Some("" | "."));
-        Ok(if is_folder && path != "/" { path + "/" } else { path })
+        let is_directory = matches!(written.rsplit('/').next(), Some("" | "."));
+        Ok(if is_directory && path != "/" { path + "/" } else { path })
     }
 
     fn copy_source(
@@ -109,17 +109,17 @@ fn literal(node: NodeId, name: &str, unpacks: bool) -> CopySource {
 
 /// The operation that fetches a source; none for a path.
 fn remote(source: &str, command: &CopyCommand) -> Result<Option<Operation>> {
-    // Only a context may be `github.com/…`. Here it is a folder, as Go projects have them.
+    // Only a context may be `github.com/…`. Here it is a directory, as Go projects have them.
     let git = if source.starts_with("github.com/") { None } else { Git::read(source)? };
     let address = source.strip_prefix("http://").or(source.strip_prefix("https://"));
     match (git, address) {
         (Some(_), _) if !command.is_add => refuse("source can't be a git ref for COPY"),
         (_, Some(_)) if !command.is_add => refuse("source can't be a URL for COPY"),
         (Some(mut git), _) => {
-            if git.keeps_git_folder && command.keeps_git_folder == Some(false) {
+            if git.keeps_git_directory && command.keeps_git_directory == Some(false) {
                 return refuse("inconsistent keep-git-dir configuration");
             }
-            git.keeps_git_folder |= command.keeps_git_folder == Some(true);
+            git.keeps_git_directory |= command.keeps_git_directory == Some(true);
             if let Some(checksum) = &command.checksum {
                 git.set("checksum", checksum)?;
             }

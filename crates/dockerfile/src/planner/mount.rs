@@ -12,7 +12,7 @@ use crate::path;
 const MOUNTS_MAX: usize = 256;
 const TYPES: [&str; 5] = ["bind", "cache", "tmpfs", "secret", "ssh"];
 const KEYS: &str = "type from source src target dst destination readonly ro readwrite rw id sharing required size mode uid gid env";
-/// The build argument that separates the cache folders of projects.
+/// The build argument that separates the cache directories of projects.
 const CACHE_NAMESPACE: &str = "BUILDKIT_CACHE_MOUNT_NS";
 
 /// The fields of a mount, expanded. Empty texts were not given.

@@ -10,7 +10,7 @@ use crate::graph::{InlineFile, Mount, Operation, Run, Source};
 use crate::statement::{Heredoc, shell_words, with_heredocs};
 
 /// Where a heredoc with `#!` is mounted, as in BuildKit.
-const SCRIPT_FOLDER: &str = "/dev/pipes";
+const SCRIPT_DIRECTORY: &str = "/dev/pipes";
 
 impl StagePlanner<'_> {
     /// Adds the node, and returns its entry in the history.
@@ -67,8 +67,12 @@ impl StagePlanner<'_> {
         let node =
             self.inline(InlineFile { name: heredoc.name.clone(), content, mode: 0o755 }, step)?;
         let source = Source { node, path: "/".to_owned() };
-        mounts.push(Mount::Bind { target: SCRIPT_FOLDER.to_owned(), source, is_writable: false });
-        Ok(format!("{SCRIPT_FOLDER}/{}", heredoc.name))
+        mounts.push(Mount::Bind {
+            target: SCRIPT_DIRECTORY.to_owned(),
+            source,
+            is_writable: false,
+        });
+        Ok(format!("{SCRIPT_DIRECTORY}/{}", heredoc.name))
     }
 
     /// The build arguments as the history shows them: `|2 A=1 B=2 `.

@@ -11,7 +11,7 @@ use crate::command::{Command, Setting};
 use crate::error::{Error, Result, refuse};
 use crate::expand::Expander;
 use crate::file::Step;
-use crate::graph::{Base, Folder, InlineFile, NodeId, Operation};
+use crate::graph::{Base, Directory, InlineFile, NodeId, Operation};
 use crate::plan::{HistoryEntry, ImageConfig, Instruction};
 use crate::{path, words};
 
@@ -127,7 +127,7 @@ impl StagePlanner<'_> {
                 self.inputs.budget.spend(owner.len())?;
                 let title = self.plain_title(step);
                 self.add_layer(
-                    Operation::Folder(self.state.node, Folder { path, owner }),
+                    Operation::Directory(self.state.node, Directory { path, owner }),
                     title,
                     step,
                 );

@@ -22,7 +22,7 @@ pub(super) struct StageState {
 }
 
 impl StageState {
-    /// Starts from an image. An empty config stands for `scratch` or a folder.
+    /// Starts from an image. An empty config stands for `scratch` or a directory.
     pub(super) fn new(node: NodeId, mut image: ImageConfig, platform: &str) -> Self {
         if image.is_empty() {
             let fields = ["os", "architecture", "variant"].map(String::from);

@@ -17,7 +17,7 @@ fn nodes(plan: &Plan) -> String {
         let mut value = match &node.operation {
             Operation::Run(_, run) => json!(run),
             Operation::Copy(_, copy) => json!(copy),
-            Operation::Folder(_, folder) => json!(folder),
+            Operation::Directory(_, directory) => json!(directory),
             Operation::Files(files) => json!(files),
             other => json!(format!("{other:?}").replace('"', "'")),
         };
@@ -184,7 +184,7 @@ fn sources_of_copies() {
         8 [5, 6, 7] [5/6] ADD --unpack http://h/a%20b?c https://h /d/.
             {"destination":"/d/","sources":[{"is_literal":true,"source":{"path":"/a b"},"unpacks":true},{"is_literal":true,"source":{"path":"/__unnamed__"},"unpacks":true}]}
         9 [] [6/6] ADD --keep-git-dir --checksum=AB git@h:a.git#v1:d /
-            "Git(Git { remote: 'git@h:a.git', reference: 'v1', folder: 'd', keeps_git_folder: true, skips_submodules: false, checksum: Some('ab') })"
+            "Git(Git { remote: 'git@h:a.git', reference: 'v1', directory: 'd', keeps_git_directory: true, skips_submodules: false, checksum: Some('ab') })"
         10 [8, 9] [6/6] ADD --keep-git-dir --checksum=AB git@h:a.git#v1:d /
             {"sources":[{"is_literal":true,"source":{"path":"/"},"unpacks":false}]}
         WORKDIR /w

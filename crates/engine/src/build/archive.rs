@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::fcntl::OFlag;
 use swarm_archive::decompress;
-use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::{Member, Tarball};
 use swarm_archive::transfer::{Archive, Cancellable, Transfer, blocking, produce};
 use swarm_base::error::{Result, io as io_error};
@@ -22,22 +22,22 @@ pub fn is_archive(content: impl Read + Send) -> bool {
     decompress(content).and_then(|plain| Tarball::new(plain).next()).is_ok_and(|it| it.is_some())
 }
 
-/// Unpacks an archive into `folder`, which is the root for all links on its members' ways. `owner` replaces
+/// Unpacks an archive into `directory`, which is the root for all links on its members' ways. `owner` replaces
 /// the archive's owners.
 ///
 /// A directory of the archive does not replace a link to a directory, such as `/bin` where `/usr` is merged.
 pub fn unpack(
     archive: impl Read + Send,
-    folder: &Path,
+    directory: &Path,
     owner: Option<(u32, u32)>,
     cancel: &CancellationToken,
 ) -> Result<()> {
     let failed = |error| io_error("Error processing tar file")(error);
     let mut plain = Cancellable(cancel.clone(), decompress(archive).map_err(failed)?);
-    let root = OwnedFd::from(File::open(folder).map_err(failed)?);
+    let root = OwnedFd::from(File::open(directory).map_err(failed)?);
     let is_wanted =
         |member: &Member| !(member.kind.is_dir() && links_to_directory(&root, &member.path));
-    extract_below(folder, Path::new("/"), &mut plain, Default::default(), owner, is_wanted)?;
+    extract_below(directory, Path::new("/"), &mut plain, Default::default(), owner, is_wanted)?;
     // The checksum of the compression follows the last member. Padding may follow that.
     match io::copy(&mut plain, &mut io::sink()) {
         Err(error) if error.to_string() != "invalid gzip header" => Err(failed(error)),
@@ -63,11 +63,11 @@ pub async fn receive<T: Send + 'static>(
         .await
 }
 
-/// The archive of a folder. `folder` is dropped when the archive is complete.
-pub fn pack(folder: impl AsRef<Path> + Send + 'static) -> Archive {
+/// The archive of a directory. `directory` is dropped when the archive is complete.
+pub fn pack(directory: impl AsRef<Path> + Send + 'static) -> Archive {
     produce(move |mut output| {
         let failed = |error: io::Error| io_error("packing the files")(error);
-        pack_folder(&File::open(&folder).map_err(failed)?, Source::Files, &mut output)?;
+        pack_directory(&File::open(&directory).map_err(failed)?, Source::Files, &mut output)?;
         output.flush().map_err(failed)
     })
 }

@@ -1,4 +1,4 @@
-//! An overlay of open folders, which may be renamed while it is mounted.
+//! An overlay of open directories, which may be renamed while it is mounted.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -13,7 +13,7 @@ use swarm_image::LAYERS_MAX;
 use super::Scratch;
 use crate::engine::Engine;
 
-/// With these options the upper folder is a complete layer: it refers to nothing in the lower ones.
+/// With these options the upper directory is a complete layer: it refers to nothing in the lower ones.
 const SELF_CONTAINED: &str = ",index=off,redirect_dir=off,metacopy=off";
 
 /// A mounted overlay. Dropping it unmounts it and discards what was written.
@@ -24,7 +24,7 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// Mounts `layers`, top first, below an empty folder that takes the changes.
+    /// Mounts `layers`, top first, below an empty directory that takes the changes.
     pub fn mount(engine: &Engine, layers: &[File]) -> Result<Self> {
         if layers.len() > LAYERS_MAX {
             let message = format!("max depth exceeded: the kernel stacks {LAYERS_MAX} layers");
@@ -57,20 +57,20 @@ impl Drop for Overlay {
     }
 }
 
-fn mount_in(folder: &Path, layers: &[File]) -> io::Result<()> {
+fn mount_in(directory: &Path, layers: &[File]) -> io::Result<()> {
     let create = |name: &str| -> io::Result<PathBuf> {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::create_dir(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o755))?;
         Ok(path)
     };
-    let folders = [create("upper")?, create("work")?, create("root")?];
+    let directories = [create("upper")?, create("work")?, create("root")?];
     let empty = layers.is_empty().then(|| File::open(create("empty")?)).transpose()?;
     let layers = if layers.is_empty() { empty.as_slice() } else { layers };
     // Without `volatile` (Linux 5.10), each unmount flushes the whole file system.
-    match mount_open_layers(layers, &folders, &format!("{SELF_CONTAINED},volatile")) {
+    match mount_open_layers(layers, &directories, &format!("{SELF_CONTAINED},volatile")) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-            mount_open_layers(layers, &folders, SELF_CONTAINED)
+            mount_open_layers(layers, &directories, SELF_CONTAINED)
         }
         mounted => mounted,
     }

@@ -1,4 +1,4 @@
-//! Folders for work in progress. They end with their owner, or at the next start if the daemon is killed.
+//! Directories for work in progress. They end with their owner, or at the next start if the daemon is killed.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -13,29 +13,29 @@ use swarm_files::tree_removal::remove_tree;
 use crate::container::mounts::propagation::mounts_below;
 use crate::engine::Engine;
 
-/// A folder that only root can enter. Dropping it removes it in the background.
+/// A directory that only root can enter. Dropping it removes it in the background.
 #[derive(Debug)]
 pub struct Scratch(PathBuf);
 
 impl Engine {
-    /// The builder's folder in the data root. It may not exist yet.
-    pub fn builder_folder(&self) -> PathBuf {
+    /// The builder's directory in the data root. It may not exist yet.
+    pub fn builder_directory(&self) -> PathBuf {
         self.config().data_root.join("builder")
     }
 
-    /// A new folder on the file system of the images.
+    /// A new directory on the file system of the images.
     pub fn scratch(&self) -> Result<Scratch> {
-        let path = scratch_path(&self.builder_folder().join("tmp"));
+        let path = scratch_path(&self.builder_directory().join("tmp"));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&path);
         made.map_err(io_error("creating a folder for the build"))?;
         Ok(Scratch(path))
     }
 
-    /// Removes the folders of a daemon that was killed.
+    /// Removes the directories of a daemon that was killed.
     pub(crate) fn remove_scratch(&self) {
-        let folder = self.builder_folder().join("tmp");
-        let Ok(entries) = fs::read_dir(&folder) else { return };
-        for point in mounts_below(&folder).unwrap_or_default().iter().rev() {
+        let directory = self.builder_directory().join("tmp");
+        let Ok(entries) = fs::read_dir(&directory) else { return };
+        for point in mounts_below(&directory).unwrap_or_default().iter().rev() {
             let _ = umount2(point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
         }
         entries.flatten().for_each(|entry| drop(Scratch(entry.path())));

@@ -1,7 +1,7 @@
 //! `docker diff`: what a container has changed in its file system, compared with its image.
 //!
 //! Mirrors moby's `archive.OverlayChanges`: the upper layer of the overlay has a whiteout for each removed file, and every
-//! folder above a change.
+//! directory above a change.
 
 use std::collections::HashSet;
 use std::fs::{self, Metadata};
@@ -25,7 +25,7 @@ impl Engine {
         let mut layers = self.inner.images.lower_dirs(&image)?;
         layers.push(self.inner.config.base_layer());
         let upper = container.overlay.upper();
-        let mut found = Found { layers, changes: Vec::new(), folders: HashSet::new() };
+        let mut found = Found { layers, changes: Vec::new(), directories: HashSet::new() };
         found.walk(&upper).map_err(io_error(upper.display()))?;
         found.changes.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(found.changes)
@@ -36,51 +36,56 @@ struct Found {
     /// The image's layers, the top one first.
     layers: Vec<PathBuf>,
     changes: Vec<FilesystemChange>,
-    /// The folders among the changes.
-    folders: HashSet<PathBuf>,
+    /// The directories among the changes.
+    directories: HashSet<PathBuf>,
 }
 
 impl Found {
     fn walk(&mut self, upper: &Path) -> std::io::Result<()> {
         let mut left = vec![(upper.to_owned(), PathBuf::from("/"))];
-        while let Some((folder, path)) = left.pop() {
-            left.extend(self.compare(&folder, &path)?);
+        while let Some((directory, path)) = left.pop() {
+            left.extend(self.compare(&directory, &path)?);
         }
         Ok(())
     }
 
-    /// Compares the files in a folder, whose path in the container is `path`. Returns both paths of each subfolder.
-    fn compare(&mut self, folder: &Path, path: &Path) -> std::io::Result<Vec<(PathBuf, PathBuf)>> {
-        let mut subfolders = Vec::new();
-        for entry in unless_gone(fs::read_dir(folder))?.into_iter().flatten() {
+    /// Compares the files in a directory, whose path in the container is `path`. Returns both paths of each
+    /// subdirectory.
+    fn compare(
+        &mut self,
+        directory: &Path,
+        path: &Path,
+    ) -> std::io::Result<Vec<(PathBuf, PathBuf)>> {
+        let mut subdirectories = Vec::new();
+        for entry in unless_gone(fs::read_dir(directory))?.into_iter().flatten() {
             let entry = entry?;
             let Some(status) = unless_gone(entry.metadata())? else { continue };
             let path = path.join(entry.file_name());
             let kind = self.kind(&path, &status);
             if let Some(kind) = kind {
                 for parent in path.ancestors().skip(1) {
-                    if parent == Path::new("/") || !self.folders.insert(parent.to_owned()) {
+                    if parent == Path::new("/") || !self.directories.insert(parent.to_owned()) {
                         break;
                     }
                     self.add(parent, MODIFIED);
                 }
                 if status.is_dir() {
-                    self.folders.insert(path.clone());
+                    self.directories.insert(path.clone());
                 }
                 self.add(&path, kind);
             }
             if status.is_dir() {
-                subfolders.push((entry.path(), path));
+                subdirectories.push((entry.path(), path));
             }
         }
-        Ok(subfolders)
+        Ok(subdirectories)
     }
 
     fn add(&mut self, path: &Path, kind: ChangeType) {
         self.changes.push(FilesystemChange { path: path.to_string_lossy().into_owned(), kind });
     }
 
-    /// How a file differs from the image; `None` for a folder that is only there because of what is in it.
+    /// How a file differs from the image; `None` for a directory that is only there because of what is in it.
     fn kind(&self, path: &Path, status: &Metadata) -> Option<ChangeType> {
         if status.file_type().is_char_device() && status.rdev() == 0 {
             return Some(DELETED);

@@ -8,7 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bollard_stubs::models::{ContainerConfig, ImageConfig};
-use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
 use swarm_archive::transfer::{Cancellable, blocking};
 use swarm_base::ErrorClass;
@@ -87,7 +87,7 @@ impl Engine {
         let _ = nix::fcntl::fcntl(&writer, nix::fcntl::FcntlArg::F_SETPIPE_SZ(1 << 20));
         let pack = move |merged: &Root| {
             let mut output = BufWriter::with_capacity(COPY_BYTES, writer);
-            pack_folder(&upper, Source::Upper(merged), &mut output)?;
+            pack_directory(&upper, Source::Upper(merged), &mut output)?;
             output.flush().map_err(io_error("packing the container"))
         };
         let images = self.inner.images.clone();

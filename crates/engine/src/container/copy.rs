@@ -63,7 +63,7 @@ impl Engine {
         Ok(archive)
     }
 
-    /// Unpacks an archive, which may be compressed, into a folder of a container.
+    /// Unpacks an archive, which may be compressed, into a directory of a container.
     pub async fn extract_archive(
         &self,
         reference: &str,
@@ -77,10 +77,10 @@ impl Engine {
         let user = container.read(|record| record.config.user.clone().unwrap_or_default());
         let transfer = Transfer::new(container.copies.removal.clone());
         let work = move |view: &MountView| {
-            let folder = stat::resolve(view.root(), Path::new(&path)).map_err(failed)?;
-            view.check_writable(&folder)?;
+            let directory = stat::resolve(view.root(), Path::new(&path)).map_err(failed)?;
+            view.check_writable(&directory)?;
             let archive = transfer.upload(archive).map_err(io_error("reading the archive"))?;
-            extract::extract(view, &folder, archive, options, &user)
+            extract::extract(view, &directory, archive, options, &user)
         };
         self.in_view(&container, Scope::WithMounts, work).await?;
         container.publish(&self.inner.events, "extract-to-dir", &[]);

@@ -1,7 +1,7 @@
 //! `docker exec`: further processes in running containers.
 //!
 //! An exec is created first, and started once. Its process has a shim of its own (`shim::exec`), so that it continues while
-//! the daemon restarts; the next daemon finds it by its folder in the container's bundle.
+//! the daemon restarts; the next daemon finds it by its directory in the container's bundle.
 
 pub(crate) mod exec_instance;
 mod exec_request;
@@ -23,7 +23,7 @@ use swarm_oci::spec::capabilities::CapabilitySet;
 use swarm_oci::spec::user::ProcessUser;
 use swarm_oci::spec::{capabilities, process, user};
 use swarm_shim::{
-    CONFIG_FILE, EXEC_FILE, EXEC_FOLDER, ExecCommand, ExitRecord, LaunchReply, ShimConfig,
+    CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LaunchReply, ShimConfig,
 };
 use tokio::net::unix::OwnedWriteHalf;
 
@@ -36,7 +36,7 @@ use super::shim_client::{ShimClient, ShimEnd, launch};
 use super::{Container, bundle};
 use crate::engine::Engine;
 
-/// The file in an exec's folder that holds its [`ExecConfig`], for the next daemon.
+/// The file in an exec's directory that holds its [`ExecConfig`], for the next daemon.
 const REQUEST_FILE: &str = "request.json";
 /// How long an ended exec can still be inspected, as in moby.
 const ENDED_KEPT: Duration = Duration::from_secs(5 * 60);
@@ -66,8 +66,8 @@ impl Exec {
         container.publish(&engine.inner.events, &action, &attributes);
     }
 
-    fn folder(&self, container: &Container) -> PathBuf {
-        container.bundle.join(EXEC_FOLDER).join(&self.id)
+    fn directory(&self, container: &Container) -> PathBuf {
+        container.bundle.join(EXEC_DIRECTORY).join(&self.id)
     }
 }
 
@@ -119,10 +119,10 @@ impl Engine {
             return Err(Error::conflict(format!("Error: Exec command {id} {refusal}")));
         }
         exec.publish(self, &container, "exec_start", None);
-        let folder = exec.folder(&container);
-        let started = self.launch_exec(&exec, &container, &folder, size, detach).await;
+        let directory = exec.directory(&container);
+        let started = self.launch_exec(&exec, &container, &directory, size, detach).await;
         started.map_err(|(error, exit_code)| {
-            let _ = fs::remove_dir_all(&folder);
+            let _ = fs::remove_dir_all(&directory);
             exec.end(exit_code);
             error
         })
@@ -132,7 +132,7 @@ impl Engine {
         &self,
         exec: &Arc<Exec>,
         container: &Arc<Container>,
-        folder: &Path,
+        directory: &Path,
         size: Option<(u16, u16)>,
         detach: bool,
     ) -> std::result::Result<Option<ExecStreams>, (Error, i32)> {
@@ -141,15 +141,15 @@ impl Engine {
         if !working_dir.is_empty() && !working_dir.starts_with('/') {
             return Err((launch_error("Cwd must be an absolute path", 126), 126));
         }
-        write_folder(exec, container, folder, size, detach).map_err(system)?;
-        let reply = launch(&self.inner.config, &self.inner.executable, "exec", folder);
+        write_directory(exec, container, directory, size, detach).map_err(system)?;
+        let reply = launch(&self.inner.config, &self.inner.executable, "exec", directory);
         let pid = match reply.await.map_err(system)? {
             LaunchReply { pid: Some(pid), .. } => pid,
             LaunchReply { error, exit_code, .. } => {
                 return Err((launch_error(&error.unwrap_or_default(), exit_code), exit_code));
             }
         };
-        let (client, end) = ShimClient::connect(folder).await.ok().unzip();
+        let (client, end) = ShimClient::connect(directory).await.ok().unzip();
         // There is none if the process has ended already.
         exec.set_shim(client);
         exec.state.send_replace(ExecState::Running { pid });
@@ -162,7 +162,7 @@ impl Engine {
                 stdout: wanted(exec.config.attach_stdout),
                 stderr: wanted(exec.config.attach_stderr),
             };
-            let connection = connect(folder, options).await;
+            let connection = connect(directory, options).await;
             Some(connection.map_err(|e| system(io_error("attaching to the process")(e)))?)
         };
         let mut ended = exec.state.subscribe();
@@ -182,30 +182,30 @@ impl Engine {
 
     /// Waits until the process has ended, and records its exit code.
     async fn watch_exec(&self, exec: &Exec, container: &Container, end: Option<ShimEnd>) {
-        let folder = exec.folder(container);
+        let directory = exec.directory(container);
         let record = match end {
             Some(end) => end.wait().await,
             None => None,
         };
-        let record = record.or_else(|| read_json::<ExitRecord>(&folder.join("exit.json")).ok());
+        let record = record.or_else(|| read_json::<ExitRecord>(&directory.join("exit.json")).ok());
         let exit_code = record.map_or(LOST, |record| record.exit_code);
         exec.end(exit_code);
         exec.publish(self, container, "exec_die", Some(exit_code));
-        let _ = fs::remove_dir_all(&folder);
+        let _ = fs::remove_dir_all(&directory);
     }
 
     /// Finds the execs of a container that a former daemon started.
     pub(crate) async fn adopt_execs(&self, container: &Arc<Container>) {
-        let entries = fs::read_dir(container.bundle.join(EXEC_FOLDER));
+        let entries = fs::read_dir(container.bundle.join(EXEC_DIRECTORY));
         for entry in entries.into_iter().flatten().flatten() {
-            let folder = entry.path();
+            let directory = entry.path();
             let (Ok(id), Ok(config)) =
-                (entry.file_name().into_string(), read_json(&folder.join(REQUEST_FILE)))
+                (entry.file_name().into_string(), read_json(&directory.join(REQUEST_FILE)))
             else {
-                let _ = fs::remove_dir_all(&folder);
+                let _ = fs::remove_dir_all(&directory);
                 continue;
             };
-            let (client, end) = ShimClient::connect(&folder).await.ok().unzip();
+            let (client, end) = ShimClient::connect(&directory).await.ok().unzip();
             let exec = Arc::new(Exec::new(id, container.id.clone(), config));
             exec.state.send_replace(ExecState::Running { pid: 0 });
             exec.set_shim(client.clone());
@@ -337,10 +337,10 @@ fn resolve_user(
 }
 
 /// Writes what the shim needs to start the process.
-fn write_folder(
+fn write_directory(
     exec: &Exec,
     container: &Container,
-    folder: &Path,
+    directory: &Path,
     size: Option<(u16, u16)>,
     detach: bool,
 ) -> Result<()> {
@@ -385,7 +385,7 @@ fn write_folder(
     let shim = ShimConfig {
         log_path: None,
         log_forwarding: None,
-        exit_path: folder.join("exit.json"),
+        exit_path: directory.join("exit.json"),
         oom_path: None,
         container_cgroups: Vec::new(),
         device_cgroup: None,
@@ -403,10 +403,10 @@ fn write_folder(
         loopback: false,
         ..shim
     };
-    fs::create_dir_all(folder).map_err(io_error(folder.display()))?;
-    bundle::write_json(&folder.join(REQUEST_FILE), request)?;
-    bundle::write_json(&folder.join(CONFIG_FILE), &shim)?;
-    bundle::write_json(&folder.join(EXEC_FILE), &command)
+    fs::create_dir_all(directory).map_err(io_error(directory.display()))?;
+    bundle::write_json(&directory.join(REQUEST_FILE), request)?;
+    bundle::write_json(&directory.join(CONFIG_FILE), &shim)?;
+    bundle::write_json(&directory.join(EXEC_FILE), &command)
 }
 
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T> {

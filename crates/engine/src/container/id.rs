@@ -21,9 +21,9 @@ impl ContainerId {
         }
     }
 
-    /// The ID that is the name of a container's folder; `None` if the name is not an ID.
-    pub fn of_folder(folder: &Path) -> Option<Self> {
-        let name = folder.file_name()?.to_str()?;
+    /// The ID that is the name of a container's directory; `None` if the name is not an ID.
+    pub fn of_directory(directory: &Path) -> Option<Self> {
+        let name = directory.file_name()?.to_str()?;
         (name.len() == 64 && is_lower_hex(name)).then(|| Self(name.to_owned()))
     }
 

@@ -32,9 +32,9 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Container {
     pub(crate) id: ContainerId,
-    /// The folder for its durable state.
-    pub(crate) folder: PathBuf,
-    /// The bundle folder, which lasts until the next boot.
+    /// The directory for its durable state.
+    pub(crate) directory: PathBuf,
+    /// The bundle directory, which lasts until the next boot.
     pub(crate) bundle: PathBuf,
     pub(crate) overlay: Overlay,
     pub(crate) cgroup: PathBuf,
@@ -74,7 +74,7 @@ impl Container {
     pub(crate) fn new(record: Record, config: &EngineConfig) -> Self {
         let id = record.id.clone();
         Self {
-            folder: config.container_dir(id.as_str()),
+            directory: config.container_dir(id.as_str()),
             bundle: config.bundle_dir(id.as_str()),
             overlay: Overlay::new(config.overlay_dir(id.as_str()))
                 .labelled(record.selinux.as_ref().map(|labels| labels.mount_option())),
@@ -125,7 +125,7 @@ impl Container {
         let mut record = self.lock_for_change();
         let mut changed = record.clone();
         change(&mut changed);
-        changed.save(&self.folder, durable)?;
+        changed.save(&self.directory, durable)?;
         record.clone_from(&changed);
         drop(record);
         self.progress.send_modify(|progress| progress.apply(&changed));
@@ -155,7 +155,7 @@ impl Container {
         let mut record = self.lock_for_change();
         let must_save = change(&mut record);
         let changed = record.clone();
-        let saved = if must_save { changed.save(&self.folder, durable) } else { Ok(()) };
+        let saved = if must_save { changed.save(&self.directory, durable) } else { Ok(()) };
         drop(record);
         self.progress.send_modify(|progress| progress.apply(&changed));
         if let Err(error) = saved {
@@ -195,12 +195,12 @@ impl Container {
 
     /// The log file.
     pub(crate) fn log_path(&self) -> PathBuf {
-        self.folder.join(self.read(super::logs::log_config::file_name))
+        self.directory.join(self.read(super::logs::log_config::file_name))
     }
 
     /// Where the shim leaves the exit record.
     pub(crate) fn exit_path(&self) -> PathBuf {
-        self.folder.join("exit.json")
+        self.directory.join("exit.json")
     }
 
     /// Publishes an event about this container with Docker's attributes.

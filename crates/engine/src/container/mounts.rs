@@ -44,7 +44,7 @@ pub(super) fn default_files(container: &Container, record: &Record) -> Vec<Resol
     wanted
         .map(|(destination, name)| ResolvedMount {
             destination,
-            source: MountSource::Path(container.folder.join(name)),
+            source: MountSource::Path(container.directory.join(name)),
             read_only: record.host.readonly_rootfs == Some(true),
             read_only_below: false,
             propagation: "rprivate".to_owned(),

@@ -26,15 +26,15 @@ const CHAIN_MAX: usize = 16;
 pub(super) struct SharedNamespaces {
     ipc: Option<PathBuf>,
     pid: Option<PathBuf>,
-    /// The folder for `/dev/shm`.
+    /// The directory for `/dev/shm`.
     shm: Option<PathBuf>,
 }
 
 impl SharedNamespaces {
     pub(super) fn mount(&self) -> Option<ResolvedMount> {
-        self.shm.clone().map(|folder| ResolvedMount {
+        self.shm.clone().map(|directory| ResolvedMount {
             destination: "/dev/shm".into(),
-            source: MountSource::Path(folder),
+            source: MountSource::Path(directory),
             read_only: false,
             read_only_below: false,
             propagation: "rprivate".to_owned(),
@@ -95,9 +95,9 @@ impl Engine {
 
     /// Removes a container's tmpfs, if it has one. Containers that share it keep their mounts.
     pub(super) fn remove_shm(&self, id: &ContainerId) {
-        let folder = self.shm_folder(id);
-        let _ = umount2(&folder, MntFlags::MNT_DETACH);
-        let _ = fs::remove_dir(folder);
+        let directory = self.shm_directory(id);
+        let _ = umount2(&directory, MntFlags::MNT_DETACH);
+        let _ = fs::remove_dir(directory);
     }
 
     fn running_owner(&self, reference: &str, kind: &str) -> Result<Record> {
@@ -120,10 +120,10 @@ impl Engine {
             let Some(next) = owner(&other.host.ipc_mode) else { break };
             other = self.running_owner(next, "IPC")?;
         }
-        let folder = self.shm_folder(&other.id);
+        let directory = self.shm_directory(&other.id);
         match other.host.ipc_mode.as_deref() {
             Some("host") => Ok("/dev/shm".into()),
-            Some("shareable") if folder.exists() => Ok(folder),
+            Some("shareable") if directory.exists() => Ok(directory),
             _ => Err(Error::system(format!(
                 "can't join IPC of container {}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)",
                 other.id
@@ -133,20 +133,20 @@ impl Engine {
 
     fn create_shm(&self, record: &Record) -> Result<PathBuf> {
         self.remove_shm(&record.id);
-        let folder = self.shm_folder(&record.id);
+        let directory = self.shm_directory(&record.id);
         let size = record.host.shm_size.filter(|size| *size > 0).unwrap_or(SHM_SIZE_BYTES);
         let context = record.selinux.as_ref().map(|labels| labels.mount_option());
         let options = format!("mode=1777,size={size}{}", context.unwrap_or_default());
         let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         made.and_then(|()| {
-            Ok(mount(Some("shm"), &folder, Some("tmpfs"), flags, Some(options.as_str()))?)
+            Ok(mount(Some("shm"), &directory, Some("tmpfs"), flags, Some(options.as_str()))?)
         })
-        .map_err(io_error(folder.display()))?;
-        Ok(folder)
+        .map_err(io_error(directory.display()))?;
+        Ok(directory)
     }
 
-    fn shm_folder(&self, id: &ContainerId) -> PathBuf {
+    fn shm_directory(&self, id: &ContainerId) -> PathBuf {
         self.inner.config.exec_root.join("shm").join(id.as_str())
     }
 }

@@ -224,8 +224,8 @@ impl Record {
     }
 
     /// Writes the record; `durable` waits for the disk. After an error the previous version is still there.
-    pub fn save(&self, folder: &Path, durable: bool) -> Result<()> {
-        let path = folder.join(FILE);
+    pub fn save(&self, directory: &Path, durable: bool) -> Result<()> {
+        let path = directory.join(FILE);
         let text = serde_json::to_vec(self)
             .map_err(|e| Error::system(format!("{}: {e}", path.display())).with_source(e))?;
         record_file::replace(&path, &text, durable).map_err(io_error(path.display()))

@@ -29,7 +29,7 @@ use super::shim_client::{ShimClient, launch};
 use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
 
-/// The file in a step's folder that names its cgroup.
+/// The file in a step's directory that names its cgroup.
 const CGROUP_FILE: &str = "cgroup";
 
 /// A command to run.
@@ -65,13 +65,13 @@ impl Engine {
         let Step { rootfs, config, host, mounts } = step;
         let mut record = Record { mounts, ..self.plan_step(config, host)? };
         let mut container = Container::new(record.clone(), &self.inner.config);
-        container.folder = self.steps_folder().join(record.id.as_str());
-        container.bundle = container.folder.join("bundle");
+        container.directory = self.steps_directory().join(record.id.as_str());
+        container.bundle = container.directory.join("bundle");
         let run = async {
-            let made = DirBuilder::new().recursive(true).mode(0o700).create(&container.folder);
+            let made = DirBuilder::new().recursive(true).mode(0o700).create(&container.directory);
             let cgroup = container.cgroup.as_os_str().as_bytes();
-            made.and_then(|()| fs::write(container.folder.join(CGROUP_FILE), cgroup))
-                .map_err(io_error(container.folder.display()))?;
+            made.and_then(|()| fs::write(container.directory.join(CGROUP_FILE), cgroup))
+                .map_err(io_error(container.directory.display()))?;
             let network = self.attach_networks(&container, &mut record).await?;
             self.write_bundle(&container, &record, &rootfs, network, Attachers::Owner)?;
             self.launch_step(&container.bundle, output, cancel).await
@@ -81,7 +81,7 @@ impl Engine {
         if let Err(error) = self.detach_networks(&container).await {
             tracing::warn!(%error, "detaching the network of a build's step failed");
         }
-        self.remove_step(&container.folder);
+        self.remove_step(&container.directory);
         exit
     }
 
@@ -95,8 +95,8 @@ impl Engine {
 
     /// Removes the steps of a daemon that was killed.
     pub(crate) fn remove_steps(&self) {
-        let folders = fs::read_dir(self.steps_folder()).into_iter().flatten().flatten();
-        folders.for_each(|folder| self.remove_step(&folder.path()));
+        let directories = fs::read_dir(self.steps_directory()).into_iter().flatten().flatten();
+        directories.for_each(|directory| self.remove_step(&directory.path()));
     }
 
     fn plan_step(&self, config: ContainerConfig, mut host: HostConfig) -> Result<Record> {
@@ -152,9 +152,10 @@ impl Engine {
         Ok(StepExit { code: exit.exit_code, is_out_of_memory: exit.oom_killed })
     }
 
-    fn remove_step(&self, folder: &Path) {
-        let Some(id) = ContainerId::of_folder(folder) else { return };
-        let cgroup = fs::read(folder.join(CGROUP_FILE)).map(OsString::from_vec).map(PathBuf::from);
+    fn remove_step(&self, directory: &Path) {
+        let Some(id) = ContainerId::of_directory(directory) else { return };
+        let cgroup =
+            fs::read(directory.join(CGROUP_FILE)).map(OsString::from_vec).map(PathBuf::from);
         // The file may be incomplete.
         if let Some(cgroup) = cgroup.ok().filter(|cgroup| cgroup.ends_with(id.as_str())) {
             self.inner.cgroups.kill(&cgroup);
@@ -162,10 +163,10 @@ impl Engine {
         }
         let _ = netns::remove(self.inner.config.netns_path(id.as_str()));
         self.remove_shm(&id);
-        let _ = fs::remove_dir_all(folder);
+        let _ = fs::remove_dir_all(directory);
     }
 
-    fn steps_folder(&self) -> PathBuf {
+    fn steps_directory(&self) -> PathBuf {
         self.inner.config.exec_root.join("steps")
     }
 }

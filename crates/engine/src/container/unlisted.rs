@@ -26,7 +26,7 @@ pub(crate) struct Unlisted {
     pub(crate) engine: Engine,
     pub(crate) id: ContainerId,
     /// For its log and its files in `/etc`.
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     pub(crate) bundle: PathBuf,
 }
 
@@ -54,9 +54,9 @@ impl Unlisted {
             _ => NetworkNamespace::Fresh,
         };
         let mut container = Container::new(record.clone(), &inner.config);
-        container.folder.clone_from(&self.folder);
+        container.directory.clone_from(&self.directory);
         container.bundle.clone_from(&self.bundle);
-        for path in files::NAMES.map(|name| self.folder.join(name)) {
+        for path in files::NAMES.map(|name| self.directory.join(name)) {
             fs::write(&path, "").map_err(io_error(path.display()))?;
         }
         self.engine.write_bundle(&container, &record, rootfs, network, Attachers::Count(0))?;

@@ -14,7 +14,7 @@ use super::store::save;
 
 /// The networks in a data root, and those that are to be added.
 pub struct StoredNetworks {
-    folder: PathBuf,
+    directory: PathBuf,
     definitions: Vec<Definition>,
     /// The subnets of bridges that have existed, which includes the default bridge.
     subnets: Vec<IpNet>,
@@ -23,8 +23,8 @@ pub struct StoredNetworks {
 impl StoredNetworks {
     /// Reads the networks of a data root, and skips files that are damaged.
     pub fn read(data_root: &Path) -> Self {
-        let files = |folder: &Path| {
-            let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|e| e.path());
+        let files = |directory: &Path| {
+            let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|e| e.path());
             paths.filter(|path| path.extension().is_some_and(|ending| ending == "json"))
         };
         let subnet = |path: PathBuf| {
@@ -32,12 +32,13 @@ impl StoredNetworks {
             state["subnet"].as_str()?.parse().ok()
         };
         let states = data_root.join("network");
-        let folder = data_root.join("network/definitions");
-        let definitions = files(&folder).filter_map(|path| record_file::read(&path, VERSION).ok());
+        let directory = data_root.join("network/definitions");
+        let definitions =
+            files(&directory).filter_map(|path| record_file::read(&path, VERSION).ok());
         Self {
             definitions: definitions.collect(),
             subnets: files(&states).filter_map(subnet).collect(),
-            folder,
+            directory,
         }
     }
 
@@ -68,7 +69,7 @@ impl StoredNetworks {
             return Err(Error::conflict(format!("its subnet overlaps with {taken} here")));
         }
         self.definitions.push(definition.clone());
-        let folder = self.folder.clone();
-        Ok(Some(move || save(&folder, &definition)))
+        let directory = self.directory.clone();
+        Ok(Some(move || save(&directory, &definition)))
     }
 }

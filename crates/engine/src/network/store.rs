@@ -86,7 +86,7 @@ impl Network {
 /// All networks of the engine.
 #[derive(Debug)]
 pub(crate) struct NetworkStore {
-    folder: PathBuf,
+    directory: PathBuf,
     netns_dir: PathBuf,
     /// What all bridges have in common.
     pub(super) defaults: BridgeConfig,
@@ -107,9 +107,9 @@ impl NetworkStore {
             defaults.ports = bridge.config().ports.clone();
             defaults.ip_forward = bridge.config().ip_forward;
         }
-        let folder = defaults.state_dir.join("definitions");
+        let directory = defaults.state_dir.join("definitions");
         let store = Self {
-            folder,
+            directory,
             netns_dir: config.netns_path(""),
             defaults,
             by_name: Mutex::default(),
@@ -132,11 +132,11 @@ impl NetworkStore {
             };
             store.insert(definition, Some(bridge));
         }
-        if !store.folder.exists() {
+        if !store.directory.exists() {
             return Ok(store);
         }
         for entry in
-            fs::read_dir(&store.folder).map_err(io_error(store.folder.display()))?.flatten()
+            fs::read_dir(&store.directory).map_err(io_error(store.directory.display()))?.flatten()
         {
             let path = entry.path();
             if path.extension().is_some_and(|extension| extension == "json")
@@ -181,7 +181,7 @@ impl NetworkStore {
             .then(|| definition.bridge_config(&self.defaults))
             .transpose()?;
         let path = self.path(&definition);
-        save(&self.folder, &definition)?;
+        save(&self.directory, &definition)?;
         let Some(config) = config else {
             let network = Network { definition, bridge: None, lan };
             if let Some(lan) = &network.lan
@@ -257,16 +257,16 @@ impl NetworkStore {
     }
 
     fn path(&self, definition: &Definition) -> PathBuf {
-        self.folder.join(format!("{}.json", definition.id))
+        self.directory.join(format!("{}.json", definition.id))
     }
 }
 
 /// Writes a network's file.
-pub(super) fn save(folder: &Path, definition: &Definition) -> Result<()> {
-    let path = folder.join(format!("{}.json", definition.id));
+pub(super) fn save(directory: &Path, definition: &Definition) -> Result<()> {
+    let path = directory.join(format!("{}.json", definition.id));
     let write = || {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        file::sync_parent(folder)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        file::sync_parent(directory)?;
         file::replace(&path, &serde_json::to_vec(definition)?, 0o600, Durability::Synced)
     };
     write().map_err(io_error(path.display()))

@@ -38,10 +38,10 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 pub struct Endpoint {
     pub(super) name: String,
     pub(super) address: Address,
-    /// The folder in which a managed plugin creates its socket. No link leads out of it.
+    /// The directory in which a managed plugin creates its socket. No link leads out of it.
     pub(super) socket_root: Option<PathBuf>,
-    /// Folders of a managed plugin, each with its place on the host. The first one that contains a path counts.
-    pub(super) folders: Vec<(PathBuf, PathBuf)>,
+    /// Directories of a managed plugin, each with its place on the host. The first one that contains a path counts.
+    pub(super) directories: Vec<(PathBuf, PathBuf)>,
     pub(super) call_max: Duration,
 }
 
@@ -85,7 +85,7 @@ impl Endpoint {
     /// Where the host has what the plugin sees at `path`.
     pub fn host_path(&self, path: &Path) -> PathBuf {
         let path = Path::new("/").join(inside(path));
-        let mapped = self.folders.iter().find_map(|(own, host)| {
+        let mapped = self.directories.iter().find_map(|(own, host)| {
             Some(host.components().chain(path.strip_prefix(own).ok()?.components()).collect())
         });
         mapped.unwrap_or(path)
@@ -243,13 +243,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_of_a_managed_plugin_stay_in_its_folders() {
-        let folders = [("/data", "/p/propagated"), ("/", "/p/rootfs")];
+    fn paths_of_a_managed_plugin_stay_in_its_directories() {
+        let directories = [("/data", "/p/propagated"), ("/", "/p/rootfs")];
         let endpoint = Endpoint {
             socket_root: None,
             name: String::new(),
             address: Address::Unix(PathBuf::new()),
-            folders: folders.map(|(own, host)| (own.into(), host.into())).to_vec(),
+            directories: directories.map(|(own, host)| (own.into(), host.into())).to_vec(),
             call_max: CALL_MAX,
         };
         for (path, host) in [

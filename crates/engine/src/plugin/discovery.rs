@@ -1,5 +1,5 @@
 //! Finds the plugins that the engine does not run itself: `NAME.sock`, `NAME.spec` (a URL) or `NAME.json` (a URL with
-//! TLS settings), each also in a folder `NAME`.
+//! TLS settings), each also in a directory `NAME`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use swarm_base::error::{Error, Result, io};
 
 /// Where Docker looks for spec files.
-const SPEC_FOLDERS: [&str; 2] = ["/etc/docker/plugins", "/usr/lib/docker/plugins"];
+const SPEC_DIRECTORIES: [&str; 2] = ["/etc/docker/plugins", "/usr/lib/docker/plugins"];
 /// A spec file holds a URL and three paths.
 const SPEC_BYTES_MAX: u64 = 64 * 1024;
 
@@ -43,7 +43,7 @@ pub(super) struct Found {
 
 /// The names of the files that may be plugins.
 pub(super) fn names(plugin_dir: &Path) -> BTreeSet<String> {
-    let entries = folders(plugin_dir).flat_map(fs::read_dir).flatten().flatten();
+    let entries = directories(plugin_dir).flat_map(fs::read_dir).flatten().flatten();
     let name = |entry: fs::DirEntry| {
         let file = entry.file_name().into_string().ok()?;
         let stem = [".sock", ".spec", ".json"].iter().find_map(|end| file.strip_suffix(end));
@@ -57,11 +57,12 @@ pub(super) fn find(plugin_dir: &Path, name: &str) -> Result<Option<Found>> {
     if name.is_empty() || name.starts_with('.') || name.contains('/') {
         return Ok(None);
     }
-    let places = |folder: &Path, ending: &str| {
+    let places = |directory: &Path, ending: &str| {
         let file = format!("{name}.{ending}");
-        [folder.join(&file), folder.join(name).join(file)]
+        [directory.join(&file), directory.join(name).join(file)]
     };
-    let specs = folders(plugin_dir).flat_map(|f| [places(f, "spec"), places(f, "json")]).flatten();
+    let specs =
+        directories(plugin_dir).flat_map(|f| [places(f, "spec"), places(f, "json")]).flatten();
     for path in places(plugin_dir, "sock").into_iter().chain(specs) {
         let Ok(status) = fs::metadata(&path) else { continue };
         let ending = path.extension().unwrap_or_default();
@@ -110,8 +111,8 @@ pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Addr
     }
 }
 
-fn folders(plugin_dir: &Path) -> impl Iterator<Item = &Path> {
-    [plugin_dir].into_iter().chain(SPEC_FOLDERS.into_iter().map(Path::new))
+fn directories(plugin_dir: &Path) -> impl Iterator<Item = &Path> {
+    [plugin_dir].into_iter().chain(SPEC_DIRECTORIES.into_iter().map(Path::new))
 }
 
 #[cfg(test)]
@@ -119,11 +120,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_sockets_and_spec_files_only_in_its_folders() {
+    fn finds_sockets_and_spec_files_only_in_its_directories() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("plugins");
-        fs::create_dir_all(folder.join("a")).unwrap();
-        let _socket = std::os::unix::net::UnixListener::bind(folder.join("a/a.sock")).unwrap();
+        let directory = root.path().join("plugins");
+        fs::create_dir_all(directory.join("a")).unwrap();
+        let _socket = std::os::unix::net::UnixListener::bind(directory.join("a/a.sock")).unwrap();
         for (file, text) in [
             ("b.spec", "tcp://127.0.0.1:1/\n"),
             ("c.json", r#"{"Name":"x","Addr":"unix:///c.sock"}"#),
@@ -131,16 +132,16 @@ mod tests {
             ("e.sock", "not a socket"),
             ("../f.spec", "tcp://127.0.0.1:1"),
         ] {
-            fs::write(folder.join(file), text).unwrap();
+            fs::write(directory.join(file), text).unwrap();
         }
-        let address = |name| find(&folder, name).map(|found| Some(found?.address));
-        assert_eq!(address("a").unwrap(), Some(Address::Unix(folder.join("a/a.sock"))));
+        let address = |name| find(&directory, name).map(|found| Some(found?.address));
+        assert_eq!(address("a").unwrap(), Some(Address::Unix(directory.join("a/a.sock"))));
         let tcp = Address::Tcp { authority: "127.0.0.1:1".to_owned(), tls: None };
         assert_eq!(address("b").unwrap(), Some(tcp));
         assert_eq!(address("c").unwrap(), Some(Address::Unix("/c.sock".into())));
         assert!(address("d").unwrap_err().to_string().ends_with("d.spec: Unknown protocol"));
         assert_eq!(address("e").unwrap(), None);
         assert_eq!(address("../f").unwrap(), None);
-        assert!(["a", "b", "c"].iter().all(|name| names(&folder).contains(*name)));
+        assert!(["a", "b", "c"].iter().all(|name| names(&directory).contains(*name)));
     }
 }

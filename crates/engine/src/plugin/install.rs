@@ -1,6 +1,6 @@
 //! `docker plugin create`, `install`, `upgrade` and `push`.
 //!
-//! A plugin is built in a scratch folder and renamed into place, so an interruption leaves nothing.
+//! A plugin is built in a scratch directory and renamed into place, so an interruption leaves nothing.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Read, Write, sink};
@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use swarm_archive::pack::{Source, pack_folder};
+use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::transfer::blocking;
 use swarm_archive::{decompress, layer};
 use swarm_base::error::{Error, Result, io};
 use swarm_files::durable;
-use swarm_files::durable::ScratchFolder;
+use swarm_files::durable::ScratchDirectory;
 use swarm_files::tree_removal::remove_tree;
 use swarm_image::{Digest, Message, Progress, Reference};
 use swarm_registry::{RegistryAuth, RegistryClient};
@@ -43,9 +43,9 @@ pub struct InstallRequest {
     pub granted: Vec<Privilege>,
 }
 
-/// A plugin's files in a scratch folder.
+/// A plugin's files in a scratch directory.
 struct Draft {
-    scratch: ScratchFolder,
+    scratch: ScratchDirectory,
     config: Config,
     content: Content,
 }
@@ -145,10 +145,11 @@ impl Engine {
         progress: &Progress,
     ) -> Result<()> {
         let plugin = self.plugins().resolve(name)?;
-        let Content { folder, config, layer, upper_layers } = plugin.record().content;
+        let Content { directory, config, layer, upper_layers } = plugin.record().content;
         let digests = [config, layer].into_iter().chain(upper_layers);
-        let blobs =
-            digests.map(|digest| (blob(&plugin.folder.join(&folder), &digest), digest)).collect();
+        let blobs = digests
+            .map(|digest| (blob(&plugin.directory.join(&directory), &digest), digest))
+            .collect();
         let name = Reference::parse(&plugin.name)?;
         tokio::select! {
             pushed = registry.push_plugin(&name, blobs, auth, progress) => pushed,
@@ -166,24 +167,24 @@ impl Engine {
         let config = Config::parse(&found.config)?;
         privileges::check(&config, &request.granted)?;
         let scratch = self.plugin_scratch()?;
-        let (folder, name) = content_folder(&scratch)?;
+        let (directory, name) = content_directory(&scratch)?;
         let layers = found.layers();
         let (layer, upper_layers) =
             layers.split_first().ok_or_else(|| Error::invalid("the plugin has no layers"))?;
         let content = Content {
-            folder: name,
-            config: store_blob(&folder, &found.config)?,
+            directory: name,
+            config: store_blob(&directory, &found.config)?,
             layer: layer.clone(),
             upper_layers: upper_layers.to_vec(),
         };
         for (position, digest) in layers.iter().enumerate() {
-            let file = blob(&folder, digest);
+            let file = blob(&directory, digest);
             if !file.exists() {
                 found.download(position, file, progress).await?;
             }
         }
         let draft = blocking(move || {
-            unpack_layers(&folder, &layers).map_err(io("unpack plugin"))?;
+            unpack_layers(&directory, &layers).map_err(io("unpack plugin"))?;
             Ok(Draft { scratch, config, content })
         })
         .await?;
@@ -191,11 +192,11 @@ impl Engine {
         Ok(draft)
     }
 
-    fn plugin_scratch(&self) -> Result<ScratchFolder> {
+    fn plugin_scratch(&self) -> Result<ScratchDirectory> {
         let scratch = self.plugins().scratch();
         // A plugin's root has set-user-ID programs.
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&scratch);
-        made.and_then(|()| ScratchFolder::new(&scratch)).map_err(io(scratch.display()))
+        made.and_then(|()| ScratchDirectory::new(&scratch)).map_err(io(scratch.display()))
     }
 }
 
@@ -216,8 +217,8 @@ impl Draft {
 
 fn replace_content(plugin: &Managed, draft: Draft, reference: String) -> Result<()> {
     let Draft { scratch, config, content } = draft;
-    let name = &content.folder;
-    durable::publish_folder(&scratch.path().join(name), &plugin.folder.join(name))
+    let name = &content.directory;
+    durable::publish_directory(&scratch.path().join(name), &plugin.directory.join(name))
         .map_err(io("store plugin"))?;
     plugin.update(|record| {
         record.settings = record.settings.upgraded(&record.config, &config);
@@ -225,8 +226,8 @@ fn replace_content(plugin: &Managed, draft: Draft, reference: String) -> Result<
     })
 }
 
-fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Draft> {
-    let context = ScratchFolder::new(scratch.path()).map_err(io("unpack plugin"))?;
+fn from_archive(scratch: ScratchDirectory, archive: impl Read + Send) -> Result<Draft> {
+    let context = ScratchDirectory::new(scratch.path()).map_err(io("unpack plugin"))?;
     decompress(archive).and_then(|tar| layer::unpack(tar, context.path(), sink())).map_err(
         |error| {
             if durable::is_host_error(&error) {
@@ -242,7 +243,7 @@ fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Dra
     if !fs::symlink_metadata(&config).is_ok_and(|file| file.is_file()) {
         return Err(Error::invalid("config not found"));
     }
-    if !fs::symlink_metadata(&rootfs).is_ok_and(|folder| folder.is_dir()) {
+    if !fs::symlink_metadata(&rootfs).is_ok_and(|directory| directory.is_dir()) {
         return Err(Error::invalid("no rootfs found"));
     }
     let mut text = Vec::new();
@@ -250,15 +251,15 @@ fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Dra
         File::open(config).and_then(|file| file.take(CONFIG_BYTES_MAX).read_to_end(&mut text));
     read.map_err(io("read config.json"))?;
     let mut config = Config::parse(&text)?;
-    let (folder, name) = content_folder(&scratch)?;
-    let layer = pack(&rootfs, &folder)?;
-    fs::rename(rootfs, folder.join("rootfs")).map_err(io("store plugin"))?;
+    let (directory, name) = content_directory(&scratch)?;
+    let layer = pack(&rootfs, &directory)?;
+    fs::rename(rootfs, directory.join("rootfs")).map_err(io("store plugin"))?;
     // Docker lists the digest of the compressed layer here.
     config.rootfs = Some(Rootfs { diff_ids: vec![layer.to_string()], kind: "layers".to_owned() });
     let text = serde_json::to_vec(&config).map_err(|error| io("encode config")(error.into()))?;
     let content = Content {
-        folder: name,
-        config: store_blob(&folder, &text)?,
+        directory: name,
+        config: store_blob(&directory, &text)?,
         layer,
         upper_layers: Vec::new(),
     };
@@ -266,7 +267,7 @@ fn from_archive(scratch: ScratchFolder, archive: impl Read + Send) -> Result<Dra
     Ok(Draft { scratch, config, content })
 }
 
-/// Unpacks the layers in a folder of content into its root.
+/// Unpacks the layers in a directory of content into its root.
 fn unpack_layers(content: &Path, layers: &[Digest]) -> std::io::Result<()> {
     let root = content.join("rootfs");
     let unpacked = content.join("layer");
@@ -290,7 +291,7 @@ fn pack(rootfs: &Path, content: &Path) -> Result<Digest> {
     let path = content.join("layer");
     let file = File::create_new(&path).map_err(failed())?;
     let mut output = GzEncoder::new(BufWriter::new(file), Compression::fast());
-    pack_folder(&File::open(rootfs).map_err(failed())?, Source::Files, &mut output)?;
+    pack_directory(&File::open(rootfs).map_err(failed())?, Source::Files, &mut output)?;
     output.finish().and_then(|mut file| file.flush()).map_err(failed())?;
     let hashed = File::open(&path).and_then(|file| HashingReader::new(file).finish());
     let (digest, _) = hashed.map_err(failed())?;
@@ -298,12 +299,12 @@ fn pack(rootfs: &Path, content: &Path) -> Result<Digest> {
     Ok(digest)
 }
 
-/// Creates a folder for content; returns its path and its name.
-fn content_folder(scratch: &ScratchFolder) -> Result<(PathBuf, String)> {
+/// Creates a directory for content; returns its path and its name.
+fn content_directory(scratch: &ScratchDirectory) -> Result<(PathBuf, String)> {
     let name = format!("{CONTENT}{}", hex::encode(rand::random::<[u8; 6]>()));
-    let folder = scratch.path().join(&name);
-    fs::create_dir_all(folder.join("blobs")).map_err(io("store plugin"))?;
-    Ok((folder, name))
+    let directory = scratch.path().join(&name);
+    fs::create_dir_all(directory.join("blobs")).map_err(io("store plugin"))?;
+    Ok((directory, name))
 }
 
 fn store_blob(content: &Path, bytes: &[u8]) -> Result<Digest> {

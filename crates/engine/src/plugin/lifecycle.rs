@@ -131,7 +131,7 @@ impl Managed {
     /// Takes the operation lock, unless the plugin was removed in the meantime.
     pub(super) async fn lock(&self) -> Result<MutexGuard<'_, Option<Supervisor>>> {
         let guard = self.operation.lock().await;
-        if self.folder.exists() { Ok(guard) } else { Err(not_found(&self.name)) }
+        if self.directory.exists() { Ok(guard) } else { Err(not_found(&self.name)) }
     }
 }
 

@@ -84,7 +84,7 @@ pub(super) fn forget(pipe: &Path) {
 
 /// What tells a socket from earlier ones at its path; none for a plugin that is managed or listens on TCP.
 fn identity(plugin: &Endpoint) -> Option<String> {
-    let status = fs::metadata(plugin.socket().filter(|_| plugin.folders.is_empty())?).ok()?;
+    let status = fs::metadata(plugin.socket().filter(|_| plugin.directories.is_empty())?).ok()?;
     Some(format!("{} {} {}", status.ino(), status.mtime(), status.mtime_nsec()))
 }
 

@@ -46,8 +46,8 @@ impl Engine {
         let plugin = plugin.map_err(|error| lookup_failed(driver, &error))?;
         let path = self.plugins().log_pipe(record);
         let create = || {
-            let folder = path.parent().unwrap_or(&path);
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+            let directory = path.parent().unwrap_or(&path);
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
             swarm_base::file::remove(&path)?;
             nix::unistd::mkfifo(&path, Mode::S_IRWXU)?;
             open_pipe(&path)
@@ -109,11 +109,11 @@ impl Engine {
 impl Plugins {
     /// The host's path of a container's pipe, if it logs to a plugin.
     pub(crate) fn log_pipe(&self, record: &Record) -> PathBuf {
-        let folder = match log_plugin(&record.host).and_then(|name| self.resolve(name).ok()) {
-            Some(plugin) => plugin.exec_folder.join("logging"),
+        let directory = match log_plugin(&record.host).and_then(|name| self.resolve(name).ok()) {
+            Some(plugin) => plugin.exec_directory.join("logging"),
             None => self.plugin_dir.with_file_name("logging"),
         };
-        folder.join(record.id.as_str())
+        directory.join(record.id.as_str())
     }
 }
 
@@ -150,7 +150,7 @@ pub(super) async fn announce(
 
 /// The path at which a plugin finds a pipe.
 fn as_seen(plugin: &Endpoint, pipe: &Path) -> PathBuf {
-    if plugin.folders.is_empty() {
+    if plugin.directories.is_empty() {
         pipe.to_owned()
     } else {
         Path::new(sandbox::LOGGING).join(pipe.file_name().unwrap_or_default())

@@ -110,8 +110,13 @@ impl Plugins {
         }
         let name = name.to_owned();
         let address = file.address.clone();
-        let endpoint =
-            Endpoint { name, address, socket_root: None, folders: Vec::new(), call_max: CALL_MAX };
+        let endpoint = Endpoint {
+            name,
+            address,
+            socket_root: None,
+            directories: Vec::new(),
+            call_max: CALL_MAX,
+        };
         if let Some(known) = self.activations.lock().get(&endpoint.name)
             && known.file == file
         {
@@ -119,7 +124,7 @@ impl Plugins {
         }
         let hurried = endpoint.clone().within(limit);
         let manifest: Manifest = match hurried.call("Plugin.Activate", &()).await {
-            // A CSI plugin has its socket in the same folder, and does not speak this protocol.
+            // A CSI plugin has its socket in the same directory, and does not speak this protocol.
             Err(Failure::Garbled(_)) if endpoint.socket().is_some() => Manifest::default(),
             answer => answer?,
         };

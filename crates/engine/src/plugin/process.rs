@@ -111,27 +111,27 @@ impl Managed {
     pub(super) fn endpoint(&self) -> Endpoint {
         let record = self.record();
         let propagated = &record.config.propagated_mount;
-        let mut folders = vec![(sandbox::LOGGING.into(), self.exec_folder.join("logging"))];
+        let mut directories = vec![(sandbox::LOGGING.into(), self.exec_directory.join("logging"))];
         if !propagated.is_empty() {
-            folders.push((propagated.into(), self.propagated_mount()));
+            directories.push((propagated.into(), self.propagated_mount()));
         }
-        folders.push(("/".into(), self.content().join("rootfs")));
+        directories.push(("/".into(), self.content().join("rootfs")));
         let call_max = match record.timeout_seconds {
             0 => CALL_MAX,
             seconds => Duration::from_secs(seconds),
         };
         let address = Address::Unix(self.socket());
         let socket_root = Some(self.socket_root());
-        Endpoint { name: record.name, address, socket_root, folders, call_max }
+        Endpoint { name: record.name, address, socket_root, directories, call_max }
     }
 
-    /// The folder of the host in which the plugin's mounts appear.
+    /// The directory of the host in which the plugin's mounts appear.
     pub(super) fn propagated_mount(&self) -> PathBuf {
-        self.folder.join("propagated-mount")
+        self.directory.join("propagated-mount")
     }
 
     fn socket_root(&self) -> PathBuf {
-        self.exec_folder.join("run")
+        self.exec_directory.join("run")
     }
 
     fn socket(&self) -> PathBuf {
@@ -142,8 +142,8 @@ impl Managed {
         Unlisted {
             engine: engine.clone(),
             id: self.id.clone(),
-            folder: self.folder.clone(),
-            bundle: self.exec_folder.join("bundle"),
+            directory: self.directory.clone(),
+            bundle: self.exec_directory.join("bundle"),
         }
     }
 
@@ -153,9 +153,9 @@ impl Managed {
             return Err(Error::invalid("the plugin's config names no socket"));
         }
         for name in ["run", "logging"] {
-            let folder = self.exec_folder.join(name);
-            let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-            made.map_err(io(folder.display()))?;
+            let directory = self.exec_directory.join(name);
+            let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+            made.map_err(io(directory.display()))?;
         }
         // The socket of the last run would keep the plugin from listening.
         let _ = Root::open(&self.socket_root())
@@ -180,7 +180,7 @@ impl Managed {
     }
 
     fn ended(&self, exit_code: i32) -> Error {
-        let log = self.folder.join(format!("{}-json.log", self.id));
+        let log = self.directory.join(format!("{}-json.log", self.id));
         let log = log.display();
         Error::system(format!("the plugin exited with code {exit_code}; its output is in {log}"))
     }

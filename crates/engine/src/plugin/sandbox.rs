@@ -21,8 +21,8 @@ use crate::container::mounts::propagation::mounts_below;
 const SOCKETS: &str = "/run/docker/plugins";
 /// Where a log plugin finds the pipes of containers.
 pub(super) const LOGGING: &str = "/run/docker/logging";
-/// Many plugins keep their state here, since the folder exists wherever dockerd runs.
-const DOCKERS_FOLDER: &str = "/var/lib/docker/plugins";
+/// Many plugins keep their state here, since the directory exists wherever dockerd runs.
+const DOCKERS_DIRECTORY: &str = "/var/lib/docker/plugins";
 
 /// Prepares the plugin's mounts. Returns the settings of its container.
 pub(super) fn prepare(
@@ -31,14 +31,14 @@ pub(super) fn prepare(
 ) -> Result<(ContainerConfig, HostConfig, Vec<MountPoint>)> {
     let Record { config, settings, .. } = record;
     let mut mounts = vec![
-        bind(&plugin.exec_folder.join("run"), SOCKETS),
-        bind(&plugin.exec_folder.join("logging"), LOGGING),
+        bind(&plugin.exec_directory.join("run"), SOCKETS),
+        bind(&plugin.exec_directory.join("logging"), LOGGING),
     ];
     if !config.propagated_mount.is_empty() {
-        let folder = plugin.propagated_mount();
-        share(&folder)?;
+        let directory = plugin.propagated_mount();
+        share(&directory)?;
         let propagation = Some("rshared".to_owned());
-        mounts.push(MountPoint { propagation, ..bind(&folder, &config.propagated_mount) });
+        mounts.push(MountPoint { propagation, ..bind(&directory, &config.propagated_mount) });
     }
     let mut tmpfs = HashMap::new();
     for mount in &settings.mounts {
@@ -71,13 +71,14 @@ pub(super) fn prepare(
     Ok((container, HostConfig { tmpfs: Some(tmpfs), ..host_config(record) }, mounts))
 }
 
-/// Unmounts everything in the plugin's folder. Removing the folder would otherwise delete what is on those mounts.
+/// Unmounts everything in the plugin's directory. Removing the directory would otherwise delete what is on those
+/// mounts.
 pub(super) fn release(plugin: &Managed) -> Result<()> {
-    for point in mounts_below(&plugin.folder)?.iter().rev() {
+    for point in mounts_below(&plugin.directory)?.iter().rev() {
         // One unmount may propagate to another mount of the list.
         let _ = umount2(point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
     }
-    match mounts_below(&plugin.folder)?.first() {
+    match mounts_below(&plugin.directory)?.first() {
         None => Ok(()),
         Some(point) => {
             Err(Error::system(format!("error unmounting plugin data: {}", point.display())))
@@ -112,8 +113,8 @@ fn host_config(Record { config, settings, .. }: &Record) -> HostConfig {
 fn own_bind(plugin: &Managed, mount: &Mount) -> Result<MountPoint> {
     let source = mount.source.as_deref();
     let mut source = PathBuf::from(source.ok_or(Error::invalid("mount source is not specified"))?);
-    if source == Path::new(DOCKERS_FOLDER) && !source.exists() {
-        source = plugin.folder.with_file_name("");
+    if source == Path::new(DOCKERS_DIRECTORY) && !source.exists() {
+        source = plugin.directory.with_file_name("");
     }
     let options = mount.options.as_deref().unwrap_or_default();
     // Docker does not check that a plugin's bind can propagate; the option then has no effect.
@@ -137,16 +138,16 @@ fn bind(source: &Path, destination: &str) -> MountPoint {
     }
 }
 
-/// Makes a folder a shared mount. It stays when the plugin ends, and with it the volumes that containers use.
-fn share(folder: &Path) -> Result<()> {
+/// Makes a directory a shared mount. It stays when the plugin ends, and with it the volumes that containers use.
+fn share(directory: &Path) -> Result<()> {
     let failed = || io("error setting up propagated mount dir");
-    fs::create_dir_all(folder).map_err(failed())?;
-    let real = fs::canonicalize(folder).map_err(failed())?;
+    fs::create_dir_all(directory).map_err(failed())?;
+    let real = fs::canonicalize(directory).map_err(failed())?;
     let change = |source: Option<&Path>, flags| {
-        mount(source, folder, None::<&str>, flags, None::<&str>).map_err(|e| failed()(e.into()))
+        mount(source, directory, None::<&str>, flags, None::<&str>).map_err(|e| failed()(e.into()))
     };
-    if !mounts_below(folder)?.contains(&real) {
-        change(Some(folder), MsFlags::MS_BIND)?;
+    if !mounts_below(directory)?.contains(&real) {
+        change(Some(directory), MsFlags::MS_BIND)?;
     }
     change(None, MsFlags::MS_SHARED | MsFlags::MS_REC)
 }

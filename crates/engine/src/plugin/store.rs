@@ -26,7 +26,7 @@ use crate::container::ContainerId;
 
 pub(super) const VERSION: u32 = 1;
 const FILE: &str = "plugin.json";
-/// What the name of a folder with content starts with.
+/// What the name of a directory with content starts with.
 pub(super) const CONTENT: &str = "content-";
 
 /// The plugins of one engine.
@@ -49,9 +49,9 @@ pub struct Plugins {
 pub(super) struct Managed {
     pub(super) id: ContainerId,
     pub(super) name: String,
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     /// Its bundle and its socket.
-    pub(super) exec_folder: PathBuf,
+    pub(super) exec_directory: PathBuf,
     record: Mutex<Record>,
     /// Held by everything that changes the plugin.
     pub(super) operation: tokio::sync::Mutex<Option<Supervisor>>,
@@ -77,7 +77,8 @@ pub(super) struct Record {
 /// One version of a plugin's files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Content {
-    pub(super) folder: String,
+    #[serde(rename = "folder")]
+    pub(super) directory: String,
     /// The blobs, which a push sends.
     pub(super) config: Digest,
     pub(super) layer: Digest,
@@ -101,9 +102,9 @@ impl Plugins {
         };
         let Ok(entries) = fs::read_dir(&plugins.root) else { return Ok(plugins) };
         durable::fresh_scratch(&plugins.scratch()).map_err(io(plugins.root.display()))?;
-        for folder in entries.flatten().map(|entry| entry.path()) {
-            let Some(id) = ContainerId::of_folder(&folder) else { continue };
-            match record_file::read::<Record>(&folder.join(FILE), VERSION) {
+        for directory in entries.flatten().map(|entry| entry.path()) {
+            let Some(id) = ContainerId::of_directory(&directory) else { continue };
+            match record_file::read::<Record>(&directory.join(FILE), VERSION) {
                 Ok(record) => {
                     let plugin = plugins.plugin(id, record);
                     plugin.remove_other_content();
@@ -143,38 +144,39 @@ impl Plugins {
         if self.managed.lock().contains_key(name) { Err(taken(name)) } else { Ok(()) }
     }
 
-    /// Adds a plugin whose content is in `scratch`, which becomes its folder.
+    /// Adds a plugin whose content is in `scratch`, which becomes its directory.
     pub(super) fn add(&self, scratch: &Path, record: Record) -> Result<Arc<Managed>> {
         record.save(scratch)?;
         let plugin = self.plugin(ContainerId::random(), record);
         let failed = || io("store plugin");
         // The slow part of making it durable happens outside the lock.
-        let folder = fs::File::open(scratch).map_err(failed())?;
-        nix::unistd::syncfs(folder).map_err(|error| failed()(error.into()))?;
+        let directory = fs::File::open(scratch).map_err(failed())?;
+        nix::unistd::syncfs(directory).map_err(|error| failed()(error.into()))?;
         let mut managed = self.managed.lock();
         if managed.contains_key(&plugin.name) {
             return Err(taken(&plugin.name));
         }
-        fs::rename(scratch, &plugin.folder).map_err(failed())?;
+        fs::rename(scratch, &plugin.directory).map_err(failed())?;
         managed.insert(plugin.name.clone(), plugin.clone());
         drop(managed);
-        swarm_base::file::sync_parent(&plugin.folder).map_err(failed())?;
+        swarm_base::file::sync_parent(&plugin.directory).map_err(failed())?;
         Ok(plugin)
     }
 
     /// Removes a plugin that neither runs nor has mounts.
     pub(super) fn remove(&self, plugin: &Managed) -> Result<()> {
-        durable::remove_folder(&self.scratch(), &plugin.folder).map_err(io("remove plugin"))?;
+        durable::remove_directory(&self.scratch(), &plugin.directory)
+            .map_err(io("remove plugin"))?;
         self.managed.lock().remove(&plugin.name);
-        let _ = remove_tree(&plugin.exec_folder);
+        let _ = remove_tree(&plugin.exec_directory);
         Ok(())
     }
 
     fn plugin(&self, id: ContainerId, record: Record) -> Arc<Managed> {
         Arc::new(Managed {
             name: record.name.clone(),
-            folder: self.root.join(id.as_str()),
-            exec_folder: self.exec_root.join(id.short()),
+            directory: self.root.join(id.as_str()),
+            exec_directory: self.exec_root.join(id.short()),
             id,
             record: Mutex::new(record),
             operation: tokio::sync::Mutex::default(),
@@ -196,19 +198,19 @@ impl Managed {
     pub(super) fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
         let mut record = self.record();
         change(&mut record);
-        record.save(&self.folder)?;
+        record.save(&self.directory)?;
         *self.record.lock() = record;
         Ok(())
     }
 
     pub(super) fn content(&self) -> PathBuf {
-        self.read(|record| self.folder.join(&record.content.folder))
+        self.read(|record| self.directory.join(&record.content.directory))
     }
 
     /// Removes the content before an upgrade, or that of an upgrade that was interrupted.
     pub(super) fn remove_other_content(&self) {
         let own = self.content();
-        for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(CONTENT) && entry.path() != own {
                 let _ = remove_tree(entry.path());
             }
@@ -217,8 +219,8 @@ impl Managed {
 }
 
 impl Record {
-    fn save(&self, folder: &Path) -> Result<()> {
-        let path = folder.join(FILE);
+    fn save(&self, directory: &Path) -> Result<()> {
+        let path = directory.join(FILE);
         let text = serde_json::to_vec(self).map_err(std::io::Error::from);
         text.and_then(|text| record_file::replace(&path, &text, true)).map_err(io(path.display()))
     }
@@ -227,9 +229,10 @@ impl Record {
 /// Whether there is a plugin of this name. It reads the disk, so it works without an engine.
 pub(crate) fn is_installed(config: &EngineConfig, name: &str) -> bool {
     let full_name = Reference::parse(name).map(|name| name.or_latest().familiar()).ok();
-    let folders = fs::read_dir(config.data_root.join("plugins")).into_iter().flatten().flatten();
+    let directories =
+        fs::read_dir(config.data_root.join("plugins")).into_iter().flatten().flatten();
     let mut records =
-        folders.flat_map(|f| record_file::read::<Record>(&f.path().join(FILE), VERSION));
+        directories.flat_map(|f| record_file::read::<Record>(&f.path().join(FILE), VERSION));
     records.any(|record| Some(record.name) == full_name)
         || matches!(super::discovery::find(&config.plugin_dir, name), Ok(Some(_)))
 }

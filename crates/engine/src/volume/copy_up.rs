@@ -23,13 +23,13 @@ use swarm_files::root::through_proc;
 use super::store::VolumeStore;
 
 impl VolumeStore {
-    /// Fills an empty volume from folder `inside` of a root file system. Does nothing if the volume has content or the
-    /// folder does not exist.
+    /// Fills an empty volume from directory `inside` of a root file system. Does nothing if the volume has content or
+    /// the directory does not exist.
     pub fn copy_up(&self, name: &str, rootfs: &Path, inside: &Path) -> Result<()> {
         self.copy_up_into(name, &self.data(name), rootfs, inside)
     }
 
-    /// Like [`copy_up`](Self::copy_up), for `target`: the volume's folder or a subpath, which may be a file.
+    /// Like [`copy_up`](Self::copy_up), for `target`: the volume's directory or a subpath, which may be a file.
     pub(crate) fn copy_up_into(
         &self,
         name: &str,
@@ -57,12 +57,12 @@ pub(super) fn copy_into_empty(rootfs: &Path, inside: &Path, target: &Path) -> io
         Err(nix::Error::ENOENT | nix::Error::ENOTDIR) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
-    copy_folder(itself(&source), File::open(target)?)
+    copy_directory(itself(&source), File::open(target)?)
 }
 
-/// A path to an open folder. The dot makes even those calls reach it that follow no link.
-fn itself(folder: &impl AsRawFd) -> PathBuf {
-    through_proc(folder).join(".")
+/// A path to an open directory. The dot makes even those calls reach it that follow no link.
+fn itself(directory: &impl AsRawFd) -> PathBuf {
+    through_proc(directory).join(".")
 }
 
 /// Opens a file or a link itself, only to name it.
@@ -70,17 +70,17 @@ fn open_entry(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path)
 }
 
-/// Copies a folder's content and attributes to an existing folder. The kernel's path length limits the depth.
-fn copy_folder(from: PathBuf, to: File) -> io::Result<()> {
+/// Copies a directory's content and attributes to an existing directory. The kernel's path length limits the depth.
+fn copy_directory(from: PathBuf, to: File) -> io::Result<()> {
     let mut levels = vec![(fs::read_dir(&from)?, from, to)];
-    while let Some((entries, from, folder)) = levels.last_mut() {
+    while let Some((entries, from, directory)) = levels.last_mut() {
         let Some(entry) = entries.next().transpose()? else {
-            copy_attributes(from, &itself(folder))?;
+            copy_attributes(from, &itself(directory))?;
             levels.pop();
             continue;
         };
         let from = entry.path();
-        let to = through_proc(folder).join(entry.file_name());
+        let to = through_proc(directory).join(entry.file_name());
         if entry.file_type()?.is_dir() {
             fs::create_dir(&to)?;
             levels.push((fs::read_dir(&from)?, from, open_entry(&to)?));
@@ -91,7 +91,7 @@ fn copy_folder(from: PathBuf, to: File) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies anything but a folder. A socket is left out.
+/// Copies anything but a directory. A socket is left out.
 fn copy_file(from: &Path, to: &Path, status: &Metadata) -> io::Result<()> {
     if status.is_symlink() {
         symlink(fs::read_link(from)?, to)?;

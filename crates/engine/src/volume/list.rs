@@ -57,15 +57,15 @@ pub(super) fn select(
     Ok(chosen.collect())
 }
 
-/// The total size of all regular files below a folder. Files that disappear in the meantime don't count.
-pub(super) fn size_of(folder: &Path) -> io::Result<u64> {
+/// The total size of all regular files below a directory. Files that disappear in the meantime don't count.
+pub(super) fn size_of(directory: &Path) -> io::Result<u64> {
     let mut total = 0;
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder)?.flatten() {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory)?.flatten() {
             let Ok(status) = entry.metadata() else { continue };
             if status.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if status.is_file() {
                 total += status.size() / status.nlink().max(1);
             }

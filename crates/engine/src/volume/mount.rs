@@ -15,7 +15,7 @@ use super::mount_options::MountOptions;
 use super::store::{VolumeStore, no_such_volume};
 
 impl VolumeStore {
-    /// Prepares the volume for a container; returns the folder to bind. Repeated calls for the same container are
+    /// Prepares the volume for a container; returns the directory to bind. Repeated calls for the same container are
     /// harmless.
     pub fn mount(&self, name: &str, container: &str) -> Result<PathBuf> {
         // A user keeps the volume from being removed or unmounted, also while the store is not locked.
@@ -130,7 +130,7 @@ mod tests {
     /// The runtime's only thread would be blocked too.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_slow_volume_delays_nothing_else() {
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         let store = VolumeStore::open(root.path()).expect("a store");
         for name in ["slow", "other"] {
             store.create(CreateVolume { name: name.into(), ..Default::default() }).expect("create");

@@ -35,7 +35,7 @@ const PROPAGATIONS: [(&str, MsFlags); 4] = [
     ("unbindable", MsFlags::MS_UNBINDABLE),
 ];
 
-/// A mount for a volume's folder.
+/// A mount for a volume's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MountOptions {
     pub(super) kind: String,
@@ -47,7 +47,7 @@ pub(super) struct MountOptions {
 }
 
 impl MountOptions {
-    /// Parses the options; returns `None` for a volume that is a plain folder.
+    /// Parses the options; returns `None` for a volume that is a plain directory.
     pub(super) fn parse(options: &HashMap<String, String>) -> Result<Option<Self>> {
         if let Some(unknown) = options.keys().filter(|key| !KNOWN.contains(&key.as_str())).min() {
             if unknown == "size" {
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn incomplete_options_are_refused() {
-        assert_eq!(parse(&[]).expect("a plain folder"), None);
+        assert_eq!(parse(&[]).expect("a plain directory"), None);
         for (option, expect) in [
             (("foo", "1"), "invalid option: \"foo\""),
             (("size", "1G"), "quota size requested but no quota support"),

@@ -1,4 +1,4 @@
-//! Volume names: Docker's rule, which also keeps them inside the store's folder.
+//! Volume names: Docker's rule, which also keeps them inside the store's directory.
 
 use swarm_base::error::{Error, Result};
 

@@ -95,7 +95,7 @@ pub(super) struct Record {
 }
 
 impl VolumeStore {
-    /// Opens the store in folder `root`, creating it if needed.
+    /// Opens the store in directory `root`, creating it if needed.
     pub fn open(root: &Path) -> Result<Self> {
         fs::create_dir_all(root).map_err(io(format!("create {}", root.display())))?;
         durable::fresh_scratch(&root.join(SCRATCH))
@@ -175,7 +175,7 @@ impl VolumeStore {
             .ok_or_else(|| no_such_volume(&name))
     }
 
-    /// Stores a volume of another engine for the next daemon. `fill` gets its folder before it is complete.
+    /// Stores a volume of another engine for the next daemon. `fill` gets its directory before it is complete.
     pub fn adopt(
         &self,
         request: CreateVolume,
@@ -216,16 +216,16 @@ impl VolumeStore {
             return Err(Error::conflict(format!("remove {name}: volume is in use - [{users}]")));
         }
         self.release_mount(name)?;
-        durable::remove_folder(&self.scratch(), &self.folder(name))
+        durable::remove_directory(&self.scratch(), &self.directory(name))
             .map_err(io(format!("remove {name}")))?;
         volumes.remove(name);
         self.publish("destroy", name, &[]);
         Ok(())
     }
 
-    /// The folder that containers see.
+    /// The directory that containers see.
     pub(super) fn data(&self, name: &str) -> PathBuf {
-        self.folder(name).join("_data")
+        self.directory(name).join("_data")
     }
 
     pub(super) fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, StoredVolume>> {
@@ -252,17 +252,17 @@ impl VolumeStore {
         fill: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
         let failed = |error| io(format!("create {name}"))(error);
-        let scratch = durable::ScratchFolder::new(&self.scratch()).map_err(failed)?;
+        let scratch = durable::ScratchDirectory::new(&self.scratch()).map_err(failed)?;
         let data = scratch.path().join("_data");
         fs::create_dir(&data).map_err(failed)?;
         fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).map_err(failed)?;
-        // Only the daemon reads the outer folder. The data folder's own mode is up to the containers.
+        // Only the daemon reads the outer directory. The data directory's own mode is up to the containers.
         fs::set_permissions(scratch.path(), fs::Permissions::from_mode(0o701)).map_err(failed)?;
         fill(scratch.path())?;
         let json = serde_json::to_vec(record)
             .map_err(|e| Error::system("encode volume").with_source(e))?;
         fs::write(scratch.path().join("volume.json"), json).map_err(failed)?;
-        if durable::publish_folder(scratch.path(), &self.folder(name)).map_err(failed)? {
+        if durable::publish_directory(scratch.path(), &self.directory(name)).map_err(failed)? {
             Ok(())
         } else {
             // Leave a damaged volume of this name alone, as its data may be needed.
@@ -270,7 +270,7 @@ impl VolumeStore {
         }
     }
 
-    fn folder(&self, name: &str) -> PathBuf {
+    fn directory(&self, name: &str) -> PathBuf {
         self.inner.root.join(name)
     }
 
@@ -283,8 +283,8 @@ pub(super) fn no_such_volume(name: &str) -> Error {
     Error::not_found(format!("get {name}: no such volume"))
 }
 
-fn read_record(folder: &Path) -> Result<Record> {
-    let bytes = fs::read(folder.join("volume.json")).map_err(io("read volume.json"))?;
+fn read_record(directory: &Path) -> Result<Record> {
+    let bytes = fs::read(directory.join("volume.json")).map_err(io("read volume.json"))?;
     let record: Record = serde_json::from_slice(&bytes)
         .map_err(|e| Error::system(format!("volume.json: {e}")).with_source(e))?;
     if record.version != VERSION {

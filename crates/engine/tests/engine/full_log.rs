@@ -21,10 +21,10 @@ async fn numbers(engine: &Engine) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_reports_how_many_lines_a_full_disk_lost() {
     let Some(fixture) = Fixture::open().await else { return };
-    let folder = fixture.folder.path().join("small");
-    std::fs::create_dir(&folder).expect("folder");
-    let disk = Disk::small(folder.join("data"));
-    let engine = open(&folder).await;
+    let directory = fixture.directory.path().join("small");
+    std::fs::create_dir(&directory).expect("directory");
+    let disk = Disk::small(directory.join("data"));
+    let engine = open(&directory).await;
     import_busybox(&engine).await;
     let script = format!("n=0; while sleep 0; do n=$((n+1)); echo $n {}; done", "x".repeat(500));
     let body = ContainerCreateBody { cmd: sh(&script), ..body(HostConfig::default()) };

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde::de::DeserializeOwned;
 use swarm_archive::tarball::{Member, Tarball, inside};
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_files::durable::{ScratchFolder, is_host_error};
+use swarm_files::durable::{ScratchDirectory, is_host_error};
 use tar::EntryType;
 
 use crate::config::CONFIG_BYTES_MAX;
@@ -28,7 +28,7 @@ const NAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 const LINKS_MAX: usize = 40;
 
 pub(super) struct Spool {
-    folder: ScratchFolder,
+    directory: ScratchDirectory,
     entries: HashMap<PathBuf, Content>,
     /// How many more bytes may be read into memory.
     json_bytes_left: AtomicU64,
@@ -43,9 +43,10 @@ enum Content {
 impl Spool {
     /// Reads a whole archive.
     pub(super) fn fill(scratch: &Path, archive: impl Read) -> Result<Self> {
-        let folder = ScratchFolder::new(scratch).map_err(io_error("create temporary folder"))?;
+        let directory =
+            ScratchDirectory::new(scratch).map_err(io_error("create temporary folder"))?;
         let json_bytes_left = AtomicU64::new(JSON_BYTES_MAX_IN_ALL);
-        let mut spool = Self { folder, entries: HashMap::new(), json_bytes_left };
+        let mut spool = Self { directory, entries: HashMap::new(), json_bytes_left };
         let mut archive = Tarball::new(archive);
         let mut files = 0;
         let mut name_bytes = 0;
@@ -57,8 +58,8 @@ impl Spool {
                     Content::File(files)
                 }
                 EntryType::Symlink => {
-                    let folder = member.path.parent().unwrap_or(Path::new(""));
-                    Content::Link(inside(&folder.join(&member.target)))
+                    let directory = member.path.parent().unwrap_or(Path::new(""));
+                    Content::Link(inside(&directory.join(&member.target)))
                 }
                 EntryType::Link => Content::Link(inside(&member.target)),
                 _ => continue,
@@ -137,7 +138,7 @@ impl Spool {
     }
 
     fn file(&self, number: usize) -> PathBuf {
-        self.folder.path().join(number.to_string())
+        self.directory.path().join(number.to_string())
     }
 }
 

@@ -41,8 +41,8 @@ impl<W: Write> Layout<W> {
             images: Vec::new(),
             repositories: BTreeMap::new(),
         };
-        for folder in ["blobs/", "blobs/sha256/"] {
-            layout.header(EntryType::Directory, folder, 0)?;
+        for directory in ["blobs/", "blobs/sha256/"] {
+            layout.header(EntryType::Directory, directory, 0)?;
         }
         Ok(layout)
     }

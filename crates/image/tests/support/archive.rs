@@ -44,7 +44,7 @@ impl Layer {
         })
     }
 
-    pub(crate) fn folder(self, name: &str, mode: u32) -> Self {
+    pub(crate) fn directory(self, name: &str, mode: u32) -> Self {
         self.entry(name, EntryType::Directory, mode, b"", &|_| {})
     }
 

@@ -10,10 +10,10 @@ pub(crate) struct SmallDisk(TempDir);
 
 impl SmallDisk {
     pub(crate) fn new(options: &str) -> Self {
-        let folder = TempDir::new().expect("temporary folder");
-        mount(Some("tmpfs"), folder.path(), Some("tmpfs"), MsFlags::empty(), Some(options))
+        let directory = TempDir::new().expect("temporary directory");
+        mount(Some("tmpfs"), directory.path(), Some("tmpfs"), MsFlags::empty(), Some(options))
             .expect("mount tmpfs");
-        Self(folder)
+        Self(directory)
     }
 
     pub(crate) fn path(&self) -> &Path {

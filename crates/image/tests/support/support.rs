@@ -21,15 +21,15 @@ pub(crate) fn load(store: &ImageStore, archive: &[u8]) -> Result<Vec<String>> {
     Ok(std::iter::from_fn(|| lines.blocking_recv()).filter_map(|message| message.stream).collect())
 }
 
-/// Every path below a store's folder, except the index and its spare, which a failure may rewrite unchanged.
+/// Every path below a store's directory, except the index and its spare, which a failure may rewrite unchanged.
 pub(crate) fn store_files(root: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![root.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).expect("read store") {
+    let mut directories = vec![root.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory).expect("read store") {
             let entry = entry.expect("entry");
             if entry.file_type().expect("type").is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             }
             found.push(entry.path());
         }

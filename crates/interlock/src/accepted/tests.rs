@@ -16,13 +16,13 @@ const CASES: u32 = 40;
 struct Case {
     haproxy: Haproxy,
     settings: Settings,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Case {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = |name: &str| Some(folder.path().join(name).display().to_string());
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = |name: &str| Some(directory.path().join(name).display().to_string());
         let settings = Settings::read(|name| match name {
             "HAPROXY_PROXY_CONFIG_PATH" => file("proxy.conf"),
             "HAPROXY_PID_PATH" => file("proxy.pid"),
@@ -30,7 +30,7 @@ impl Case {
         });
         let settings = settings.expect("settings");
         let haproxy = Haproxy::new(&settings).expect("haproxy");
-        Self { haproxy, settings, _folder: folder }
+        Self { haproxy, settings, _directory: directory }
     }
 
     async fn find_accepted(

@@ -26,14 +26,14 @@ fn authority() -> Authority {
 /// Certificate files, signed by their own authority.
 struct Files {
     authority: Authority,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Files {
     fn new() -> Self {
         let authority = authority();
-        let folder = tempfile::tempdir().expect("a folder");
-        let files = Self { authority, folder };
+        let directory = tempfile::tempdir().expect("a directory");
+        let files = Self { authority, directory };
         let (certificate, key) = files.sign();
         std::fs::write(files.path("ca.pem"), files.authority.pem()).expect("write");
         std::fs::write(files.path("cert.pem"), certificate.pem()).expect("write");
@@ -48,7 +48,7 @@ impl Files {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn pair(&self) -> Option<(PathBuf, PathBuf)> {

@@ -81,7 +81,7 @@ struct Case {
     haproxy: Haproxy,
     settings: Settings,
     server: SocketAddr,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Case {
@@ -91,8 +91,8 @@ impl Case {
 
     /// Creates a case with additional variables.
     fn with(more: &[(&str, String)]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = |name: &str| folder.path().join(name).display().to_string();
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = |name: &str| directory.path().join(name).display().to_string();
         let values = [
             ("HAPROXY_PORT", free_port().to_string()),
             ("HAPROXY_PROXY_CONFIG_PATH", file("proxy.conf")),
@@ -104,7 +104,7 @@ impl Case {
         };
         let settings = Settings::read(value).expect("settings");
         let haproxy = Haproxy::new(&settings).expect("haproxy");
-        Self { haproxy, settings, server: server(), _folder: folder }
+        Self { haproxy, settings, server: server(), _directory: directory }
     }
 
     /// A configuration that is unique per number.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use zookeeper_client::{AddWatchMode, Error, EventType};
 
-use super::{FOLDER, ZooKeeper, absolute};
+use super::{DIRECTORY, ZooKeeper, absolute};
 use crate::documents::name_below;
 use crate::{Document, DocumentStore, StoreError, TellDocuments};
 
@@ -40,10 +40,12 @@ impl DocumentStore for ZooKeeper {
                 }
                 Some(Err(_)) => Err(Error::BadVersion),
                 None => {
-                    if let Some((folder, _)) = path.rsplit_once('/').filter(|it| !it.0.is_empty()) {
-                        client.mkdir(folder, &FOLDER).await?;
+                    if let Some((directory, _)) =
+                        path.rsplit_once('/').filter(|it| !it.0.is_empty())
+                    {
+                        client.mkdir(directory, &DIRECTORY).await?;
                     }
-                    client.create(&path, text.as_bytes(), &FOLDER).await.map(drop)
+                    client.create(&path, text.as_bytes(), &DIRECTORY).await.map(drop)
                 }
             };
             match written {
@@ -66,18 +68,18 @@ impl ZooKeeper {
     /// Returns when the connection changes, since the watch misses what happens without one.
     async fn try_follow_documents(
         &self,
-        folder: &str,
+        directory: &str,
         tell: TellDocuments<'_>,
     ) -> Result<(), StoreError> {
         let client = self.common().await?;
-        self.make_folder(&client, folder).await?;
+        self.make_directory(&client, directory).await?;
         let mut watch =
-            self.within(client.watch(folder, AddWatchMode::PersistentRecursive)).await?;
-        let mut changed = self.within(client.list_children(folder)).await?;
+            self.within(client.watch(directory, AddWatchMode::PersistentRecursive)).await?;
+        let mut changed = self.within(client.list_children(directory)).await?;
         let mut documents = BTreeMap::new();
         loop {
             for name in changed.drain(..) {
-                match self.data(&client, &format!("{folder}/{name}")).await? {
+                match self.data(&client, &format!("{directory}/{name}")).await? {
                     Some(text) => documents.insert(name, text),
                     None => documents.remove(&name),
                 };
@@ -87,7 +89,7 @@ impl ZooKeeper {
             if event.event_type == EventType::Session {
                 return Ok(());
             }
-            changed.extend(name_below(folder, &event.path).map(str::to_owned));
+            changed.extend(name_below(directory, &event.path).map(str::to_owned));
         }
     }
 }

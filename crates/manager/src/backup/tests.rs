@@ -158,11 +158,11 @@ fn a_restored_cluster_has_one_new_manager() {
 fn a_directory_keeps_the_newest_backups() {
     let root = tempfile::tempdir().expect("a directory");
     let hour = Duration::from_secs(3600);
-    let folder = BackupFolder { path: root.path().join("backups"), interval: hour, keep: 2 };
+    let directory = BackupDirectory { path: root.path().join("backups"), interval: hour, keep: 2 };
     let now = SystemTime::now();
-    assert_eq!(folder.due_in(CLUSTER, now), Duration::ZERO);
+    assert_eq!(directory.due_in(CLUSTER, now), Duration::ZERO);
     let names = || {
-        let mut names: Vec<String> = std::fs::read_dir(&folder.path)
+        let mut names: Vec<String> = std::fs::read_dir(&directory.path)
             .expect("lists")
             .map(|entry| entry.expect("lists").file_name().into_string().expect("text"))
             .collect();
@@ -171,11 +171,11 @@ fn a_directory_keeps_the_newest_backups() {
     };
     for (created, index) in [(1_700_000_000, 5), (1_700_003_600, 9), (1_700_007_200, 12)] {
         let made = backup(created, index);
-        let path = folder.add(&made, &made.to_file(None).expect("made")).expect("kept");
+        let path = directory.add(&made, &made.to_file(None).expect("made")).expect("kept");
         let mode = std::fs::metadata(&path).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         // Files of other clusters are left alone.
-        std::fs::write(folder.path.join("swarm-another-x.backup"), b"other").expect("written");
+        std::fs::write(directory.path.join("swarm-another-x.backup"), b"other").expect("written");
     }
     assert_eq!(
         names(),
@@ -185,9 +185,9 @@ fn a_directory_keeps_the_newest_backups() {
             format!("swarm-{CLUSTER}-20231115T001320Z-12.backup"),
         ]
     );
-    let left = folder.due_in(CLUSTER, SystemTime::now());
+    let left = directory.due_in(CLUSTER, SystemTime::now());
     assert!(left > hour / 2 && left <= hour, "{left:?}");
-    assert_eq!(folder.due_in(CLUSTER, SystemTime::now() + 2 * hour), Duration::ZERO);
+    assert_eq!(directory.due_in(CLUSTER, SystemTime::now() + 2 * hour), Duration::ZERO);
 }
 
 #[test]

@@ -54,7 +54,7 @@ pub struct BridgeConfig {
     pub ip_forward: bool,
     /// The ranges from which a subnet is chosen, each with the length of its prefixes. Empty for Docker's.
     pub pools: Vec<(IpNet, u8)>,
-    /// The folder of the state file; created if it is missing.
+    /// The directory of the state file; created if it is missing.
     pub state_dir: PathBuf,
 }
 

@@ -45,8 +45,8 @@ pub(crate) struct StateFile {
 }
 
 impl StateFile {
-    pub(crate) fn new(folder: &Path, bridge: &str) -> Self {
-        Self { path: folder.join(format!("bridge-{bridge}.json")), saving: Mutex::new(()) }
+    pub(crate) fn new(directory: &Path, bridge: &str) -> Self {
+        Self { path: directory.join(format!("bridge-{bridge}.json")), saving: Mutex::new(()) }
     }
 
     /// Reads the record; returns none if there is no file, or if it is damaged or of another version.
@@ -74,8 +74,8 @@ impl StateFile {
         let _saving = self.saving.lock();
         let write = || {
             let text = serde_json::to_vec(&record())?;
-            if let Some(folder) = self.path.parent() {
-                fs::create_dir_all(folder)?;
+            if let Some(directory) = self.path.parent() {
+                fs::create_dir_all(directory)?;
             }
             file::replace(&self.path, &text, 0o600, Durability::ProcessCrash)
         };
@@ -103,8 +103,8 @@ mod tests {
 
     #[test]
     fn damaged_files_and_other_versions_are_ignored() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = StateFile::new(folder.path(), "swarm0");
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = StateFile::new(directory.path(), "swarm0");
         assert_eq!(file.load().expect("readable"), None);
         let record = Record::new("172.17.0.1/16".parse().expect("a subnet"), Vec::new());
         file.save(|| record.clone()).expect("writable");

@@ -89,8 +89,8 @@ impl Firewall {
 /// Whether the command `iptables` is of this kind. It is a link to `xtables-nft-multi` or `xtables-legacy-multi`.
 pub(super) fn is_default(kind: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let program =
-        std::env::split_paths(&path).find_map(|folder| folder.join("iptables").canonicalize().ok());
+    let program = std::env::split_paths(&path)
+        .find_map(|directory| directory.join("iptables").canonicalize().ok());
     program.is_some_and(|program| program.ends_with(format!("xtables-{kind}-multi")))
 }
 

@@ -22,8 +22,8 @@ static SETTINGS: OnceLock<Settings> = OnceLock::new();
 pub struct Settings {
     /// `--ip-forward-no-drop`: the host is meant to be a router.
     pub is_router: bool,
-    /// A folder that lasts until the next boot, for the notes that this daemon has turned forwarding on.
-    pub folder: PathBuf,
+    /// A directory that lasts until the next boot, for the notes that this daemon has turned forwarding on.
+    pub directory: PathBuf,
 }
 
 /// The kernel forwards each version separately.
@@ -141,7 +141,7 @@ impl IpVersion {
     }
 
     fn note(self) -> Option<PathBuf> {
-        Some(SETTINGS.get()?.folder.join(format!("forwards-{}", self.family())))
+        Some(SETTINGS.get()?.directory.join(format!("forwards-{}", self.family())))
     }
 }
 

@@ -8,7 +8,7 @@ use super::CgroupLayout;
 /// The freezer of one cgroup.
 #[derive(Debug)]
 pub struct Freezer {
-    folder: PathBuf,
+    directory: PathBuf,
     is_unified: bool,
 }
 
@@ -16,7 +16,7 @@ impl CgroupLayout {
     /// The freezer of `cgroup`; `None` if the host has none.
     pub fn freezer(&self, cgroup: &Path) -> Option<Freezer> {
         let is_unified = self.v1("freezer").is_none();
-        self.directory("freezer", cgroup).map(|folder| Freezer { folder, is_unified })
+        self.directory("freezer", cgroup).map(|directory| Freezer { directory, is_unified })
     }
 }
 
@@ -26,7 +26,7 @@ impl Freezer {
     /// v1 misses processes that fork meanwhile, so the caller repeats this until it returns true.
     pub fn try_freeze(&self) -> io::Result<bool> {
         let (order, report, done) = if self.is_unified {
-            ("1", self.folder.join("cgroup.events"), "frozen 1")
+            ("1", self.directory.join("cgroup.events"), "frozen 1")
         } else {
             ("FROZEN", self.control(), "FROZEN")
         };
@@ -46,7 +46,7 @@ impl Freezer {
     }
 
     fn control(&self) -> PathBuf {
-        self.folder.join(if self.is_unified { "cgroup.freeze" } else { "freezer.state" })
+        self.directory.join(if self.is_unified { "cgroup.freeze" } else { "freezer.state" })
     }
 }
 
@@ -59,11 +59,11 @@ mod tests {
         for (is_unified, file, frozen, thawed) in
             [(true, "cgroup.freeze", "1", "0"), (false, "freezer.state", "FROZEN", "THAWED")]
         {
-            let folder = tempfile::tempdir().expect("a folder");
-            fs::write(folder.path().join("cgroup.events"), "populated 1\nfrozen 1\n")
+            let directory = tempfile::tempdir().expect("a directory");
+            fs::write(directory.path().join("cgroup.events"), "populated 1\nfrozen 1\n")
                 .expect("a file");
-            let freezer = Freezer { folder: folder.path().to_owned(), is_unified };
-            let state = || fs::read_to_string(folder.path().join(file)).expect("a file");
+            let freezer = Freezer { directory: directory.path().to_owned(), is_unified };
+            let state = || fs::read_to_string(directory.path().join(file)).expect("a file");
             assert!(freezer.try_freeze().expect("an order"));
             assert_eq!((state().as_str(), freezer.is_set()), (frozen, true));
             freezer.thaw().expect("thawed");

@@ -31,8 +31,9 @@ impl Realtime {
 
     /// Whether the kernel gives such time to cgroups. Those of v2 never have it.
     pub fn is_supported() -> bool {
-        let folder = CgroupLayout::detect().ok().and_then(|all| all.cpu_folder(Path::new("/")));
-        folder.is_some_and(|folder| folder.join(RUNTIME).exists())
+        let directory =
+            CgroupLayout::detect().ok().and_then(|all| all.cpu_directory(Path::new("/")));
+        directory.is_some_and(|directory| directory.join(RUNTIME).exists())
     }
 
     /// Refuses a container's request, in Docker's words.
@@ -54,17 +55,17 @@ impl CgroupLayout {
     pub fn grant_realtime(&self, cgroup: &Path, host: &HostConfig, budget: Realtime) -> Result<()> {
         let Some(wanted) = Realtime::of(host) else { return Ok(()) };
         let parents = cgroup.ancestors().skip(1).filter(|parent| parent.file_name().is_some());
-        let folders: Vec<_> = parents.filter_map(|it| self.cpu_folder(it)).collect();
-        for folder in folders.iter().rev() {
-            fs::create_dir_all(folder).map_err(io(folder.display()))?;
+        let directories: Vec<_> = parents.filter_map(|it| self.cpu_directory(it)).collect();
+        for directory in directories.iter().rev() {
+            fs::create_dir_all(directory).map_err(io(directory.display()))?;
             for (file, value) in [(PERIOD, budget.period), (RUNTIME, budget.runtime)] {
                 if value != 0 {
-                    let path = folder.join(file);
+                    let path = directory.join(file);
                     fs::write(&path, value.to_string()).map_err(io(path.display()))?;
                 }
             }
         }
-        match folders.first() {
+        match directories.first() {
             Some(parent) if wanted.runtime != 0 && !has_time(parent) => Err(Error::invalid(
                 "there is no real-time runtime for containers: start the daemon with --cpu-rt-runtime",
             )),
@@ -75,18 +76,19 @@ impl CgroupLayout {
     /// Returns a cgroup's time to its parent. The kernel does that only a while after the cgroup's removal, which is too
     /// late for a restart.
     pub(super) fn release_realtime(&self, cgroup: &Path) {
-        if let Some(folder) = self.cpu_folder(cgroup).filter(|folder| has_time(folder)) {
-            let _ = fs::write(folder.join(RUNTIME), "0");
+        if let Some(directory) = self.cpu_directory(cgroup).filter(|directory| has_time(directory))
+        {
+            let _ = fs::write(directory.join(RUNTIME), "0");
         }
     }
 
-    fn cpu_folder(&self, cgroup: &Path) -> Option<PathBuf> {
+    fn cpu_directory(&self, cgroup: &Path) -> Option<PathBuf> {
         self.v1("cpu").map(|cpu| within(cpu, cgroup))
     }
 }
 
-fn has_time(folder: &Path) -> bool {
-    fs::read_to_string(folder.join(RUNTIME)).is_ok_and(|text| text.trim() != "0")
+fn has_time(directory: &Path) -> bool {
+    fs::read_to_string(directory.join(RUNTIME)).is_ok_and(|text| text.trim() != "0")
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ pub fn resolve(host: &HostConfig) -> Result<Vec<ResolvedDevice>> {
     Ok(all)
 }
 
-/// Collects all devices in a folder and below it, except the entries named in `skipped`.
+/// Collects all devices in a directory and below it, except the entries named in `skipped`.
 fn collect(
     source: &Path,
     destination: &Path,

@@ -10,7 +10,7 @@ use oci_spec::runtime::{Mount, MountBuilder, Spec};
 use swarm_base::error::Result;
 
 use super::built::built;
-use crate::cgroup::CGROUP_FOLDER;
+use crate::cgroup::CGROUP_DIRECTORY;
 
 /// A user's mount with its source resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl ResolvedMount {
 /// The source of a user's mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MountSource {
-    /// A file or folder of the host.
+    /// A file or directory of the host.
     Path(PathBuf),
     /// A fresh tmpfs with these options.
     Tmpfs(Vec<String>),
@@ -130,17 +130,17 @@ fn kernel_mounts(defaults: &DefaultMounts<'_>) -> Result<Vec<Mount>> {
 
 /// A single mount that the runtime fills, or binds of the container's cgroup in each hierarchy of version 1.
 fn cgroup_mounts(views: &[(String, PathBuf)], mode: &str) -> Result<Vec<Mount>> {
-    let folder = Path::new(CGROUP_FOLDER);
+    let directory = Path::new(CGROUP_DIRECTORY);
     let safe = ["nosuid", "noexec", "nodev"];
     if views.is_empty() {
         let options = [&[mode], &safe[..]].concat();
-        return Ok(vec![entry(folder, "cgroup", Path::new("cgroup"), &options)?]);
+        return Ok(vec![entry(directory, "cgroup", Path::new("cgroup"), &options)?]);
     }
     let options = [&safe[..], &["mode=755"]].concat();
-    let mut all = vec![entry(folder, "tmpfs", Path::new("tmpfs"), &options)?];
+    let mut all = vec![entry(directory, "tmpfs", Path::new("tmpfs"), &options)?];
     for (name, source) in views {
         let options = [&["bind", mode], &safe[..]].concat();
-        all.push(bind(&folder.join(name), source, &options)?);
+        all.push(bind(&directory.join(name), source, &options)?);
     }
     Ok(all)
 }

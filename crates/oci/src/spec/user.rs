@@ -20,7 +20,7 @@ pub struct ProcessUser {
     pub gid: u32,
     /// The supplementary groups.
     pub additional_gids: Vec<u32>,
-    /// The home folder, for HOME.
+    /// The home directory, for HOME.
     pub home: String,
 }
 

@@ -27,11 +27,11 @@ pub(crate) struct Encryption {
 
 impl Encryption {
     /// Starts no process yet. Must be called within the runtime.
-    pub(crate) fn new(folder: &Path, key_path: PathBuf, launch: Launch) -> Self {
+    pub(crate) fn new(directory: &Path, key_path: PathBuf, launch: Launch) -> Self {
         Self {
-            netns: folder.join("wireguard.netns"),
+            netns: directory.join("wireguard.netns"),
             key_path,
-            supervisor: Supervisor::start(folder.join("wireguard.process"), launch),
+            supervisor: Supervisor::start(directory.join("wireguard.process"), launch),
             runtime: Handle::current(),
             configured: None,
         }

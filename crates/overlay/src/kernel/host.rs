@@ -172,7 +172,8 @@ fn bind(port: Port) -> Option<Socket> {
 
 /// The text that marks the link as complete.
 fn description(router: &Router) -> String {
-    let network = router.netns.parent().and_then(|folder| folder.file_name()).unwrap_or_default();
+    let network =
+        router.netns.parent().and_then(|directory| directory.file_name()).unwrap_or_default();
     format!("ingress {} mtu {}", network.display(), router.tunnel.mtu)
 }
 

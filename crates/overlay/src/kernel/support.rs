@@ -42,8 +42,8 @@ impl Support {
     }
 
     /// Takes some tens of milliseconds, or many seconds on a small machine that has to load kernel modules.
-    pub(crate) fn probe(folder: &Path, key_path: &Path) -> Self {
-        let path = folder.join("probe.netns");
+    pub(crate) fn probe(directory: &Path, key_path: &Path) -> Self {
+        let path = directory.join("probe.netns");
         let made = netns::remove(&path).and_then(|()| netns::create(&path));
         let tried = made.and_then(|()| netns::run_in(&path, || try_parts(&path)));
         let tun =

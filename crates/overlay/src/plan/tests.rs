@@ -277,8 +277,8 @@ proptest! {
         has_ipv6: bool,
         frames in proptest::collection::vec(change(), 1..20),
     ) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("journal");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("journal");
         let (mut journal, mut view) = Journal::open(path.clone());
         let locals = [local(2, None), local(3, Some(true))].into();
         let mut entries = BTreeMap::new();

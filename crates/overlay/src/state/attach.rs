@@ -79,7 +79,7 @@ impl OverlayState {
                 netns: Some(request.netns.clone()),
                 routing: OwnRouting::default(),
             };
-            local.save(&self.folder.join(id)).map(|()| local)
+            local.save(&self.directory.join(id)).map(|()| local)
         });
         let local = local.inspect_err(|_| drop(self.unused_link(id, &attachment).delete()))?;
         self.shared.change_locals(id, |locals| locals.insert(address, local));
@@ -91,7 +91,7 @@ impl OverlayState {
     pub(crate) fn detach(&mut self, id: &str, container_id: &str) -> Option<UnusedLink> {
         let address = self.address_of(id, container_id)?;
         let local = self.shared.change_locals(id, |locals| locals.remove(&address))?;
-        local.delete(&self.folder.join(id));
+        local.delete(&self.directory.join(id));
         if self.is_unused(id) {
             // The link must be gone from the container at once, and a removed router lasts a little longer.
             let _ = self.unused_link(id, &local.attachment).delete();
@@ -128,7 +128,7 @@ impl OverlayState {
         });
         // The next daemon may have no manager to ask.
         if let Some(local) = changed
-            && let Err(error) = local.save(&self.folder.join(id))
+            && let Err(error) = local.save(&self.directory.join(id))
         {
             let error = swarm_base::log::causes(&error);
             tracing::warn!(container.id = local.container_id, error, "can't save an endpoint");

@@ -143,7 +143,7 @@ fn a_backup_is_a_separate_log() {
     let acknowledged = Position { index: 3, term: 1 };
     let mut log = open(&dir).expect("opens");
     log.write(batch).expect("writes");
-    let backup = log.back_up().expect("backup").expect("a folder");
+    let backup = log.back_up().expect("backup").expect("a directory");
     assert_eq!(log.back_up().expect("backup").as_ref(), Some(&backup), "it already exists");
     let reset = Some(acknowledged);
     log.write(LogBatch { hard_state: Some(&begun), reset, ..LogBatch::default() }).expect("writes");

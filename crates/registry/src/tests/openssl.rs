@@ -62,7 +62,7 @@ impl Authority {
         let address =
             lines.find_map(|line| line.expect("a line").strip_prefix("ACCEPT ").map(str::to_owned));
         let address = address.expect("the server listens");
-        let certificates = super::folder_for(&address);
+        let certificates = super::directory_for(&address);
         for file in files {
             let copy = certificates.path().join(&address).join(file);
             std::fs::copy(self.0.path().join(file), copy).expect("copy");

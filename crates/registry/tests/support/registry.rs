@@ -22,7 +22,7 @@ pub(crate) struct Registry {
     process: Child,
     pub(crate) address: String,
     login: bool,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 /// A separate loopback address for each registry that tests run on this machine at the same time.
@@ -38,14 +38,14 @@ impl Registry {
         if !swarm_testkit::require_command("docker-registry") {
             return None;
         }
-        let folder = TempDir::new().expect("temporary folder");
+        let directory = TempDir::new().expect("temporary directory");
         // The port is free until the registry binds it, but nothing else looks for a port on this address.
         let own = TcpListener::bind((own_ip(), 0)).expect("bind");
         let address = own.local_addr().expect("address").to_string();
         drop(own);
-        let file = folder.path().join("config.yml");
-        std::fs::write(&file, settings(folder.path(), &address, login)).expect("write settings");
-        let log = std::fs::File::create(folder.path().join("log")).expect("log");
+        let file = directory.path().join("config.yml");
+        std::fs::write(&file, settings(directory.path(), &address, login)).expect("write settings");
+        let log = std::fs::File::create(directory.path().join("log")).expect("log");
         let started = Command::new("docker-registry")
             .arg("serve")
             .arg(&file)
@@ -54,7 +54,7 @@ impl Registry {
             .stdin(Stdio::null())
             .spawn();
         let process = started.expect("start the registry");
-        let registry = Self { process, address, login, _folder: folder };
+        let registry = Self { process, address, login, _directory: directory };
         registry.wait();
         Some(registry)
     }
@@ -180,14 +180,14 @@ impl Drop for Registry {
     }
 }
 
-fn settings(folder: &std::path::Path, address: &str, login: bool) -> String {
-    let storage = folder.join("data");
+fn settings(directory: &std::path::Path, address: &str, login: bool) -> String {
+    let storage = directory.join("data");
     let mut text = format!(
         "version: 0.1\nlog:\n  level: error\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n",
         storage.display()
     );
     if login {
-        let file = folder.join("htpasswd");
+        let file = directory.join("htpasswd");
         std::fs::write(&file, HTPASSWD).expect("write htpasswd");
         text += &format!("auth:\n  htpasswd:\n    realm: test\n    path: {}\n", file.display());
     }

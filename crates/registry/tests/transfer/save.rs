@@ -80,15 +80,19 @@ async fn sparse_files_leave_as_they_came() {
         return;
     }
     let host = Host::new();
-    let folder = TempDir::new().expect("a folder");
-    let file = fs::File::create(folder.path().join("holes")).expect("a file");
+    let directory = TempDir::new().expect("a directory");
+    let file = fs::File::create(directory.path().join("holes")).expect("a file");
     for offset in [1 << 20, 5 << 20] {
         file.write_all_at(b"data", offset).expect("written");
     }
     for format in ["--format=gnu", "--format=posix"] {
         let mut tar = Command::new("tar");
-        let tar =
-            tar.args(["-cS", format, "holes"]).current_dir(&folder).output().expect("tar").stdout;
+        let tar = tar
+            .args(["-cS", format, "holes"])
+            .current_dir(&directory)
+            .output()
+            .expect("tar")
+            .stdout;
         let image = host.images.import(Cursor::new(tar.clone()), ImportOptions::default()).await;
         let saved = save(&host, &[image.expect("imported").id.as_str()]).await.expect("saved");
         assert!(files(&saved)[&blob(&tar)] == tar, "{format}");
@@ -119,7 +123,7 @@ async fn layers_without_split_data_are_packed_again() {
     assert_eq!(xattr(&upper.join("usr"), c"trusted.overlay.opaque").as_deref(), Some(&b"y"[..]));
     assert_eq!(xattr(&lower.join("marked"), c"user.note").as_deref(), Some(&b"kept"[..]));
     assert_eq!(fs::metadata(lower.join("usr/same")).expect("a link").nlink(), 2);
-    assert_eq!(fs::metadata(lower.join("usr")).expect("a folder").mode() & 0o777, 0o750);
+    assert_eq!(fs::metadata(lower.join("usr")).expect("a directory").mode() & 0o777, 0o750);
 }
 
 #[tokio::test]
@@ -143,6 +147,6 @@ async fn an_image_may_be_removed_while_it_is_saved() {
     let archive = host.images.save(&["app:1".to_owned()], None).expect("begun");
     host.images.remove("app:1", Default::default(), &|_| Vec::new()).expect("removed");
     let archive = archive.try_collect::<Vec<_>>().await.expect("saved").concat();
-    assert_eq!(fs::read_dir(host.root.path().join("layers")).expect("a folder").count(), 0);
+    assert_eq!(fs::read_dir(host.root.path().join("layers")).expect("a directory").count(), 0);
     host.load(archive).await.expect("complete");
 }

@@ -143,8 +143,8 @@ async fn manage(plan: Plan) -> Result<(), String> {
     };
     // A manager without replication needs no shared records.
     if let (Some(store), Some(_), Source::Store(url)) = (&store, &plan.claim, &plan.source) {
-        let intents = url.folder("intents");
-        let engines = url.folder("engines");
+        let intents = url.directory("intents");
+        let engines = url.directory("engines");
         let records = Records { store: store.clone(), intents, engines };
         // This can't fail: nothing else sets the records.
         let _ = manager.cluster.records.set(records);

@@ -33,8 +33,8 @@ pub(crate) struct StoreUrl {
 }
 
 impl StoreUrl {
-    /// A folder for the managers' own data, next to the primary's key.
-    pub(crate) fn folder(&self, name: &str) -> String {
+    /// A directory for the managers' own data, next to the primary's key.
+    pub(crate) fn directory(&self, name: &str) -> String {
         let beside = self.leader_key.strip_suffix("leader").unwrap_or_default();
         format!("{beside}{name}")
     }

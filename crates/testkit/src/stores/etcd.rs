@@ -106,7 +106,7 @@ impl KeyStore for Etcd {
 
     fn wipe(&mut self) {
         for member in &self.members {
-            fs::remove_dir_all(member.host.folder().join("etcd")).expect("remove etcd's data");
+            fs::remove_dir_all(member.host.directory().join("etcd")).expect("remove etcd's data");
         }
     }
 
@@ -129,8 +129,8 @@ impl Member {
     }
 
     fn launch(&mut self, cluster: &str, certificates: Option<&Path>) {
-        let folder = self.host.folder();
-        let log = File::options().create(true).append(true).open(folder.join("etcd.log"));
+        let directory = self.host.directory();
+        let log = File::options().create(true).append(true).open(directory.join("etcd.log"));
         let log = log.expect("a log file");
         let scheme = if certificates.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://{}", self.address(CLIENT_PORT));
@@ -140,7 +140,7 @@ impl Member {
         command
             .args(["--name", self.host.name(), "--initial-cluster", cluster])
             .arg("--data-dir")
-            .arg(folder.join("etcd"))
+            .arg(directory.join("etcd"))
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--listen-metrics-urls", &metrics])
@@ -149,10 +149,10 @@ impl Member {
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle"))
             .stderr(log);
-        if let Some(folder) = certificates {
-            command.args(["--client-cert-auth", "--trusted-ca-file"]).arg(folder.join("ca.pem"));
-            command.arg("--cert-file").arg(folder.join("server.pem"));
-            command.arg("--key-file").arg(folder.join("server-key.pem"));
+        if let Some(directory) = certificates {
+            command.args(["--client-cert-auth", "--trusted-ca-file"]).arg(directory.join("ca.pem"));
+            command.arg("--cert-file").arg(directory.join("server.pem"));
+            command.arg("--key-file").arg(directory.join("server-key.pem"));
         }
         self.child = Some(command.spawn().expect("start etcd"));
     }

@@ -48,7 +48,7 @@ impl RealConsul {
                 "server": true,
                 "bootstrap_expect": hosts.len(),
                 "node_name": host.name(),
-                "data_dir": host.folder().join("consul"),
+                "data_dir": host.directory().join("consul"),
                 "bind_addr": host.address(),
                 "client_addr": "0.0.0.0",
                 "retry_join": addresses,
@@ -58,7 +58,8 @@ impl RealConsul {
             for (name, value) in settings.as_object().expect("an object") {
                 config[name] = value.clone();
             }
-            fs::write(host.folder().join("consul.json"), config.to_string()).expect("write a file");
+            fs::write(host.directory().join("consul.json"), config.to_string())
+                .expect("write a file");
         }
         let servers = hosts.into_iter().map(|host| Server { host, child: None }).collect();
         let mut consul = Self { servers };
@@ -103,7 +104,8 @@ impl KeyStore for RealConsul {
 
     fn wipe(&mut self) {
         for server in &self.servers {
-            fs::remove_dir_all(server.host.folder().join("consul")).expect("remove Consul's data");
+            fs::remove_dir_all(server.host.directory().join("consul"))
+                .expect("remove Consul's data");
         }
     }
 
@@ -123,11 +125,11 @@ impl Server {
     }
 
     fn launch(&mut self) {
-        let folder = self.host.folder();
-        let log = File::options().create(true).append(true).open(folder.join("consul.log"));
+        let directory = self.host.directory();
+        let log = File::options().create(true).append(true).open(directory.join("consul.log"));
         let log = log.expect("a log file");
         let mut command = self.command();
-        command.args(["agent", "-config-file"]).arg(folder.join("consul.json"));
+        command.args(["agent", "-config-file"]).arg(directory.join("consul.json"));
         command.stdout(log.try_clone().expect("a second handle")).stderr(log);
         self.child = Some(command.spawn().expect("start Consul"));
     }
@@ -158,7 +160,7 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {
-            let log = fs::read_to_string(self.host.folder().join("consul.log"));
+            let log = fs::read_to_string(self.host.directory().join("consul.log"));
             crate::print_log(self.host.name(), &log.unwrap_or_default());
         }
     }
@@ -169,5 +171,7 @@ fn executable() -> Option<PathBuf> {
         return Some(PathBuf::from(named)).filter(|path| path.is_file());
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).map(|folder| folder.join("consul")).find(|path| path.is_file())
+    std::env::split_paths(&path)
+        .map(|directory| directory.join("consul"))
+        .find(|path| path.is_file())
 }

@@ -92,7 +92,7 @@ impl KeyStore for ZooKeeper {
 
     fn wipe(&mut self) {
         for server in &self.servers {
-            let data = server.host.folder().join("zookeeper");
+            let data = server.host.directory().join("zookeeper");
             fs::remove_dir_all(data).expect("remove ZooKeeper's data");
         }
     }
@@ -113,9 +113,9 @@ impl KeyStore for ZooKeeper {
 
 impl Server {
     fn launch(&mut self, number: usize, ensemble: &str) {
-        let folder = self.host.folder();
-        let settings = folder.join("zoo.cfg");
-        let data = folder.join("zookeeper");
+        let directory = self.host.directory();
+        let settings = directory.join("zoo.cfg");
+        let data = directory.join("zookeeper");
         let text = format!(
             "tickTime={TICK_MILLISECONDS}\ninitLimit=20\nsyncLimit=4\ndataDir={}\n\
              clientPortAddress={}\nclientPort={PORT}\nadmin.enableServer=false\n\
@@ -126,7 +126,7 @@ impl Server {
         fs::write(&settings, text).expect("write ZooKeeper's settings");
         fs::create_dir_all(&data).expect("create a directory for ZooKeeper's data");
         fs::write(data.join("myid"), number.to_string()).expect("write the server's number");
-        let log = File::options().create(true).append(true).open(folder.join("zookeeper.log"));
+        let log = File::options().create(true).append(true).open(directory.join("zookeeper.log"));
         let log = log.expect("a log file");
         let mut command = self.host.command("java");
         command

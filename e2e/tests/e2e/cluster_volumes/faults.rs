@@ -13,7 +13,7 @@ fn a_volume_is_never_attached_twice() {
     }
     let mut cluster = Cluster::swarm_of(3, 1);
     cluster.load(&busybox_image_tar(IMAGE));
-    let storage = Storage::new(cluster.lab().folder());
+    let storage = Storage::new(cluster.lab().directory());
     let _plugins = ["disk", "share"].map(|name| start_plugins(&cluster, &storage, name));
     std::fs::create_dir_all(storage.data("unfenced")).expect("a directory");
     let allow = |manager: &Daemon, node: &str| {
@@ -86,9 +86,9 @@ fn a_volume_is_never_attached_twice() {
         remove(manager, name);
         await_on(&storage, name, &[]);
     }
-    for folder in ["records", "staged", "published"] {
-        let left = std::fs::read_dir(cluster[1].data_root().join("csi").join(folder));
-        assert_eq!(left.expect("a directory").count(), 0, "{folder}");
+    for directory in ["records", "staged", "published"] {
+        let left = std::fs::read_dir(cluster[1].data_root().join("csi").join(directory));
+        assert_eq!(left.expect("a directory").count(), 0, "{directory}");
     }
     storage.assert_contract_kept();
 }

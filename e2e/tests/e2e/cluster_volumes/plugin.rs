@@ -41,9 +41,9 @@ struct Service {
 
 /// The path for a plugin's socket on a host, where no file is.
 pub(super) fn socket(host: &Host, name: &str) -> PathBuf {
-    let folder = host.folder().join("plugins");
-    std::fs::create_dir_all(&folder).expect("the plugin directory");
-    let socket = folder.join(format!("{name}.sock"));
+    let directory = host.directory().join("plugins");
+    std::fs::create_dir_all(&directory).expect("the plugin directory");
+    let socket = directory.join(format!("{name}.sock"));
     let _ = std::fs::remove_file(&socket);
     socket
 }

@@ -14,7 +14,7 @@ pub(super) struct Storage(Arc<Mutex<StorageState>>);
 
 #[derive(Default)]
 pub(super) struct StorageState {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) volumes: BTreeMap<String, Volume>,
     /// Nodes from which a volume may be detached while it is mounted there.
     pub(super) lost: BTreeSet<String>,
@@ -46,9 +46,9 @@ pub(super) enum Fault {
 }
 
 impl Storage {
-    pub(super) fn new(folder: &Path) -> Self {
+    pub(super) fn new(directory: &Path) -> Self {
         Self(Arc::new(Mutex::new(StorageState {
-            folder: folder.join("storage"),
+            directory: directory.join("storage"),
             ..StorageState::default()
         })))
     }
@@ -104,7 +104,7 @@ impl Storage {
 
     /// The directory with a volume's data.
     pub(super) fn data(&self, id: &str) -> PathBuf {
-        self.state().folder.join(id)
+        self.state().directory.join(id)
     }
 
     /// The nodes on which a volume is attached, staged or published.

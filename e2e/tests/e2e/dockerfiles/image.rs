@@ -15,7 +15,7 @@ const STAMPS: &str = "/ran/";
 
 #[derive(Default)]
 pub(super) struct Image {
-    /// The description of each path. That of a folder starts with a slash.
+    /// The description of each path. That of a directory starts with a slash.
     files: BTreeMap<String, String>,
     /// The fields of the config that have an effect.
     settings: BTreeMap<String, Value>,
@@ -75,11 +75,11 @@ impl Image {
         for entry in Archive::new(layer).entries().expect("a layer") {
             let mut entry = entry.expect("an entry");
             let path = name(&entry.path_bytes());
-            let (folder, file) = path.rsplit_once('/').expect("a slash");
+            let (directory, file) = path.rsplit_once('/').expect("a slash");
             if file == ".wh..wh..opq" {
-                self.files.retain(|it, _| !is_below(it, folder));
+                self.files.retain(|it, _| !is_below(it, directory));
             } else if let Some(file) = file.strip_prefix(".wh.") {
-                let gone = format!("{folder}/{file}");
+                let gone = format!("{directory}/{file}");
                 self.files.retain(|it, _| *it != gone && !is_below(it, &gone));
             } else if entry.header().entry_type() == EntryType::Link {
                 let first = name(&entry.link_name_bytes().expect("a target"));
@@ -89,9 +89,9 @@ impl Image {
             }
         }
         for (path, description) in added {
-            let is_folder = description.starts_with('/');
+            let is_directory = description.starts_with('/');
             let old = self.files.insert(path.clone(), description);
-            if !is_folder && old.is_some_and(|old| old.starts_with('/')) {
+            if !is_directory && old.is_some_and(|old| old.starts_with('/')) {
                 self.files.retain(|it, _| !is_below(it, &path));
             }
         }
@@ -138,6 +138,6 @@ fn name(path: &[u8]) -> String {
     format!("/{}", path.escape_ascii().to_string().trim_start_matches("./").trim_matches('/'))
 }
 
-fn is_below(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+fn is_below(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -9,8 +9,8 @@ fn site() -> Option<Site> {
     (require_buildkit_client() && require_command("git")).then(|| Site::start(&[]))?
 }
 
-/// A site that serves the folder `served` with Git's protocol, with HTTP on port 8080, and with a password on 8081. It
-/// has the repository `sub.git`. `script` makes more, with the functions `commit` and `publish NAME`.
+/// A site that serves the directory `served` with Git's protocol, with HTTP on port 8080, and with a password on 8081.
+/// It has the repository `sub.git`. `script` makes more, with the functions `commit` and `publish NAME`.
 fn site_with_servers(script: &str) -> Option<Site> {
     let site = site()?;
     site.sh(&format!(
@@ -51,7 +51,7 @@ fn an_archive_stays_in_its_destination() {
 #[test]
 fn the_source_of_a_mount_stays_in_its_stage() {
     let Some(site) = site() else { return };
-    // The last link has the name that a lossy conversion to text gives the folder.
+    // The last link has the name that a lossy conversion to text gives the directory.
     let links = r"ln -s $OUTSIDE out; mkdir $(printf '\377'); ln -s $(printf '\377') odd
                   ln -s $OUTSIDE $(printf '\357\277\275')";
     site.image("links", links, &[]);

@@ -76,9 +76,9 @@ fn the_debug_log_shows_no_secret() {
 
 #[test]
 #[ignore = "long: it makes and removes 80,000 directories"]
-fn very_deep_folders_do_not_end_the_daemon() {
+fn very_deep_directories_do_not_end_the_daemon() {
     let Some(site) = require_buildkit_client().then(|| Site::start(&[])).flatten() else { return };
-    // Each round puts a chain of 1,000 folders above those so far.
+    // Each round puts a chain of 1,000 directories above those so far.
     let nest = "p=$(printf 'd/%.0s' $(seq 1000)); for top in /tmp /data; do cd $top; mkdir deep
                 for round in $(seq 20); do mkdir -p next/$p; mv deep next/$p; mv next deep; done; done";
     site.daemon.docker(&["run", "--name", "deep", "-v", "/data", IMAGE, "sh", "-c", nest]).ok();

@@ -299,7 +299,7 @@ fn overlay_with_listener(cluster: &Cluster, name: &str, flags: &str) -> (Listene
     Place::container(&cluster[1], name).await_answer((to, 80));
     let script = format!(
         "nsenter --net=$(find {}/exec -path '*{id}/netns') ip -d -j link show type vxlan",
-        manager.host().folder().display()
+        manager.host().directory().display()
     );
     let links: serde_json::Value =
         serde_json::from_str(&manager.host().shell(&script).ok()).expect("JSON");

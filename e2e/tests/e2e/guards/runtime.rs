@@ -14,9 +14,9 @@ fn site() -> Option<Site> {
 }
 
 #[test]
-fn no_folder_is_open_while_a_program_is_looked_up() {
+fn no_directory_is_open_while_a_program_is_looked_up() {
     let Some(site) = site() else { return };
-    // The program `.` is "denied" in any folder of the PATH, and "not found" if there is none.
+    // The program `.` is "denied" in any directory of the PATH, and "not found" if there is none.
     let descriptors: Vec<_> = (3..100).map(|fd| format!("/proc/self/fd/{fd}")).collect();
     site.image("open", "", &[&format!("ENV PATH={}", descriptors.join(":"))]);
     for way in ways::all() {
@@ -112,7 +112,7 @@ fn the_files_of_users_and_groups_cannot_hold_up_the_daemon() {
 fn a_privileged_container_keeps_only_a_seccomp_profile_of_its_own() {
     let Some(host) = can_run().then(|| Lab::new().host("node")) else { return };
     let rule = json!({ "names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO" });
-    let profile = host.folder().join("profile.json");
+    let profile = host.directory().join("profile.json");
     let text = json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule] }).to_string();
     std::fs::write(&profile, text).expect("write the profile");
     let profile = profile.display();

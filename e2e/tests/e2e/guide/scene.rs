@@ -82,10 +82,10 @@ impl Scene {
     }
 }
 
-/// Returns the scenes of all files in a folder, by the name of their page.
-pub(super) fn read_all(folder: &Path) -> BTreeMap<String, Scene> {
+/// Returns the scenes of all files in a directory, by the name of their page.
+pub(super) fn read_all(directory: &Path) -> BTreeMap<String, Scene> {
     let mut scenes: Vec<(String, Scene)> = Vec::new();
-    for path in files(folder, "scenes") {
+    for path in files(directory, "scenes") {
         let text = std::fs::read_to_string(path).expect("read scenes");
         for line in text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'))
         {

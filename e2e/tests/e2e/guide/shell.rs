@@ -56,7 +56,7 @@ impl Site {
             let (name, address) = host.split_once('=').unwrap_or((host, &usual));
             let host = lab.host(name);
             let mut command = host.command("bash");
-            command.arg(data.join("machine.sh")).arg(host.folder()).arg(address);
+            command.arg(data.join("machine.sh")).arg(host.directory()).arg(address);
             Output::of(command.arg(swarm_binary()).arg(page).arg(repository())).ok();
             host
         };
@@ -70,7 +70,7 @@ impl Site {
     }
 
     pub(super) fn start_csi_plugins(&mut self) {
-        self.plugins = Some(Box::new(serve_disks(self.lab.folder(), &self.hosts)));
+        self.plugins = Some(Box::new(serve_disks(self.lab.directory(), &self.hosts)));
     }
 
     /// Runs a line of a scene, which fails with the first of its commands.
@@ -125,7 +125,7 @@ impl Site {
 
     /// Lets the scene read the output of the last command, as `$OUTPUT`.
     fn publish_output(&self) {
-        let link = self.lab.folder().join("output");
+        let link = self.lab.directory().join("output");
         let _ = fs::remove_file(&link);
         std::os::unix::fs::symlink(format!("{}.out", self.started), link).expect("link the output");
     }
@@ -133,7 +133,7 @@ impl Site {
     fn spawn(&mut self, host: usize, script: &str) -> Job {
         self.started += 1;
         let host = &self.hosts[host];
-        let path = self.lab.folder().join(self.started.to_string());
+        let path = self.lab.directory().join(self.started.to_string());
         fs::write(&path, format!(". /run/guide/shell.sh\n{script}\n")).expect("write a script");
         let output = path.with_extension("out");
         let file = File::create(&output).expect("create a file for the output");
@@ -161,7 +161,7 @@ impl Drop for Site {
 fn remove_cgroups(host: &Host) {
     host.kill_all();
     for engine in ["swarm", "docker"] {
-        let containers = host.folder().join(format!("files/var/lib/{engine}/containers"));
+        let containers = host.directory().join(format!("files/var/lib/{engine}/containers"));
         for container in fs::read_dir(containers).into_iter().flatten().flatten() {
             Cgroup::new(Path::new(engine).join(container.file_name())).destroy();
         }

@@ -148,7 +148,7 @@ fn new_networks_avoid_the_gateway_bridge() {
         lab.host("node"),
         &["--default-address-pool", &format!("base={pool},size=24")],
     );
-    let archive = lab.folder().join("probe.tar");
+    let archive = lab.directory().join("probe.tar");
     std::fs::write(&archive, probe::image_tar()).expect("written");
     node.docker_line(&format!("load --input {}", archive.display())).ok();
     let address = node.host().address();

@@ -21,7 +21,7 @@ fn prepare(cluster: &Cluster, host: &Host, mtu: u32) {
         ipv6_of(host)
     ))
     .ok();
-    let switch = cluster.lab().folder().join("switch");
+    let switch = cluster.lab().directory().join("switch");
     let port = host.address().octets()[3];
     let script = format!("nsenter --net={} ip link set port{port} mtu {mtu}", switch.display());
     Output::of(std::process::Command::new("sh").args(["-c", &script])).ok();

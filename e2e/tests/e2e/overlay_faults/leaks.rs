@@ -109,7 +109,7 @@ fn remains(node: &Daemon) -> String {
         {LINKS} | grep '^swarm_ingress\\|^veth' || true
         nft list ruleset | grep 'swarm.ingress' || true
         ss --no-header --all --numeric --tcp --udp | grep ':\\(4789\\|4790\\|8080\\) ' | grep -v TIME-WAIT || true",
-        node.host().folder().display()
+        node.host().directory().display()
     );
     node.host().strict_shell(&script).ok()
 }

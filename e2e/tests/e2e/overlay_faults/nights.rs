@@ -157,7 +157,7 @@ fn heal(site: &mut Site, fault: Fault, node: usize) {
 }
 
 fn backup_path(site: &Site) -> String {
-    site.cluster.lab().folder().join("backup").display().to_string()
+    site.cluster.lab().directory().join("backup").display().to_string()
 }
 
 /// Replaces a node's address. Both arguments are added to its usual one.

@@ -121,10 +121,10 @@ fn a_dead_node_leaves_names_and_virtual_ips_until_it_has_rebooted() {
 /// Kills all processes of a host, removes what a kernel would forget, and starts the daemon.
 fn reboot(node: &mut Daemon) {
     node.kill_machine();
-    let folder = node.host().folder().display();
+    let directory = node.host().directory().display();
     let script = format!(
-        "grep -o ' {folder}/\\(exec\\|data\\)[^ ]*' /proc/self/mounts | sort -r | xargs -r -n 1 umount --lazy
-        rm -rf --one-file-system {folder}/exec
+        "grep -o ' {directory}/\\(exec\\|data\\)[^ ]*' /proc/self/mounts | sort -r | xargs -r -n 1 umount --lazy
+        rm -rf --one-file-system {directory}/exec
         nft flush ruleset
         for link in $(ip -brief link | cut -d ' ' -f 1 | cut -d @ -f 1 | grep -vx 'lo\\|eth0'); do
             ip link delete $link || true

@@ -111,7 +111,7 @@ pub(super) fn await_other_leader(site: &Site, old: usize) {
 
 /// Starts a daemon from a new copy of the executable.
 fn upgrade(node: &mut Daemon) {
-    let copy = node.host().folder().join("swarm");
+    let copy = node.host().directory().join("swarm");
     // A file that this process wrote could still be open in a child of another test, and could then not be executed.
     Output::of(node.host().command("cp").arg(swarm_binary()).arg(&copy)).ok();
     node.restart_from(copy);

@@ -33,7 +33,7 @@ fn after_a_restore_the_managers_learn_what_has_changed_on_a_worker() {
     let worker = &site.cluster[1];
     create_probes(manager, "web", "-p 8080:80 --constraint node.role==worker");
     let before = site.await_service("web", 1);
-    let backup = site.cluster.lab().folder().join("backup").display().to_string();
+    let backup = site.cluster.lab().directory().join("backup").display().to_string();
     swarm(manager, &["backup", &backup]).expect("a backup");
     site.on_manager("service update --detach --force web");
     site.await_replaced(&before);

@@ -67,9 +67,9 @@ impl Site {
 #[track_caller]
 pub(super) fn in_router(node: &Daemon, network: &str, command: &str) -> String {
     let id = node.docker_line(&format!("network inspect --format {{{{.Id}}}} {network}")).ok();
-    let folder = node.host().folder().display();
+    let directory = node.host().directory().display();
     node.host()
-        .strict_shell(&format!("nsenter --net={folder}/exec/routers/{id}/netns {command}"))
+        .strict_shell(&format!("nsenter --net={directory}/exec/routers/{id}/netns {command}"))
         .ok()
 }
 

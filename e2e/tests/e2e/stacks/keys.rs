@@ -63,10 +63,10 @@ fn every_key_takes_effect_with_every_client() {
     }
     let cluster = swarm(1);
     let node = &cluster[0];
-    let folder = node.host().folder().join("bound");
+    let directory = node.host().directory().join("bound");
     for mut client in Client::all(node) {
-        Output::of(node.host().command("install").args(["-d", "-m", "777"]).arg(&folder)).ok();
-        client.variables.push(("DATA", folder.display().to_string()));
+        Output::of(node.host().command("install").args(["-d", "-m", "777"]).arg(&directory)).ok();
+        client.variables.push(("DATA", directory.display().to_string()));
         client.deploy("every-key.yml", "k").ok();
         await_stack(node, "k", 2);
         check_effects(node);
@@ -86,7 +86,7 @@ fn every_key_takes_effect_with_every_client() {
         client.docker_line("stack rm k").ok();
         await_output(node, &["ps", "--all", "--quiet"], str::is_empty);
         assert!(
-            std::fs::remove_file(folder.join("signal")).is_ok(),
+            std::fs::remove_file(directory.join("signal")).is_ok(),
             "the task got its stop signal"
         );
         for kind in ["network", "secret", "config"] {

@@ -13,7 +13,7 @@ fn popular_shapes_run() {
     let cluster = swarm(2);
     let manager = &cluster[0];
     let mut client = Client::of(manager);
-    client.variables.push(("HOST", manager.host().folder().display().to_string()));
+    client.variables.push(("HOST", manager.host().directory().display().to_string()));
     let refusal = client.deploy("shapes.yml", "s").refused();
     assert!(
         refusal.contains("\"public\" is declared as external, but could not be found"),

@@ -85,7 +85,7 @@ fn check_subpaths(node: &Daemon) {
     create("missing", &["none"]);
     await_running(node, "part", 1);
     assert_eq!(inside(node, "part", "cat /part/dir/file /part/file").ok(), "inner\nown");
-    let copy = node.host().folder().join("copy");
+    let copy = node.host().directory().join("copy");
     let from = format!("{}:/part/dir/file", container(node, "part"));
     node.docker(&["cp", &from, &copy.display().to_string()]).ok();
     assert_eq!(fs::read_to_string(copy).expect("the copy"), "inner\n");

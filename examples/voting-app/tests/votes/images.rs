@@ -21,7 +21,7 @@ fn images_work_as_in_the_walk_through() {
     }
     let lab = Lab::new();
     let engine = StockEngine::start(lab.host("one"), &[]);
-    build(&engine, lab.folder());
+    build(&engine, lab.directory());
     engine.docker(&["network", "create", "mynet"]).ok();
     let run = |name: &str, flags: &str, image: &str| {
         let words = format!(
@@ -68,19 +68,19 @@ fn images_work_as_in_the_walk_through() {
     });
 }
 
-/// Fills the build contexts of the application's images below `folder`, and returns their directory.
-pub(crate) fn fill_contexts(folder: &Path) -> PathBuf {
-    let executables = Path::new(env!("CARGO_BIN_EXE_vote")).parent().expect("a folder");
+/// Fills the build contexts of the application's images below `directory`, and returns their directory.
+pub(crate) fn fill_contexts(directory: &Path) -> PathBuf {
+    let executables = Path::new(env!("CARGO_BIN_EXE_vote")).parent().expect("a directory");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("build-images");
-    let contexts = folder.join("images");
+    let contexts = directory.join("images");
     let mut command = Command::new(script);
     command.args(IMAGES).env("EXECUTABLES", executables).env("INTO", &contexts);
     Output::of(&mut command).ok();
     contexts
 }
 
-fn build(engine: &StockEngine, folder: &Path) {
-    let contexts = fill_contexts(folder);
+fn build(engine: &StockEngine, directory: &Path) {
+    let contexts = fill_contexts(directory);
     for image in IMAGES {
         let context = contexts.join(image);
         engine.docker(&["build", "--tag", image, &context.display().to_string()]).ok();

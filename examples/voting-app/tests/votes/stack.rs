@@ -28,7 +28,7 @@ const PASSWORD: &str = "pg8675309";
 #[must_use]
 pub(crate) fn can_run() -> bool {
     require_command("redis-server")
-        && require(postgres_folder().is_some(), "needs Postgres: install the package postgresql")
+        && require(postgres_directory().is_some(), "needs Postgres: install the package postgresql")
 }
 
 /// The number of stacks that this process has started.
@@ -44,7 +44,7 @@ pub(crate) struct Part {
 
 /// The application. Dropping it kills all its processes.
 pub(crate) struct Stack {
-    folder: TempDir,
+    directory: TempDir,
     network: [u8; 3],
     parts: Vec<Part>,
 }
@@ -55,10 +55,10 @@ impl Stack {
         let process = std::process::id().to_be_bytes();
         let number = STACKS.fetch_add(1, Ordering::Relaxed);
         let network = [process[2] | 1, process[3], number * 16];
-        let folder = tempfile::tempdir().expect("make a folder");
+        let directory = tempfile::tempdir().expect("make a directory");
         let open = fs::Permissions::from_mode(0o755);
-        fs::set_permissions(folder.path(), open).expect("open the folder");
-        let mut stack = Self { folder, network, parts: Vec::new() };
+        fs::set_permissions(directory.path(), open).expect("open the directory");
+        let mut stack = Self { directory, network, parts: Vec::new() };
         stack.add_postgres();
         for number in 1..=2 {
             stack.add_redis(number);
@@ -113,15 +113,15 @@ impl Stack {
         self.address(number, 6379)
     }
 
-    fn own_folder(&self, name: &str) -> PathBuf {
-        let folder = self.folder.path().join(name);
-        fs::create_dir(&folder).expect("make a folder");
-        folder
+    fn own_directory(&self, name: &str) -> PathBuf {
+        let directory = self.directory.path().join(name);
+        fs::create_dir(&directory).expect("make a directory");
+        directory
     }
 
     fn add(&mut self, name: &'static str, mut command: Command, listens: Option<SocketAddr>) {
         command.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
-        let log = self.folder.path().join(format!("{name}.log"));
+        let log = self.directory.path().join(format!("{name}.log"));
         command.stderr(fs::File::create(log).expect("make a log"));
         let child = command.spawn().unwrap_or_else(|error| panic!("start {name}: {error}"));
         let mut part = Part { name, command, child, listens };
@@ -132,9 +132,9 @@ impl Stack {
     fn add_redis(&mut self, number: u8) {
         let name = ["redis01", "redis02"][usize::from(number) - 1];
         let address = self.redis_address(number);
-        let folder = self.own_folder(name);
+        let directory = self.own_directory(name);
         let mut command = Command::new("redis-server");
-        command.args(["--bind", &address.ip().to_string(), "--dir"]).arg(folder);
+        command.args(["--bind", &address.ip().to_string(), "--dir"]).arg(directory);
         command.args(["--appendonly", "yes", "--appendfsync", "always", "--save", ""]);
         self.add(name, command, Some(address));
     }
@@ -163,12 +163,12 @@ impl Stack {
     }
 
     fn add_postgres(&mut self) {
-        let folder = self.own_folder("pg");
-        let data = folder.join("data");
-        let password = folder.join("password");
+        let directory = self.own_directory("pg");
+        let data = directory.join("data");
+        let password = directory.join("password");
         fs::write(&password, PASSWORD).expect("write the password");
-        let programs = postgres_folder().expect("Postgres is there");
-        for path in [&folder, &password] {
+        let programs = postgres_directory().expect("Postgres is there");
+        for path in [&directory, &password] {
             if geteuid().is_root() {
                 chown(path, Some(NOBODY), Some(NOBODY)).expect("change the owner");
             }
@@ -187,7 +187,12 @@ impl Stack {
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
         let address = self.address(9, 5432);
         let mut command = unprivileged(&programs.join("postgres"));
-        command.arg("-D").arg(&data).args(["-h", &address.ip().to_string()]).arg("-k").arg(&folder);
+        command
+            .arg("-D")
+            .arg(&data)
+            .args(["-h", &address.ip().to_string()])
+            .arg("-k")
+            .arg(&directory);
         self.add("pg", command, Some(address));
     }
 }
@@ -276,10 +281,10 @@ fn unprivileged(program: &Path) -> Command {
 }
 
 /// Returns the directory of Postgres's programs. Debian keeps them outside the PATH, in a directory per version.
-fn postgres_folder() -> Option<PathBuf> {
+fn postgres_directory() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let debian = versions.map(|version| version.path().join("bin"));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let usual: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    debian.chain(usual).find(|folder| folder.join("initdb").is_file())
+    debian.chain(usual).find(|directory| directory.join("initdb").is_file())
 }

@@ -62,7 +62,7 @@ impl Swarm {
     fn deploy() -> Self {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let cluster = Cluster::swarm_of(3, 0);
-        let contexts = fill_contexts(cluster.lab().folder());
+        let contexts = fill_contexts(cluster.lab().directory());
         std::thread::scope(|scope| {
             for (node, store) in cluster.daemons().iter().zip(["redis", "redis", "postgres"]) {
                 let contexts = &contexts;

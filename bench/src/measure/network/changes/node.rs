@@ -23,9 +23,9 @@ const ROUNDS: u32 = 30;
 /// The tracked UDP flows that the removal of a backend must look through.
 const FLOWS: u32 = 1000;
 
-pub(super) async fn run(folder: &Path) -> Result<Report> {
-    let container = Place { netns: folder.join("container"), address: CONTAINER };
-    let (overlays, dns) = start(folder, &container).await?;
+pub(super) async fn run(directory: &Path) -> Result<Report> {
+    let container = Place { netns: directory.join("container"), address: CONTAINER };
+    let (overlays, dns) = start(directory, &container).await?;
     let apply = async |frame| cost(dns, async { Ok(overlays.apply(frame).await?) }).await;
     let load = apply(frames::snapshot(SERVICES, |_| 0..TASKS)).await?;
     let mut additions = Vec::new();
@@ -34,7 +34,7 @@ pub(super) async fn run(folder: &Path) -> Result<Report> {
     for service in 0..ROUNDS {
         additions.push(apply(frames::addition(service, TASKS)).await?);
         check_names(&container, service, 0..TASKS + 1)?;
-        start_flows(&client, &folder.join("routers").join(NETWORK).join("netns"))?;
+        start_flows(&client, &directory.join("routers").join(NETWORK).join("netns"))?;
         // All other backends change their indexes when the first one goes.
         removals.push(apply(frames::removal(service, 0)).await?);
         check_names(&container, service, 1..TASKS + 1)?;
@@ -46,7 +46,7 @@ pub(super) async fn run(folder: &Path) -> Result<Report> {
 }
 
 /// Starts a node with one container on an empty network. Also returns its DNS process.
-async fn start(folder: &Path, container: &Place) -> Result<(Overlays, Pid)> {
+async fn start(directory: &Path, container: &Place) -> Result<(Overlays, Pid)> {
     let process = Arc::new(OnceLock::new());
     let launched = process.clone();
     let launch = Box::new(move |socket: std::os::fd::OwnedFd| {
@@ -55,9 +55,9 @@ async fn start(folder: &Path, container: &Place) -> Result<(Overlays, Pid)> {
         launched.get_or_init(|| child.id());
         Ok(child)
     });
-    let dns = Supervisor::start(folder.into(), BTreeMap::new(), launch);
-    fs::create_dir(folder.join("routers"))?;
-    let overlays = Overlays::open(folder.join("routers"), folder.join("key"));
+    let dns = Supervisor::start(directory.into(), BTreeMap::new(), launch);
+    fs::create_dir(directory.join("routers"))?;
+    let overlays = Overlays::open(directory.join("routers"), directory.join("key"));
     let no_wireguard = Box::new(|_| Err(io::ErrorKind::Unsupported.into()));
     overlays.restore(BTreeSet::new(), dns.clone(), no_wireguard).await?;
     overlays.apply(frames::snapshot(0, |_| 0..0)).await?;

@@ -31,8 +31,9 @@ fn task() -> Task {
     }
 }
 
-async fn controller(folder: &std::path::Path) -> ContainerController {
-    let config = EngineConfig::new(folder.join("data"), folder.join("exec"), "/bin/false".into());
+async fn controller(directory: &std::path::Path) -> ContainerController {
+    let config =
+        EngineConfig::new(directory.join("data"), directory.join("exec"), "/bin/false".into());
     let engine = Engine::open(config, None).await.expect("open");
     let name = Some(Reference::parse("empty:test").expect("reference"));
     let options = ImportOptions { name, ..Default::default() };
@@ -67,8 +68,8 @@ async fn a_cancelled_operation_does_not_disturb_the_next_one() {
     if !swarm_testkit::require_root() {
         return;
     }
-    let folder = tempfile::tempdir().expect("temporary directory");
-    let controller = controller(folder.path()).await;
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let controller = controller(directory.path()).await;
     for _ in 0..20 {
         cancel(controller.prepare());
         controller.prepare().await.expect("the cancelled call's container is accepted");

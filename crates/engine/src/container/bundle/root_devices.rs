@@ -63,18 +63,18 @@ fn path_of(device: &LinuxDevice) -> PathBuf {
 fn create_node(device: &LinuxDevice, path: &Path, root: &Root) -> io::Result<()> {
     let (parent, name) = path.parent().zip(path.file_name()).ok_or(Errno::EEXIST)?;
     root.create_dir_all(parent)?;
-    let folder = root.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
+    let directory = root.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
     // The node of the last run may have other numbers. Any other file stays, and is an error.
-    let present = fstatat(&folder, name, AtFlags::AT_SYMLINK_NOFOLLOW);
+    let present = fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW);
     if present.is_ok_and(|it| matches!(it.st_mode & libc::S_IFMT, libc::S_IFCHR | libc::S_IFBLK)) {
-        unlinkat(&folder, name, UnlinkatFlags::NoRemoveDir)?;
+        unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir)?;
     }
     let kind = if device.typ() == LinuxDeviceType::B { SFlag::S_IFBLK } else { SFlag::S_IFCHR };
     let numbers = makedev(device.major().unsigned_abs(), device.minor().unsigned_abs());
-    mknodat(&folder, name, kind, Mode::empty(), numbers)?;
+    mknodat(&directory, name, kind, Mode::empty(), numbers)?;
     let user = device.uid().map(Into::into);
     let group = device.gid().map(Into::into);
-    fchownat(&folder, name, user, group, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    fchownat(&directory, name, user, group, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let mode = Mode::from_bits_truncate(device.file_mode().unwrap_or(0o666));
-    Ok(fchmodat(&folder, name, mode, FchmodatFlags::NoFollowSymlink)?)
+    Ok(fchmodat(&directory, name, mode, FchmodatFlags::NoFollowSymlink)?)
 }

@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::Mode;
 use nix::unistd::linkat;
-use swarm_archive::layer::{Place, Unpacker, apply_attributes, is_folder, shown};
+use swarm_archive::layer::{Place, Unpacker, apply_attributes, is_directory, shown};
 use swarm_archive::tarball::{Member, inside};
 use swarm_base::error::{Result, io as io_error};
 use swarm_files::root::through_proc;
@@ -21,39 +21,39 @@ use tar::EntryType;
 
 use super::view::{MountView, ROOT};
 
-/// Unpacks `archive` into `folder`. `user` is the container's `user[:group]`.
+/// Unpacks `archive` into `directory`. `user` is the container's `user[:group]`.
 pub(super) fn extract(
     view: &MountView,
-    folder: &Path,
+    directory: &Path,
     archive: impl Read,
     options: ExtractOptions,
     user: &str,
 ) -> Result<()> {
     let owner = (options.chown_to_user && !user.is_empty()).then(|| ids(view, user)).transpose()?;
-    extract_below(Path::new(ROOT), folder, archive, options, owner, |_| true)
+    extract_below(Path::new(ROOT), directory, archive, options, owner, |_| true)
 }
 
-/// Unpacks `archive` into `folder`, a path in `root`. `owner` replaces the archive's owners. Members that
+/// Unpacks `archive` into `directory`, a path in `root`. `owner` replaces the archive's owners. Members that
 /// are not wanted are skipped.
 pub(crate) fn extract_below(
     root: &Path,
-    folder: &Path,
+    directory: &Path,
     archive: impl Read,
     options: ExtractOptions,
     owner: Option<(u32, u32)>,
     is_wanted: impl Fn(&Member) -> bool,
 ) -> Result<()> {
-    let unpacker = Unpacker::new(archive, root).map_err(io_error(folder.display()))?;
-    let mut extractor = Extractor { unpacker, folder, options };
+    let unpacker = Unpacker::new(archive, root).map_err(io_error(directory.display()))?;
+    let mut extractor = Extractor { unpacker, directory, options };
     let unreadable = || io_error("Error processing tar file");
     while let Some(mut member) = extractor.unpacker.tarball.next().map_err(unreadable())? {
         // The destination keeps its own attributes.
         if member.path.as_os_str().is_empty() || !is_wanted(&member) {
             continue;
         }
-        member.path = inside(folder).join(&member.path);
+        member.path = inside(directory).join(&member.path);
         if member.kind == EntryType::Link {
-            member.target = folder.join(inside(&member.target));
+            member.target = directory.join(inside(&member.target));
         }
         if let Some(owner) = owner {
             (member.uid, member.gid) = owner;
@@ -65,15 +65,15 @@ pub(crate) fn extract_below(
 
 struct Extractor<'a, R> {
     unpacker: Unpacker<R>,
-    folder: &'a Path,
+    directory: &'a Path,
     options: ExtractOptions,
 }
 
 impl<R: Read> Extractor<'_, R> {
     fn member(&mut self, member: &Member) -> io::Result<()> {
         let place = self.unpacker.locate(&member.path)?;
-        // The archive has the times of all folders but the destination.
-        if member.path.parent() == Some(&inside(self.folder)) {
+        // The archive has the times of all directories but the destination.
+        if member.path.parent() == Some(&inside(self.directory)) {
             self.replace(member, &place)
         } else {
             place.keeping_time(|| self.replace(member, &place))
@@ -82,7 +82,7 @@ impl<R: Read> Extractor<'_, R> {
 
     fn replace(&mut self, member: &Member, place: &Place) -> io::Result<()> {
         let changes_kind =
-            place.status()?.is_some_and(|old| is_folder(&old) != member.kind.is_dir());
+            place.status()?.is_some_and(|old| is_directory(&old) != member.kind.is_dir());
         if changes_kind && self.options.keep_kinds {
             return Err(io::Error::other(if member.kind.is_dir() {
                 "cannot overwrite non-directory with directory"
@@ -97,7 +97,7 @@ impl<R: Read> Extractor<'_, R> {
         let draft = place.sibling(format!(".copy-{:016x}", rand::random::<u64>()).as_ref())?;
         let replaced = self.create(member, &draft).and_then(|()| {
             make_way()?;
-            Ok(renameat(draft.folder(), draft.name(), place.folder(), place.name())?)
+            Ok(renameat(draft.directory(), draft.name(), place.directory(), place.name())?)
         });
         // Also after a success, since renaming does nothing if both names are links to one file.
         let _ = draft.remove();
@@ -116,13 +116,13 @@ impl<R: Read> Extractor<'_, R> {
     /// Where the file system allows it, the file has no name while it is written, so a crash leaves nothing of it.
     fn create_file(&mut self, member: &Member, place: &Place) -> io::Result<()> {
         let flags = OFlag::O_TMPFILE | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-        let mut file = match openat(place.folder(), ".", flags, Mode::S_IRUSR | Mode::S_IWUSR) {
+        let mut file = match openat(place.directory(), ".", flags, Mode::S_IRUSR | Mode::S_IWUSR) {
             Err(Errno::EOPNOTSUPP) => return self.unpacker.create(member, place),
             file => File::from(file?),
         };
         self.unpacker.tarball.write_content(member, &mut file)?;
         let follow = AtFlags::AT_SYMLINK_FOLLOW;
-        Ok(linkat(AT_FDCWD, &through_proc(&file), place.folder(), place.name(), follow)?)
+        Ok(linkat(AT_FDCWD, &through_proc(&file), place.directory(), place.name(), follow)?)
     }
 }
 

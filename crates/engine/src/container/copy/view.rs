@@ -31,7 +31,7 @@ pub(super) const ROOT: &str = "container";
 pub(super) struct Layout {
     pub(super) root: PathBuf,
     pub(super) read_only: bool,
-    /// A folder that the view does not need. The namespace's root is put together on top of it.
+    /// A directory that the view does not need. The namespace's root is put together on top of it.
     pub(super) stage: PathBuf,
     pub(super) mounts: Vec<Mount>,
 }
@@ -103,16 +103,16 @@ impl MountView {
         &self.root
     }
 
-    /// Checks that an archive can be unpacked into `folder`, a path without links.
-    pub(super) fn check_writable(&self, folder: &Path) -> Result<()> {
-        if self.root.is_file(folder) {
+    /// Checks that an archive can be unpacked into `directory`, a path without links.
+    pub(super) fn check_writable(&self, directory: &Path) -> Result<()> {
+        if self.root.is_file(directory) {
             return Err(Error::invalid("extraction point is not a directory"));
         }
-        let status = self.root.open_in(folder, OFlag::O_PATH).and_then(|fd| Ok(fstatvfs(&fd)?));
-        if !status.map_err(io_error(folder.display()))?.flags().contains(FsFlags::ST_RDONLY) {
+        let status = self.root.open_in(directory, OFlag::O_PATH).and_then(|fd| Ok(fstatvfs(&fd)?));
+        if !status.map_err(io_error(directory.display()))?.flags().contains(FsFlags::ST_RDONLY) {
             return Ok(());
         }
-        Err(Error::invalid(if self.destinations.iter().any(|at| folder.starts_with(at)) {
+        Err(Error::invalid(if self.destinations.iter().any(|at| directory.starts_with(at)) {
             "mounted volume is marked read-only"
         } else {
             "container rootfs is marked read-only"

@@ -90,8 +90,8 @@ impl Engine {
         }
     }
 
-    /// Moves a container's folder out of the way. Returns false if the folder stays: a running container's shim writes
-    /// to it, or a newer daemon can read what this one can't.
+    /// Moves a container's directory out of the way. Returns false if the directory stays: a running container's shim
+    /// writes to it, or a newer daemon can read what this one can't.
     async fn set_container_aside(&self, id: &ContainerId, error: &Error) -> bool {
         let config = &self.inner.config;
         let is_newer = error.class() == ErrorClass::NotImplemented;
@@ -100,8 +100,8 @@ impl Engine {
             return false;
         }
         self.remove_memory_files(id);
-        let folder = config.container_dir(id.as_str());
-        match set_aside(&config.data_root.join("containers"), &folder) {
+        let directory = config.container_dir(id.as_str());
+        match set_aside(&config.data_root.join("containers"), &directory) {
             Ok(place) => {
                 let set_aside = place.display();
                 tracing::error!(container.id = %id, %error, %set_aside, "the container can't be used");

@@ -83,19 +83,20 @@ impl Engine {
     fn make(&self, mut record: Record) -> Result<Arc<Container>> {
         self.plan_networks(&mut record)?;
         self.plan_inherited_mounts(&mut record)?;
-        // Create the folder first and write the record last. If the daemon is killed in between, the next one
+        // Create the directory first and write the record last. If the daemon is killed in between, the next one
         // recognises the leftovers by the missing record.
-        let folder = self.inner.config.container_dir(record.id.as_str());
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-        let planned =
-            made.map_err(io_error(folder.display())).and_then(|()| self.plan_mounts(&mut record));
+        let directory = self.inner.config.container_dir(record.id.as_str());
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        let planned = made
+            .map_err(io_error(directory.display()))
+            .and_then(|()| self.plan_mounts(&mut record));
         let container = Arc::new(Container::new(record, &self.inner.config));
         let prepared = planned
             .and_then(|()| container.overlay.create())
-            .and_then(|()| container.read(|record| record.save(&container.folder, true)));
+            .and_then(|()| container.read(|record| record.save(&container.directory, true)));
         if let Err(error) = prepared {
             let _ = container.overlay.remove();
-            let _ = fs::remove_dir_all(&container.folder);
+            let _ = fs::remove_dir_all(&container.directory);
             let _ = container.read(|record| self.release_volumes(record, true));
             return Err(error);
         }

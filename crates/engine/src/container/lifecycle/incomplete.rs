@@ -16,15 +16,15 @@ impl Engine {
         for volume in self.volumes().local().made_for(id.as_str()) {
             self.volumes().local().remove(&volume, true, &|name| self.volumes().users(name))?;
         }
-        // Remove the folder last, since it is what the next attempt finds.
-        let folder = config.container_dir(id.as_str());
-        fs::remove_dir_all(&folder).map_err(io_error(folder.display()))
+        // Remove the directory last, since it is what the next attempt finds.
+        let directory = config.container_dir(id.as_str());
+        fs::remove_dir_all(&directory).map_err(io_error(directory.display()))
     }
 
     /// Whether a container that does not run has leftovers of a start.
     pub(super) fn has_leftovers(&self, container: &Container) -> bool {
         container.bundle.exists()
-            || self.memory_folder(&container.id).exists()
+            || self.memory_directory(&container.id).exists()
             || self.inner.config.netns_path(container.id.as_str()).exists()
             || is_mount_point(&container.overlay.merged()).unwrap_or(false)
     }

@@ -13,7 +13,7 @@ use swarm_files::set_aside::set_aside;
 use crate::container::record::FILE;
 use crate::container::{ContainerId, Record};
 
-/// The contents of the containers' folder.
+/// The contents of the containers' directory.
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
     pub(super) containers: Vec<Found>,
@@ -35,14 +35,14 @@ pub(super) struct Found {
 pub(super) fn load_all(store: &Path) -> Result<Loaded> {
     let mut loaded = Loaded::default();
     for entry in fs::read_dir(store).map_err(io_error(store.display()))?.flatten() {
-        let folder = entry.path();
-        // Other folders are not containers, such as `lost+found` and the one for damaged records.
-        let Some(id) = ContainerId::of_folder(&folder) else { continue };
-        if is_incomplete(&folder) {
+        let directory = entry.path();
+        // Other directories are not containers, such as `lost+found` and the one for damaged records.
+        let Some(id) = ContainerId::of_directory(&directory) else { continue };
+        if is_incomplete(&directory) {
             loaded.incomplete.push(id);
             continue;
         }
-        match load(store, &folder, &id) {
+        match load(store, &directory, &id) {
             Ok(found) => loaded.containers.push(found),
             Err(error) => loaded.unreadable.push((id, error)),
         }
@@ -51,13 +51,13 @@ pub(super) fn load_all(store: &Path) -> Result<Loaded> {
     Ok(loaded)
 }
 
-/// Whether a container's folder holds nothing but the start of its first record.
-fn is_incomplete(folder: &Path) -> bool {
-    let record = folder.join(FILE);
+/// Whether a container's directory holds nothing but the start of its first record.
+fn is_incomplete(directory: &Path) -> bool {
+    let record = directory.join(FILE);
     let beginning = [record_file::temporary(&record), record_file::spare(&record)];
     // A spare with content was a record once.
     let is_blank = |path: &Path| fs::read(path).is_ok_and(|text| text.trim_ascii().is_empty());
-    let Ok(mut entries) = fs::read_dir(folder) else { return false };
+    let Ok(mut entries) = fs::read_dir(directory) else { return false };
     entries.all(|entry| {
         entry.is_ok_and(|entry| {
             let path = entry.path();
@@ -67,8 +67,8 @@ fn is_incomplete(folder: &Path) -> bool {
 }
 
 /// Reads a container's record, or the previous version if it is damaged.
-fn load(store: &Path, folder: &Path, id: &ContainerId) -> Result<Found> {
-    let path = folder.join(FILE);
+fn load(store: &Path, directory: &Path, id: &ContainerId) -> Result<Found> {
+    let path = directory.join(FILE);
     let damage = match load_own(&path, id) {
         Ok(record) => {
             // An older daemon wrote the record without a spare. Without a spare, the next change fails on a full disk.

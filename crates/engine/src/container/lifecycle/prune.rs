@@ -30,7 +30,8 @@ impl Engine {
             {
                 continue;
             }
-            let size = crate::container::status::inspect::folder_size(&container.overlay.upper());
+            let size =
+                crate::container::status::inspect::directory_size(&container.overlay.upper());
             if self.remove(container.id.as_str(), false, false).await.is_ok() {
                 report.deleted.push(container.id.to_string());
                 report.space_reclaimed_bytes += size;

@@ -76,8 +76,8 @@ impl Engine {
         self.remove_memory_files(&container.id);
         let _ = fs::remove_dir_all(&container.bundle);
         let volume = self.release_volumes(&record, volumes);
-        let folder = remove_folder(&container.folder);
-        let folder = folder.map_err(io_error(container.folder.display()));
+        let directory = remove_directory(&container.directory);
+        let directory = directory.map_err(io_error(container.directory.display()));
         self.with_registry(|registry| registry.remove(&container.id));
         self.volumes().unmount_plugin_volumes(container.id.as_str()).await;
         if volumes {
@@ -93,7 +93,7 @@ impl Engine {
             progress.running = false;
             progress.removed = true;
         });
-        network.and(overlay).and(volume).and(folder)
+        network.and(overlay).and(volume).and(directory)
     }
 }
 
@@ -106,11 +106,11 @@ impl Engine {
     }
 }
 
-/// Removes a container's folder, and the record last, so that a daemon that finds the record finishes the removal.
-fn remove_folder(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)?.flatten().filter(|entry| entry.file_name() != FILE) {
-        // If this fails, removing the folder below reports it.
+/// Removes a container's directory, and the record last, so that a daemon that finds the record finishes the removal.
+fn remove_directory(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)?.flatten().filter(|entry| entry.file_name() != FILE) {
+        // If this fails, removing the directory below reports it.
         let _ = fs::remove_file(entry.path());
     }
-    fs::remove_dir_all(folder)
+    fs::remove_dir_all(directory)
 }

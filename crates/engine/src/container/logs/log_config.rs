@@ -57,7 +57,7 @@ pub(super) fn parts(log: Option<&HostConfigLogConfig>) -> (&str, Options<'_>) {
     (driver, Options(log.and_then(|log| log.config.as_ref())))
 }
 
-/// The name of the log in the container's folder.
+/// The name of the log in the container's directory.
 pub(crate) fn file_name(record: &Record) -> String {
     match parts(record.host.log_config.as_ref()).0 {
         JSON_FILE => format!("{}-json.log", record.id),

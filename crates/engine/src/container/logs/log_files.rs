@@ -382,10 +382,10 @@ mod tests {
 
     #[test]
     fn reads_rotated_files_in_order() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("log");
-        std::fs::write(folder.path().join("log.2"), line(1, "a")).expect("write");
-        std::fs::write(folder.path().join("log.1"), line(2, "b") + "{\"log\":\"cut")
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
+        std::fs::write(directory.path().join("log.2"), line(1, "a")).expect("write");
+        std::fs::write(directory.path().join("log.1"), line(2, "b") + "{\"log\":\"cut")
             .expect("write");
         std::fs::write(&path, line(3, "c") + &line(4, "d") + "{\"log\":\"e").expect("write");
         let check = |options: LogOptions, expect: &str| {
@@ -416,8 +416,8 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_found_from_the_end() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
         let long = "x".repeat(1000);
         let lines: String = (0..1000).map(|n| line(n, &format!("{n}{long}"))).collect();
         std::fs::write(&path, lines).expect("write");
@@ -439,15 +439,15 @@ mod tests {
     #[test]
     fn finds_a_time_without_reading_earlier_lines() {
         const SECOND: u64 = 1_000_000_000;
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
         // Five hours in three files, with a line each second. Now and then the clock is set back by half a minute.
         let time = |n: u64| (100_000 + n - if n % 1000 < 30 { 30 } else { 0 }) * SECOND;
         let text = "x".repeat(100);
         for (file, lines) in [("log.2", 0..6000), ("log.1", 6000..12_000), ("log", 12_000..18_000)]
         {
             let lines: String = lines.map(|n| line(time(n), &format!("{n},{text}"))).collect();
-            std::fs::write(folder.path().join(file), lines).expect("write");
+            std::fs::write(directory.path().join(file), lines).expect("write");
         }
         for n in [0, 1, 999, 1000, 1015, 5990, 6000, 6010, 9000, 11_999, 12_000, 17_999, 18_100] {
             let since = (100_000 + n) * SECOND;
@@ -469,9 +469,9 @@ mod tests {
 
     #[test]
     fn follows_through_rotation() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("log");
-        let rotated = |number: u32| folder.path().join(format!("log.{number}"));
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
+        let rotated = |number: u32| directory.path().join(format!("log.{number}"));
         let whole = line(1, "a");
         let mut files = LogFiles::open(path.clone(), true).expect("open");
         let mut check = |expect: &str| {
@@ -493,8 +493,8 @@ mod tests {
 
     #[test]
     fn lines_added_after_opening_are_not_read() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
         std::fs::write(&path, line(1, "a")).expect("write");
         let mut files = LogFiles::open(path.clone(), false).expect("open");
         std::fs::write(&path, line(1, "a") + &line(2, "b")).expect("write");

@@ -34,7 +34,7 @@ const REPLACEABLE_IN_PROC: [&str; 11] = [
 /// The container's file system with the mounts that are known so far.
 pub(crate) struct Destinations<'a> {
     root: &'a Root,
-    /// Destinations, each with the host folder that is mounted there; `None` for a tmpfs or a file.
+    /// Destinations, each with the host directory that is mounted there; `None` for a tmpfs or a file.
     mounts: Vec<(PathBuf, Option<Root>)>,
 }
 
@@ -131,9 +131,9 @@ mod tests {
 
     #[test]
     fn follows_links_within_the_container() {
-        let folder = tempfile::tempdir().expect("folder");
-        let root = folder.path().join("root");
-        let source = folder.path().join("source");
+        let directory = tempfile::tempdir().expect("directory");
+        let root = directory.path().join("root");
+        let source = directory.path().join("source");
         fs::create_dir_all(root.join("etc")).expect("etc");
         fs::create_dir_all(&source).expect("source");
         symlink("/run/resolve/stub.conf", root.join("etc/resolv.conf")).expect("link");

@@ -51,7 +51,7 @@ impl Engine {
             return Ok(());
         }
         self.remove_memory_files(&container.id);
-        write(&self.memory_folder(&container.id), files)
+        write(&self.memory_directory(&container.id), files)
             .inspect_err(|_| self.remove_memory_files(&container.id))
             .map_err(io_error("writing the container's secrets and configs"))
     }
@@ -62,9 +62,9 @@ impl Engine {
         if !container.read(Record::is_running) {
             return Ok(Vec::new());
         }
-        let folder = self.memory_folder(&container.id);
+        let directory = self.memory_directory(&container.id);
         (0..container.read(|record| record.memory_files.len()))
-            .map(|index| read(&folder.join(index.to_string())))
+            .map(|index| read(&directory.join(index.to_string())))
             .collect::<io::Result<_>>()
             .map_err(io_error("reading the container's secrets and configs"))
     }
@@ -97,9 +97,9 @@ impl Engine {
 
     /// Read-only binds of the files that exist at the moment.
     pub(crate) fn memory_mounts(&self, record: &Record) -> Vec<ResolvedMount> {
-        let folder = self.memory_folder(&record.id);
+        let directory = self.memory_directory(&record.id);
         let bind = |(index, target): (usize, &PathBuf)| {
-            let source = folder.join(index.to_string());
+            let source = directory.join(index.to_string());
             source.exists().then(|| ResolvedMount {
                 destination: target.clone(),
                 source: MountSource::Path(source),
@@ -114,7 +114,7 @@ impl Engine {
 
     /// Removes the files and their tmpfs, if there are any.
     pub(crate) fn remove_memory_files(&self, id: &ContainerId) {
-        if let Err(error) = remove(&self.memory_folder(id))
+        if let Err(error) = remove(&self.memory_directory(id))
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(container.id = %id, %error, "removing secrets and configs failed");
@@ -122,23 +122,24 @@ impl Engine {
     }
 
     /// The mount point of a container's tmpfs.
-    pub(crate) fn memory_folder(&self, id: &ContainerId) -> PathBuf {
+    pub(crate) fn memory_directory(&self, id: &ContainerId) -> PathBuf {
         self.inner.config.exec_root.join("secrets").join(id.as_str())
     }
 }
 
-fn write(folder: &Path, files: &[MemoryFile]) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+fn write(directory: &Path, files: &[MemoryFile]) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     // Not `noexec`, since configs may be scripts.
     let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
-    let tmpfs = |options: &str| mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some(options));
+    let tmpfs =
+        |options: &str| mount(Some("tmpfs"), directory, Some("tmpfs"), flags, Some(options));
     match tmpfs("mode=700,noswap") {
         // `noswap` needs Linux 6.4 and the initial user namespace.
         Err(Errno::EINVAL) => tmpfs("mode=700")?,
         mounted => mounted?,
     }
     for (index, file) in files.iter().enumerate() {
-        let path = folder.join(index.to_string());
+        let path = directory.join(index.to_string());
         fs::write(&path, &file.data)?;
         chown(&path, Some(file.uid), Some(file.gid))?;
         fs::set_permissions(&path, Permissions::from_mode(file.mode & 0o777))?;
@@ -156,11 +157,11 @@ fn read(path: &Path) -> io::Result<MemoryFile> {
     })
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
+fn remove(directory: &Path) -> io::Result<()> {
     // Delete the files first: a container that binds the host's root has a copy of this mount.
-    let deleted = fs::read_dir(folder)?.try_for_each(|entry| fs::remove_file(entry?.path()));
-    match umount2(folder, MntFlags::MNT_DETACH) {
-        Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(folder).and(deleted),
+    let deleted = fs::read_dir(directory)?.try_for_each(|entry| fs::remove_file(entry?.path()));
+    match umount2(directory, MntFlags::MNT_DETACH) {
+        Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(directory).and(deleted),
         Err(error) => Err(error.into()),
     }
 }

@@ -97,7 +97,7 @@ impl Engine {
         })?;
         let bind_mode::BindMode { writable, propagation } = bind_mode::parse(mode)?;
         let mut point = if kind == BIND {
-            // Docker creates the folder of a bind if it does not exist.
+            // Docker creates the directory of a bind if it does not exist.
             if !Path::new(source).exists() {
                 fs::create_dir_all(source).map_err(io_error(source))?;
             }

@@ -33,9 +33,9 @@ pub(super) fn default_for(source: &Path, daemon_root: &Path) -> &'static str {
     if related && check(source, "rslave").is_ok() { "rslave" } else { "rprivate" }
 }
 
-/// The mount points at and below a folder, in the order in which they were mounted.
-pub(crate) fn mounts_below(folder: &Path) -> Result<Vec<PathBuf>> {
-    let real = fs::canonicalize(folder).map_err(io_error(folder.display()))?;
+/// The mount points at and below a directory, in the order in which they were mounted.
+pub(crate) fn mounts_below(directory: &Path) -> Result<Vec<PathBuf>> {
+    let real = fs::canonicalize(directory).map_err(io_error(directory.display()))?;
     let table = fs::read("/proc/self/mountinfo").map_err(io_error("mount table"))?;
     let table = String::from_utf8_lossy(&table);
     let points = table.lines().filter_map(|line| line.split(' ').nth(4).map(unescape));

@@ -40,27 +40,27 @@ impl Engine {
             let source = match point.typ.as_deref() {
                 Some(TMPFS) => MountSource::Tmpfs(tmpfs_options(record, &target)),
                 Some(IMAGE) => {
-                    let mut folder = self.mount_image(record, index)?;
+                    let mut directory = self.mount_image(record, index)?;
                     if let Some(subpath) = mount_options::subpath(record, &target) {
-                        let part = subpath::open(&folder, subpath)?;
-                        folder = self.pin_subpath(&record.id, index, &part)?;
+                        let part = subpath::open(&directory, subpath)?;
+                        directory = self.pin_subpath(&record.id, index, &part)?;
                     }
-                    MountSource::Path(folder)
+                    MountSource::Path(directory)
                 }
                 Some(VOLUME) => {
                     let name = point.name.as_deref().unwrap_or_default();
                     let mounted = self.volumes().mount(name, record.id.as_str());
-                    let mut folder = mounted.map_err(|error| {
+                    let mut directory = mounted.map_err(|error| {
                         let path = point.source.as_deref().unwrap_or_default();
                         let message = format!("error while mounting volume '{path}': {error}");
                         Error::new(error.class(), message).with_source(error)
                     })?;
                     if let Some(subpath) = mount_options::subpath(record, &target) {
-                        let part = subpath::open(&folder, subpath)?;
-                        folder = self.pin_subpath(&record.id, index, &part)?;
+                        let part = subpath::open(&directory, subpath)?;
+                        directory = self.pin_subpath(&record.id, index, &part)?;
                     }
                     if !skips_copy_up(record, point) {
-                        self.volumes().fill(name, &folder, rootfs, &target)?;
+                        self.volumes().fill(name, &directory, rootfs, &target)?;
                     }
                     let attributes = [
                         ("container", record.id.to_string()),
@@ -70,7 +70,7 @@ impl Engine {
                         ("propagation", point.propagation.clone().unwrap_or_default()),
                     ];
                     self.volumes().local().publish("mount", name, &attributes);
-                    MountSource::Path(folder)
+                    MountSource::Path(directory)
                 }
                 _ => {
                     let path = PathBuf::from(point.source.clone().unwrap_or_default());

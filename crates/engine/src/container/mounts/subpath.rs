@@ -51,24 +51,24 @@ impl Engine {
         index: usize,
         source: &OwnedFd,
     ) -> Result<PathBuf> {
-        let folder = self.pin_folder(id);
-        let pin = folder.join(index.to_string());
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        let directory = self.pin_directory(id);
+        let pin = directory.join(index.to_string());
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         made.and_then(|()| bind(source, &pin)).map_err(io_error("mounting a volume's subpath"))?;
         Ok(pin)
     }
 
     /// Removes the container's pins. A container that has started no longer needs them.
     pub(crate) fn unpin_subpaths(&self, id: &ContainerId) {
-        let folder = self.pin_folder(id);
-        let Ok(mut pins) = fs::read_dir(&folder) else { return };
+        let directory = self.pin_directory(id);
+        let Ok(mut pins) = fs::read_dir(&directory) else { return };
         let removed = pins.try_for_each(|pin| unbind(&pin?.path()));
-        if let Err(error) = removed.and_then(|()| fs::remove_dir(&folder)) {
+        if let Err(error) = removed.and_then(|()| fs::remove_dir(&directory)) {
             tracing::warn!(container.id = %id, %error, "unmounting a subpath failed");
         }
     }
 
-    fn pin_folder(&self, id: &ContainerId) -> PathBuf {
+    fn pin_directory(&self, id: &ContainerId) -> PathBuf {
         self.inner.config.exec_root.join("subpaths").join(id.as_str())
     }
 }
@@ -105,8 +105,8 @@ mod tests {
         {
             assert_eq!(is_local(Path::new(path)), expect, "{path}");
         }
-        let volume = tempfile::tempdir().expect("a folder");
-        fs::create_dir(volume.path().join("inner")).expect("a folder");
+        let volume = tempfile::tempdir().expect("a directory");
+        fs::create_dir(volume.path().join("inner")).expect("a directory");
         for (link, target) in [("near", "inner"), ("up", ".."), ("absolute", "/")] {
             symlink(target, volume.path().join(link)).expect("a link");
         }

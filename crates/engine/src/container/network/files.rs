@@ -16,13 +16,13 @@ use crate::container::{Container, Record};
 use crate::engine::Engine;
 use crate::network::{GATEWAY_BRIDGE, HOST};
 
-/// Their names, in the container's folder and in `/etc`.
+/// Their names, in the container's directory and in `/etc`.
 pub(crate) const NAMES: [&str; 3] = ["resolv.conf", "hostname", "hosts"];
 /// A container can write to its `/etc/hosts`. A larger file is not updated.
 const HOSTS_BYTES_MAX: u64 = 1 << 20;
 
 impl Engine {
-    /// Writes the files into the folder of a container that starts.
+    /// Writes the files into the directory of a container that starts.
     pub(super) fn write_files(&self, container: &Container, record: &Record) -> Result<()> {
         let hosts = self.with_hosts(record, |hosts| match fs::read_to_string("/etc/hosts") {
             Ok(text) if record.network_mode() == HOST && hosts.extra.is_empty() => Ok(text),
@@ -30,7 +30,7 @@ impl Engine {
         })?;
         let hostname = format!("{}\n", record.config.hostname.as_deref().unwrap_or_default());
         for (name, text) in NAMES.into_iter().zip([self.resolv_conf(record), hostname, hosts]) {
-            let path = container.folder.join(name);
+            let path = container.directory.join(name);
             overwrite(&path, &text).map_err(io_error(path.display()))?;
         }
         Ok(())
@@ -41,9 +41,9 @@ impl Engine {
         let record = container.record();
         let update = || {
             if record.sandbox.has_resolver != before.has_resolver {
-                overwrite(&container.folder.join("resolv.conf"), &self.resolv_conf(&record))?;
+                overwrite(&container.directory.join("resolv.conf"), &self.resolv_conf(&record))?;
             }
-            let path = container.folder.join("hosts");
+            let path = container.directory.join("hosts");
             let present = io::read_to_string(File::open(&path)?.take(HOSTS_BYTES_MAX))?;
             if present.len() as u64 == HOSTS_BYTES_MAX {
                 return Err(io::ErrorKind::FileTooLarge.into());
@@ -65,7 +65,7 @@ impl Engine {
             &overrides(record, &self.inner.config),
             false,
         );
-        let file = File::open(container.folder.join("resolv.conf"));
+        let file = File::open(container.directory.join("resolv.conf"));
         let present =
             file.and_then(|file| io::read_to_string(file.take(outdated.len() as u64 + 1)));
         if present.is_ok_and(|present| present == outdated) {
@@ -125,9 +125,9 @@ fn full_name(record: &Record) -> String {
 /// Gives a container the files of the one whose network namespace it shares.
 pub(super) fn share(container: &Container, owner: &Container) -> Result<()> {
     NAMES.iter().try_for_each(|name| {
-        let path = container.folder.join(name);
+        let path = container.directory.join(name);
         let _ = fs::remove_file(&path);
-        fs::hard_link(owner.folder.join(name), &path).map_err(io_error(path.display()))
+        fs::hard_link(owner.directory.join(name), &path).map_err(io_error(path.display()))
     })
 }
 

@@ -28,9 +28,9 @@ impl Engine {
     pub(super) fn start_resolver(&self, running: &[Record]) -> &Supervisor {
         let served = running.iter().filter(|record| record.sandbox.has_resolver);
         let sandboxes = served.map(|record| (record.id.to_string(), self.dns_sandbox(record)));
-        let folder = self.inner.config.dns_dir();
-        let launch = self.launcher("dns", folder.join("log"));
-        self.inner.dns.get_or_init(|| Supervisor::start(folder, sandboxes.collect(), launch))
+        let directory = self.inner.config.dns_dir();
+        let launch = self.launcher("dns", directory.join("log"));
+        self.inner.dns.get_or_init(|| Supervisor::start(directory, sandboxes.collect(), launch))
     }
 
     /// Starts an applet that serves the whole node through a socket, and outlives the daemon.

@@ -347,8 +347,8 @@ mod tests {
         let mut config: ContainerConfig = serde_json::from_value(config).expect("a configuration");
         config.cmd.get_or_insert_with(|| vec!["true".into()]);
         let host: HostConfig = serde_json::from_value(host).expect("a host configuration");
-        let folder = PathBuf::from("/nowhere");
-        let engine = EngineConfig::new(folder.clone(), folder.clone(), folder);
+        let directory = PathBuf::from("/nowhere");
+        let engine = EngineConfig::new(directory.clone(), directory.clone(), directory);
         check(&config, &host, &engine).err().map(|error| error.to_string())
     }
 

@@ -28,7 +28,7 @@ impl Engine {
         record.host.links = self.shown_links(&record);
         self.inner.config.defaults.fill_ulimits(&mut record.host);
         let args = record.args();
-        let file = |name: &str| Some(container.folder.join(name).to_string_lossy().into_owned());
+        let file = |name: &str| Some(container.directory.join(name).to_string_lossy().into_owned());
         let log = record.host.log_config.as_ref().and_then(|log| log.typ.as_deref());
         ContainerInspectResponse {
             id: Some(record.id.to_string()),
@@ -102,7 +102,7 @@ impl Engine {
     }
 
     pub(super) fn sizes_of(&self, container: &Container) -> (i64, i64) {
-        let own = i64::try_from(folder_size(&container.overlay.upper())).unwrap_or(i64::MAX);
+        let own = i64::try_from(directory_size(&container.overlay.upper())).unwrap_or(i64::MAX);
         let image_id = container.read(|record| record.image_id.clone());
         let image = self.inner.images.inspect(&image_id, None).ok();
         let image = image.and_then(|image| image.size).unwrap_or(0);
@@ -159,14 +159,14 @@ fn ports(record: &Record) -> HashMap<String, Option<Vec<PortBinding>>> {
     ports
 }
 
-/// The total size of the files below a folder in bytes.
-pub(crate) fn folder_size(folder: &Path) -> u64 {
+/// The total size of the files below a directory in bytes.
+pub(crate) fn directory_size(directory: &Path) -> u64 {
     let mut total = 0_u64;
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in folder.read_dir().into_iter().flatten().flatten() {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in directory.read_dir().into_iter().flatten().flatten() {
             match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
+                Ok(metadata) if metadata.is_dir() => directories.push(entry.path()),
                 Ok(metadata) => total = total.saturating_add(metadata.len()),
                 Err(_) => {}
             }

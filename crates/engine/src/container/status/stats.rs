@@ -37,15 +37,15 @@ impl Engine {
             return Ok(sample);
         }
         let cgroup = container.cgroup.clone();
-        let folder = |controller| self.inner.cgroups.directory(controller, &cgroup);
+        let directory = |controller| self.inner.cgroups.directory(controller, &cgroup);
         let is_unified = self.inner.cgroups.is_unified();
-        let cpu = folder("cpu");
-        let memory = folder("memory");
-        let pids = folder("pids");
+        let cpu = directory("cpu");
+        let memory = directory("memory");
+        let pids = directory("pids");
         let mut cpu_stats = if is_unified {
             cpu_v2(&text(cpu.as_deref(), "cpu.stat"))
         } else {
-            cpu_v1(cpu.as_deref(), folder("cpuacct").as_deref())
+            cpu_v1(cpu.as_deref(), directory("cpuacct").as_deref())
         };
         let machine = text(Some(Path::new("/proc")), "stat");
         cpu_stats.system_cpu_usage = Some(machine_cpu(&machine));
@@ -63,9 +63,9 @@ impl Engine {
                 limit: number(pids.as_deref(), "pids.max"),
             }),
             blkio_stats: Some(if is_unified {
-                io_v2(&text(folder("io").as_deref(), "io.stat"))
+                io_v2(&text(directory("io").as_deref(), "io.stat"))
             } else {
-                io_v1(folder("blkio").as_deref())
+                io_v1(directory("blkio").as_deref())
             }),
             num_procs: Some(0),
             networks: networks(&container),
@@ -74,13 +74,15 @@ impl Engine {
     }
 }
 
-fn text(folder: Option<&Path>, file: &str) -> String {
-    folder.and_then(|folder| fs::read_to_string(folder.join(file)).ok()).unwrap_or_default()
+fn text(directory: Option<&Path>, file: &str) -> String {
+    directory
+        .and_then(|directory| fs::read_to_string(directory.join(file)).ok())
+        .unwrap_or_default()
 }
 
 /// The number in a file; `None` for `max`.
-fn number(folder: Option<&Path>, file: &str) -> Option<u64> {
-    text(folder, file).trim().parse().ok()
+fn number(directory: Option<&Path>, file: &str) -> Option<u64> {
+    text(directory, file).trim().parse().ok()
 }
 
 /// Lines of `key value`.
@@ -149,25 +151,25 @@ fn online_cpus(stat: &str) -> usize {
     stat.lines().filter(is_cpu).count()
 }
 
-fn memory_v1(folder: Option<&Path>) -> ContainerMemoryStats {
-    let limit = number(folder, "memory.limit_in_bytes");
+fn memory_v1(directory: Option<&Path>) -> ContainerMemoryStats {
+    let limit = number(directory, "memory.limit_in_bytes");
     ContainerMemoryStats {
-        usage: number(folder, "memory.usage_in_bytes"),
-        max_usage: number(folder, "memory.max_usage_in_bytes"),
-        stats: Some(table(&text(folder, "memory.stat"))),
-        failcnt: number(folder, "memory.failcnt").filter(|count| *count > 0),
+        usage: number(directory, "memory.usage_in_bytes"),
+        max_usage: number(directory, "memory.max_usage_in_bytes"),
+        stats: Some(table(&text(directory, "memory.stat"))),
+        failcnt: number(directory, "memory.failcnt").filter(|count| *count > 0),
         limit: Some(limit.unwrap_or(u64::MAX).min(machine_memory())),
         ..ContainerMemoryStats::default()
     }
 }
 
-fn memory_v2(folder: Option<&Path>) -> ContainerMemoryStats {
-    let events: HashMap<String, u64> = table(&text(folder, "memory.events"));
+fn memory_v2(directory: Option<&Path>) -> ContainerMemoryStats {
+    let events: HashMap<String, u64> = table(&text(directory, "memory.events"));
     ContainerMemoryStats {
-        usage: number(folder, "memory.current"),
-        stats: Some(table(&text(folder, "memory.stat"))),
+        usage: number(directory, "memory.current"),
+        stats: Some(table(&text(directory, "memory.stat"))),
         failcnt: events.get("oom").copied().filter(|count| *count > 0),
-        limit: Some(number(folder, "memory.max").unwrap_or(u64::MAX).min(machine_memory())),
+        limit: Some(number(directory, "memory.max").unwrap_or(u64::MAX).min(machine_memory())),
         ..ContainerMemoryStats::default()
     }
 }
@@ -180,11 +182,11 @@ fn machine_memory() -> u64 {
     kib.map_or(u64::MAX, |kib| kib * 1024)
 }
 
-fn io_v1(folder: Option<&Path>) -> ContainerBlkioStats {
+fn io_v1(directory: Option<&Path>) -> ContainerBlkioStats {
     let read = |scheduler: &str, throttle: &str| {
-        let entries = io_entries(&text(folder, scheduler));
+        let entries = io_entries(&text(directory, scheduler));
         // Not every I/O scheduler counts.
-        Some(if entries.is_empty() { io_entries(&text(folder, throttle)) } else { entries })
+        Some(if entries.is_empty() { io_entries(&text(directory, throttle)) } else { entries })
     };
     ContainerBlkioStats {
         io_service_bytes_recursive: read(
@@ -246,8 +248,8 @@ fn io_v2(stat: &str) -> ContainerBlkioStats {
 fn networks(container: &Container) -> Option<HashMap<String, ContainerNetworkStats>> {
     let pid = container
         .read(|record| (!record.sandbox.attachments.is_empty()).then_some(record.state.pid))?;
-    let folder = PathBuf::from(format!("/proc/{pid}/net"));
-    Some(interfaces(&text(Some(&folder), "dev")))
+    let directory = PathBuf::from(format!("/proc/{pid}/net"));
+    Some(interfaces(&text(Some(&directory), "dev")))
 }
 
 fn interfaces(dev: &str) -> HashMap<String, ContainerNetworkStats> {
@@ -278,14 +280,14 @@ mod tests {
 
     #[test]
     fn reads_the_memory_of_cgroup_v2() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let write = |name, text| fs::write(folder.path().join(name), text).expect("written");
+        let directory = tempfile::tempdir().expect("a directory");
+        let write = |name, text| fs::write(directory.path().join(name), text).expect("written");
         write("memory.current", "4096\n");
         write("memory.stat", "inactive_file 7\n");
         write("memory.events", "max 9\noom 2\n");
         for (max, limit) in [("8192\n", 8192), ("max\n", machine_memory())] {
             write("memory.max", max);
-            let memory = memory_v2(Some(folder.path()));
+            let memory = memory_v2(Some(directory.path()));
             assert_eq!(
                 (memory.usage, memory.failcnt, memory.limit),
                 (Some(4096), Some(2), Some(limit))

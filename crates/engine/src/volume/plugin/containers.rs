@@ -97,15 +97,15 @@ impl Volumes {
         }
     }
 
-    /// Prepares a volume of any driver for a container; returns the folder to bind.
+    /// Prepares a volume of any driver for a container; returns the directory to bind.
     pub(crate) fn mount(&self, name: &str, container: &str) -> Result<PathBuf> {
-        match self.of_plugins.folder(name, container) {
-            Some(folder) => Ok(folder),
+        match self.of_plugins.directory(name, container) {
+            Some(directory) => Ok(directory),
             None => self.local.mount(name, container),
         }
     }
 
-    /// Fills the empty folder `into` of a volume of any driver with what the container's root has at `inside`.
+    /// Fills the empty directory `into` of a volume of any driver with what the container's root has at `inside`.
     pub(crate) fn fill(&self, name: &str, into: &Path, rootfs: &Path, inside: &Path) -> Result<()> {
         if self.of_plugins.get(name).is_none() {
             return self.local.copy_up_into(name, into, rootfs, inside);
@@ -116,17 +116,17 @@ impl Volumes {
 
     async fn mount_plugin_volume(&self, name: &str, driver: &str, container: &str) -> Result<()> {
         let store = &self.of_plugins;
-        if store.folder(name, container).is_some() {
+        if store.directory(name, container).is_some() {
             return Ok(());
         }
         let plugin = self.plugins.expect(driver, Kind::Volume).await;
         let plugin = Driver(plugin.map_err(lookup_failed(driver))?);
         let _turn = store.turn(name).await;
-        let mounted = |folder| Some(Mounted { driver: driver.to_owned(), folder });
+        let mounted = |directory| Some(Mounted { driver: driver.to_owned(), directory });
         // Noted first, so that a mount is undone even if its answer never arrives.
         store.note(container, name, mounted(None))?;
         match plugin.mount(name, container).await {
-            Ok(folder) => store.note(container, name, mounted(Some(folder))),
+            Ok(directory) => store.note(container, name, mounted(Some(directory))),
             Err(failure @ (Failure::Refused(_) | Failure::Unreachable(_))) => {
                 store.note(container, name, None).and(Err(failure.into()))
             }

@@ -64,7 +64,7 @@ impl Driver {
         Ok(answer.volumes.into_iter().map(|volume| self.on_host(volume)).collect())
     }
 
-    /// Returns the folder of the host that has the volume's files.
+    /// Returns the directory of the host that has the volume's files.
     pub(super) async fn mount(&self, name: &str, container: &str) -> Result<PathBuf, Failure> {
         let request = json!({ "Name": name, "ID": container });
         let Answer { mountpoint, .. } = self.0.call("VolumeDriver.Mount", &request).await?;

@@ -2,7 +2,7 @@
 //!
 //! `plugin-volumes/<digest of the name>` in the data root is a volume's record; its name may contain any character.
 //! `plugin-mounts/<container>` in the exec root lists what a plugin was asked to mount, so that the next daemon can ask
-//! it to unmount. Both folders exist only once they are needed.
+//! it to unmount. Both directories exist only once they are needed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -48,13 +48,14 @@ pub struct Record {
     pub labels: HashMap<String, String>,
 }
 
-/// The volumes of one container by name. A folder is unknown until the plugin has answered.
+/// The volumes of one container by name. A directory is unknown until the plugin has answered.
 pub(super) type Mounts = BTreeMap<String, Mounted>;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Mounted {
     pub(super) driver: String,
-    pub(super) folder: Option<PathBuf>,
+    #[serde(rename = "folder")]
+    pub(super) directory: Option<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -126,8 +127,8 @@ impl PluginVolumes {
     }
 
     /// Where a container's volume is mounted, if it belongs to a plugin.
-    pub(crate) fn folder(&self, name: &str, container: &str) -> Option<PathBuf> {
-        self.mounts.lock().get(container)?.get(name)?.folder.clone()
+    pub(crate) fn directory(&self, name: &str, container: &str) -> Option<PathBuf> {
+        self.mounts.lock().get(container)?.get(name)?.directory.clone()
     }
 
     /// Notes a mount, or its end. The caller holds the container's operation lock.
@@ -152,9 +153,9 @@ impl PluginVolumes {
     }
 }
 
-/// The files of a folder with their names. A damaged one is left alone.
-fn read_all<T: DeserializeOwned>(folder: &Path) -> impl Iterator<Item = (String, T)> + use<T> {
-    fs::read_dir(folder).into_iter().flatten().flatten().filter_map(|entry| {
+/// The files of a directory with their names. A damaged one is left alone.
+fn read_all<T: DeserializeOwned>(directory: &Path) -> impl Iterator<Item = (String, T)> + use<T> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| {
         let name = entry.file_name().into_string().ok().filter(|name| !name.contains('.'))?;
         let read = record_file::read::<Versioned<T>>(&entry.path(), VERSION);
         let read = read.inspect_err(|error| tracing::warn!(%error, "ignoring a damaged record"));
@@ -164,8 +165,8 @@ fn read_all<T: DeserializeOwned>(folder: &Path) -> impl Iterator<Item = (String,
 
 fn write(path: &Path, content: &impl Serialize, durability: Durability) -> Result<()> {
     let write = || {
-        let folder = path.parent().unwrap_or(path);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let directory = path.parent().unwrap_or(path);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let text = serde_json::to_vec(&Versioned { version: VERSION, content })?;
         file::replace(path, &text, 0o600, durability)
     };

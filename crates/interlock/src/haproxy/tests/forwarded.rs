@@ -54,8 +54,8 @@ async fn applications_see_the_clients_protocol_and_port() {
     if !require_command("haproxy") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("both.pem");
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("both.pem");
     let own = rcgen::generate_simple_self_signed(vec!["a.local".to_owned()]).expect("certified");
     let cert_and_key = own.cert.pem() + &own.signing_key.serialize_pem();
     std::fs::write(&file, cert_and_key).expect("write");

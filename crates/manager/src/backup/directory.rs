@@ -17,7 +17,7 @@ const STAMP: &str = "%Y%m%dT%H%M%SZ";
 
 /// Where backups are saved, how often, and how many are kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BackupFolder {
+pub struct BackupDirectory {
     /// The directory. It is created if it does not exist.
     pub path: PathBuf,
     /// The time between two backups.
@@ -26,7 +26,7 @@ pub struct BackupFolder {
     pub keep: usize,
 }
 
-impl BackupFolder {
+impl BackupDirectory {
     /// The time until a cluster's next backup is due, based on the modification time of the newest one.
     pub fn due_in(&self, cluster_id: &str, now: SystemTime) -> Duration {
         let newest = self.list(cluster_id).ok().and_then(|files| files.last().cloned());

@@ -13,22 +13,22 @@ use super::record::Record;
 use super::{Cache, Held};
 use crate::files::Owner;
 
-/// A folder that a build may change until this is dropped.
-pub(crate) struct LockedFolder {
+/// A directory that a build may change until this is dropped.
+pub(crate) struct LockedDirectory {
     _guard: Owner,
     held: Held,
 }
 
 impl Cache {
-    /// Locks a folder with the record's key. If there is none, `create` makes one at the path that it gets.
-    pub(crate) async fn lock_folder(
+    /// Locks a directory with the record's key. If there is none, `create` makes one at the path that it gets.
+    pub(crate) async fn lock_directory(
         &self,
         record: Record,
         sharing: Sharing,
         create: impl FnOnce(&Path) -> Result<()> + Send + 'static,
-    ) -> Result<LockedFolder> {
+    ) -> Result<LockedDirectory> {
         let turn = self.turn(&record.key).await;
-        let held = match self.find_folder(&record.key, sharing == Sharing::Private) {
+        let held = match self.find_directory(&record.key, sharing == Sharing::Private) {
             Some(held) => held,
             None => {
                 let draft = self.draft()?;
@@ -42,18 +42,18 @@ impl Cache {
             Sharing::Shared => Arc::new(lock.read_owned().await),
             Sharing::Private | Sharing::Locked => Arc::new(lock.write_owned().await),
         };
-        Ok(LockedFolder { _guard: guard, held })
+        Ok(LockedDirectory { _guard: guard, held })
     }
 
-    /// Retires the folders with this key, so that the next build gets a new one.
+    /// Retires the directories with this key, so that the next build gets a new one.
     pub(crate) fn forget(&self, key: &Digest) {
         for entry in self.state().entries.values_mut().filter(|entry| entry.record.key == *key) {
             (entry.record.is_retired, entry.is_unsaved) = (true, true);
         }
     }
 
-    /// The oldest folder with this key.
-    fn find_folder(&self, key: &Digest, must_be_unused: bool) -> Option<Held> {
+    /// The oldest directory with this key.
+    fn find_directory(&self, key: &Digest, must_be_unused: bool) -> Option<Held> {
         let mut state = self.state();
         let found = state.entries.iter().filter(|(_, entry)| {
             entry.record.key == *key
@@ -65,12 +65,12 @@ impl Cache {
     }
 }
 
-impl LockedFolder {
+impl LockedDirectory {
     pub(crate) fn path(&self) -> PathBuf {
-        self.held.own_folder()
+        self.held.own_directory()
     }
 
-    /// Says whether the next build may get this folder.
+    /// Says whether the next build may get this directory.
     pub(crate) fn set_reusable(&self, is_reusable: bool) {
         self.held
             .with_entry(|entry| (entry.record.is_retired, entry.is_unsaved) = (!is_reusable, true));
