@@ -7,7 +7,7 @@ use super::TARGETS;
 
 #[test]
 fn targets_pass_on_their_seeds() {
-    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/seeds");
+    let seeds = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../fuzz/seeds");
     for (name, target) in TARGETS {
         let files = fs::read_dir(seeds.join(name)).expect("every target has a directory of seeds");
         let mut run = 0;

@@ -9,7 +9,7 @@ type Target = fn(&[u8]);
 const CRATES: &[&[(&str, Target)]] = &[
     swarm_api::fuzzing::TARGETS,
     swarm_builder::fuzzing::TARGETS,
-    swarm_buildkit::fuzzing::TARGETS,
+    swarm_build_api::fuzzing::TARGETS,
     swarm_ca::fuzzing::TARGETS,
     swarm_dns::fuzzing::TARGETS,
     swarm_dockerfile::fuzzing::TARGETS,

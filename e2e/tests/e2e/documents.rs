@@ -108,8 +108,10 @@ fn every_flag_and_key_of_the_daemon_is_listed() {
     let flags = find(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", &help);
     assert!(flags.iter().any(|flag| flag == "data-root"), "{help}");
     // The keys whose names differ from their flags'.
-    let keys =
-        find(r#"(?m)^    \("([\w-]+)", "[\w-]+"\),"#, &read("crates/daemon/src/config_file.rs"));
+    let keys = find(
+        r#"(?m)^    \("([\w-]+)", "[\w-]+"\),"#,
+        &read("crates/program/daemon/src/config_file.rs"),
+    );
     let listed = find(r#"`(?:--|")?([\w-]+)"#, &read("docs/guide/daemon.md"));
     let missing: Vec<_> = flags
         .iter()
@@ -122,10 +124,10 @@ fn every_flag_and_key_of_the_daemon_is_listed() {
 #[test]
 fn every_label_is_listed() {
     let directories = [
-        "crates/orchestrator/src/options",
-        "crates/proto/src",
-        "crates/scheduler/src",
-        "crates/task-labels/src",
+        "crates/control-plane/orchestrator/src/options",
+        "crates/shared/proto/src",
+        "crates/control-plane/scheduler/src",
+        "crates/control-plane/task-labels/src",
     ];
     let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
     let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/labels.md"));
@@ -144,7 +146,7 @@ fn every_endpoint_is_listed() {
         Some((start, _)) => listed.iter().any(|path| path.starts_with(start)),
         None => listed.iter().any(|path| path == route),
     };
-    let mut missing = find_in_code(r#"\.route\(\s*"(/[^"]+)""#, &["crates/api/src"]);
+    let mut missing = find_in_code(r#"\.route\(\s*"(/[^"]+)""#, &["crates/program/api/src"]);
     missing.retain(|route| !is_listed(route));
     assert!(missing.is_empty(), "docs/guide/api.md lacks {missing:?}");
 }

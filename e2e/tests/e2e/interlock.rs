@@ -276,8 +276,11 @@ fn services_are_served_and_an_invalid_template_changes_nothing() {
     let web: Vec<&str> = web.iter().map(String::as_str).collect();
     manager.docker(&[&create[..], &publish, &labels, &[IMAGE], &web].concat()).ok();
 
-    let template =
-        file(&cluster, "proxy.j2", include_bytes!("../../../crates/interlock/src/haproxy.cfg.j2"));
+    let template = file(
+        &cluster,
+        "proxy.j2",
+        include_bytes!("../../../crates/standalone/interlock/src/haproxy.cfg.j2"),
+    );
     let host = cluster.lab().host("interlock");
     let url = format!("unix://{}", manager.socket().display());
     let env = [("HAPROXY_TEMPLATE_PATH", template.to_str().expect("a path"))];
@@ -297,7 +300,7 @@ fn services_are_served_and_an_invalid_template_changes_nothing() {
         balancer.await_answers("web.local", &names);
     }
     manager.docker(&["service", "rm", "web"]).ok();
-    fs::write(&template, include_str!("../../../crates/interlock/src/haproxy.cfg.j2"))
+    fs::write(&template, include_str!("../../../crates/standalone/interlock/src/haproxy.cfg.j2"))
         .expect("write");
     wait_until(PATIENCE, "the service to be gone", || {
         balancer.get("web.local", "/").filter(|(status, _)| *status == 503)

@@ -1,0 +1,44 @@
+//! `docker container prune`.
+
+use bollard_stubs::models::EventMessageTypeEnum;
+use swarm_base::error::Result;
+use swarm_docker_values::filter::PruneSelection;
+
+use crate::container::Status;
+use crate::container::status::selection::ListOptions;
+use crate::engine::Engine;
+
+/// The result of pruning containers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PruneReport {
+    /// Full IDs.
+    pub deleted: Vec<String>,
+    /// The size of the containers' own layers in bytes.
+    pub space_reclaimed_bytes: u64,
+}
+
+impl Engine {
+    /// Removes every container that doesn't run and passes the filters (`until`, `label`, `label!`).
+    pub async fn prune(&self, options: &ListOptions) -> Result<PruneReport> {
+        let selection = PruneSelection::new(&options.filters)?;
+        let mut report = PruneReport::default();
+        for container in self.containers() {
+            let record = container.record();
+            let stopped = matches!(record.state.status, Status::Created | Status::Exited);
+            if !stopped
+                || !selection.admits(&record.created, &record.config.labels.unwrap_or_default())
+            {
+                continue;
+            }
+            let size =
+                crate::container::status::inspect::directory_size(&container.overlay.upper());
+            if self.remove(container.id.as_str(), false, false).await.is_ok() {
+                report.deleted.push(container.id.to_string());
+                report.space_reclaimed_bytes += size;
+            }
+        }
+        let reclaimed = report.space_reclaimed_bytes;
+        self.inner.events.publish_pruned(EventMessageTypeEnum::CONTAINER, reclaimed);
+        Ok(report)
+    }
+}

@@ -1,0 +1,123 @@
+//! Reads a container's log (`docker logs`): tail, since, until, follow. `log_files` reads the files.
+//!
+//! The shim writes the log; this module only reads it. Following polls the file, since the writer is another process,
+//! and ends with the container.
+
+mod log_archives;
+pub(crate) mod log_attributes;
+pub(crate) mod log_config;
+pub(crate) mod log_entry;
+mod log_files;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::Stream;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_docker_values::timestamp;
+use tokio::sync::mpsc;
+
+use self::log_entry::{LogEntry, LogOptions};
+use self::log_files::{LogFiles, SET_BACK_NANOS_MAX};
+use super::Container;
+use crate::engine::Engine;
+
+/// How often a followed log is polled.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);
+/// How many entries are read ahead of a slow reader.
+const ENTRIES_AHEAD_MAX: usize = 256;
+
+impl Engine {
+    /// Reads a container's log as a stream, oldest line first.
+    pub fn logs(
+        &self,
+        reference: &str,
+        options: LogOptions,
+    ) -> Result<impl Stream<Item = Result<LogEntry>> + Send + 'static + use<>> {
+        let container = self.container(reference)?;
+        if container.read(|record| log_config::rotation(record.host.log_config.as_ref()))?.is_none()
+        {
+            let message = "configured logging driver does not support reading";
+            return Err(Error::new(ErrorClass::NotImplemented, message));
+        }
+        // Opened before the client gets an answer, since it may remove the container and then read the stream.
+        let path = container.log_path();
+        let files =
+            LogFiles::open(path.clone(), options.follow).map_err(io_error(path.display()))?;
+        let (sender, receiver) = mpsc::channel(ENTRIES_AHEAD_MAX);
+        tokio::spawn(async move {
+            if let Err(error) = read_all(container, files, options, &sender).await {
+                let _ = sender.send(Err(error)).await;
+            }
+        });
+        Ok(futures::stream::unfold(receiver, |mut receiver| async move {
+            receiver.recv().await.map(|entry| (entry, receiver))
+        }))
+    }
+
+    /// The attributes of every line of a container's log, as pairs of key and value.
+    pub fn log_attributes(&self, reference: &str) -> Result<Vec<(String, String)>> {
+        Ok(self.container(reference)?.read(log_attributes::attributes))
+    }
+}
+
+type Entries = mpsc::Sender<Result<LogEntry>>;
+
+async fn read_all(
+    container: Arc<Container>,
+    mut files: LogFiles,
+    options: LogOptions,
+    out: &Entries,
+) -> Result<()> {
+    let shown = container.log_path().display().to_string();
+    let wanted = options.clone();
+    let reader = out.clone();
+    let opened = blocking(move || {
+        if let Some(since) = wanted.since_nanos {
+            files.skip_to_time(since)?;
+        }
+        if let Some(tail) = wanted.tail {
+            files.skip_to_last(tail, |entry| wanted.passes(entry), || !reader.is_closed())?;
+        }
+        Ok(files)
+    });
+    let mut files = opened.await?.map_err(io_error(&shown))?;
+    // No line after one that is later than this can be within the requested time.
+    let last_nanos = options.until_nanos.map(|until| until.saturating_add(SET_BACK_NANOS_MAX));
+    loop {
+        // Check this before reading, so that the last lines are read after the container has ended.
+        let ended = container.progress.borrow().has_ended();
+        // Read only as much as the receiver takes, and nothing once it is gone.
+        while !out.is_closed() {
+            let (rest, block) = blocking(move || {
+                let block = files.next_block();
+                (files, block)
+            })
+            .await?;
+            files = rest;
+            let Some(entries) = block.map_err(io_error(&shown))? else { break };
+            for entry in entries {
+                if last_nanos.is_some_and(|last| entry.time_nanos > last) {
+                    return Ok(());
+                }
+                if options.passes(&entry) && out.send(Ok(entry)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+        let is_over = options.until_nanos.is_some_and(|until| timestamp::now_nanos() > until);
+        if !options.follow || ended || is_over {
+            return Ok(());
+        }
+        tokio::select! {
+            () = tokio::time::sleep(FOLLOW_INTERVAL) => {}
+            () = out.closed() => return Ok(()),
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Error::system("reading the log").with_source(error))
+}

@@ -1,0 +1,28 @@
+//! WireGuard in user space, which carries the traffic of encrypted overlay networks between nodes.
+//!
+//! ```text
+//! daemon: Supervisor ──unix socket──> process: server ──> tunnel
+//!
+//!            device (TUN, in a namespace) <──> peers <──> socket (UDP, on the host)
+//! ```
+//!
+//! One process serves all peers of a node. It outlives the daemon, so traffic flows while the daemon restarts. `peers`
+//! does no I/O. The protocol itself is boringtun's.
+
+mod config;
+mod device;
+mod key;
+mod peers;
+mod protocol;
+mod server;
+mod socket;
+mod supervisor;
+mod sys;
+mod tunnel;
+
+pub use config::{Config, OVERHEAD_BYTES, Peer};
+pub use device::{DEVICE, check_support};
+pub use key::PrivateKey;
+pub use server::serve;
+pub use supervisor::Supervisor;
+pub use swarm_sidecar_client::Launch;
