@@ -14,19 +14,13 @@ mod resolve;
 pub(crate) mod subpath;
 mod volumes_from;
 
-use std::collections::HashMap;
-use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use bollard_stubs::models::{Mount, MountPoint, MountType};
-use swarm_base::error::{Error, Result, io as io_error};
-use swarm_files::root::Root;
+use bollard_stubs::models::MountPoint;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::network::files;
-use super::{Container, ContainerId, Record};
-use crate::engine::Engine;
-use crate::volume::CreateVolume;
+use super::{Container, Record};
 
 /// The kinds of mount points in the API.
 const BIND: &str = "bind";

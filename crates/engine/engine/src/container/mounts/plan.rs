@@ -2,17 +2,14 @@
 
 use std::collections::HashMap;
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use bollard_stubs::models::{Mount, MountPoint, MountType};
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_files::root::Root;
-use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
 use super::{BIND, IMAGE, TMPFS, VOLUME, destination, invalid_mount};
-use crate::container::mounts::{bind_mode, mount_options, propagation, subpath};
-use crate::container::network::files;
-use crate::container::{Container, ContainerId, Record};
+use crate::container::mounts::{bind_mode, mount_options, propagation};
+use crate::container::{ContainerId, Record};
 use crate::engine::Engine;
 use crate::volume::CreateVolume;
 

@@ -1,10 +1,7 @@
 //! Resolves the mount points of a container that starts to paths on the host, and releases its volumes afterwards.
 
-use std::collections::HashMap;
-use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
-use bollard_stubs::models::{Mount, MountPoint, MountType};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
@@ -14,11 +11,9 @@ use super::{
     skips_copy_up,
 };
 use crate::container::mounts::destination::Destinations;
-use crate::container::mounts::{bind_mode, destination, mount_options, propagation, subpath};
-use crate::container::network::files;
-use crate::container::{Container, ContainerId, Record};
+use crate::container::mounts::{destination, mount_options, propagation, subpath};
+use crate::container::{Container, Record};
 use crate::engine::Engine;
-use crate::volume::CreateVolume;
 
 impl Engine {
     /// Prepares the sources of the mounts. Returns the mounts, and the working directory resolved among them.
