@@ -57,8 +57,9 @@ async fn events(
 }
 
 async fn health(State(counts): State<watch::Receiver<Count>>) -> Response {
-    match counts.borrow().fresh {
-        true => "Postgres answers\n".into_response(),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "Postgres is unavailable\n").into_response(),
+    if counts.borrow().fresh {
+        "Postgres answers\n".into_response()
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "Postgres is unavailable\n").into_response()
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn run_backups(supervisor: Arc<ManagerSupervisor>, directory: B
 
 fn warn_of_failure(directory: &BackupDirectory, error: &BackupError) {
     let cause = error.source().map(tracing::field::display);
-    warn!(directory = %directory.path.display(), %error, cause, "backup failed");
+    warn!(folder = %directory.path.display(), %error, cause, "backup failed");
 }
 
 async fn save_backup(source: &BackupSource, directory: BackupDirectory) -> Result<(), BackupError> {

@@ -59,7 +59,7 @@ impl<R: Read> Tarball<R> {
     }
 
     /// Returns the next member. Skips what is unread of the last member's content.
-    pub fn next(&mut self) -> io::Result<Option<Member>> {
+    pub fn next_member(&mut self) -> io::Result<Option<Member>> {
         let mut extensions = Extensions::default();
         loop {
             self.skip()?;

@@ -68,9 +68,10 @@ impl ImageStore {
         fs::rename(files, staged.join("diff")).map_err(io_error("store layer"))?;
         if let Err(error) = publish() {
             fs::rename(staged.join("diff"), files).map_err(io_error("store layer"))?;
-            return match self.state().layers.contains_key(&chain) {
-                true => Ok(()),
-                false => Err(io_error("store layer")(error)),
+            return if self.state().layers.contains_key(&chain) {
+                Ok(())
+            } else {
+                Err(io_error("store layer")(error))
             };
         }
         let mut state = self.state();

@@ -427,11 +427,12 @@ impl EngineBackend for EmbeddedEngine {
         let registry = self.registry.clone();
         let has_version = request.reference.tag().is_some() || request.reference.digest().is_some();
         progress::run(|progress| async move {
-            match has_version {
-                true => registry.pull(request, &progress).await.map(drop),
-                false => registry.pull_tags(request, &progress).await,
-            }
-            .map(|()| None)
+            let pulled = if has_version {
+                registry.pull(request, &progress).await.map(drop)
+            } else {
+                registry.pull_tags(request, &progress).await
+            };
+            pulled.map(|()| None)
         })
         .await
     }

@@ -6,8 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-
-use self::{Bug, Options, Report, run};
+use swarm_sim::{Bug, Options, Report, run};
 
 const USAGE: &str = "\
 Simulates whole clusters in one thread, each from a seed.

@@ -2,8 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Parser;
-
-use crate::{results, settings};
+use swarm_voting_app::{results, settings};
 
 #[tokio::main]
 async fn main() -> Result<()> {

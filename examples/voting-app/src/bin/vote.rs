@@ -2,8 +2,7 @@
 
 use anyhow::Result;
 use clap::Parser;
-
-use crate::{front_end, settings};
+use swarm_voting_app::{front_end, settings};
 
 #[tokio::main]
 async fn main() -> Result<()> {

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
+use swarm_voting_app::crowd::{self, Plan, Target};
+use swarm_voting_app::settings;
 use tokio_postgres::Config;
-
-use crate::crowd::{Plan, Target};
-use crate::{crowd, settings};
 
 /// Casts votes for cats and dogs, retries after failures, and checks that every acknowledged vote was counted
 #[derive(Debug, Parser)]

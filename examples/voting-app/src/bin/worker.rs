@@ -2,8 +2,7 @@
 
 use anyhow::Result;
 use clap::Parser;
-
-use crate::{server, settings, worker};
+use swarm_voting_app::{server, settings, worker};
 
 #[tokio::main]
 async fn main() -> Result<()> {

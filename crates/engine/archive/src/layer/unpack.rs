@@ -39,7 +39,7 @@ pub struct Unpacked {
 pub fn unpack(source: impl Read, directory: &Path, split: impl Write) -> io::Result<Unpacked> {
     let mut splitter = Splitter::new(source, split);
     let mut unpacker = Unpacker::new(&mut splitter, directory)?;
-    while let Some(member) = unpacker.tarball.next()? {
+    while let Some(member) = unpacker.tarball.next_member()? {
         note_content(&mut unpacker.tarball, &member)?;
         unpacker.member(&member).map_err(|error| {
             io::Error::new(error.kind(), format!("{}: {error}", shown(&member)))
@@ -55,7 +55,7 @@ pub fn describe(source: impl Read, split: impl Write) -> io::Result<Unpacked> {
     let mut splitter = Splitter::new(source, split);
     let mut tarball = Tarball::new(&mut splitter);
     let mut done = Unpacked::default();
-    while let Some(member) = tarball.next()? {
+    while let Some(member) = tarball.next_member()? {
         done.size_bytes += note_content(&mut tarball, &member)?;
     }
     splitter.finish()?;

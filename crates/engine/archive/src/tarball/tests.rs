@@ -41,7 +41,7 @@ fn record(key: &str, value: &str) -> String {
 fn read(archive: impl Read) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut tarball = Tarball::new(archive);
     let mut all = Vec::new();
-    while let Some(member) = tarball.next()? {
+    while let Some(member) = tarball.next_member()? {
         let mut file = tempfile::tempfile()?;
         if member.kind == EntryType::Regular {
             tarball.write_content(&member, &mut file)?;
@@ -167,7 +167,7 @@ fn sparse_files_of_every_format_keep_their_holes() {
     for (what, archive) in [("old", old), ("0.0", first), ("0.1", second), ("1.0", third)] {
         let archive = [archive, member(EntryType::Regular, "next", b"n")].concat();
         let mut tarball = Tarball::new(archive.as_slice());
-        let sparse = tarball.next().expect(what).expect("a member");
+        let sparse = tarball.next_member().expect(what).expect("a member");
         assert_eq!((sparse.path.to_str(), sparse.kind), (Some("a"), EntryType::Regular), "{what}");
         let mut file = tempfile::tempfile().expect("file");
         assert_eq!(tarball.write_content(&sparse, &mut file).expect(what), 6, "{what}");
@@ -180,9 +180,9 @@ fn sparse_files_of_every_format_keep_their_holes() {
         assert_eq!(&text, b"\0hi\0", "{what}");
         file.seek(SeekFrom::Start(tail)).expect("seek");
         assert_eq!(file.read_to_end(&mut Vec::new()).expect("read"), 4, "{what}");
-        let next = tarball.next().expect(what).expect("a member");
+        let next = tarball.next_member().expect(what).expect("a member");
         assert_eq!(next.path.to_str(), Some("next"), "{what}");
-        assert!(tarball.next().expect(what).is_none(), "{what}");
+        assert!(tarball.next_member().expect(what).is_none(), "{what}");
     }
 }
 
@@ -234,7 +234,8 @@ fn owners_may_be_negative() {
     negative.as_old_mut().uid = (-2i64).to_be_bytes();
     let records = member(EntryType::XHeader, "x", record("gid", "-3").as_bytes());
     let archive = [records, blocks(negative, b"")].concat();
-    let member = Tarball::new(archive.as_slice()).next().expect("an archive").expect("a member");
+    let member =
+        Tarball::new(archive.as_slice()).next_member().expect("an archive").expect("a member");
     assert_eq!((member.uid, member.gid), (u32::MAX - 1, u32::MAX - 2));
 }
 

@@ -50,7 +50,7 @@ impl Spool {
         let mut archive = Tarball::new(archive);
         let mut files = 0;
         let mut name_bytes = 0;
-        while let Some(member) = archive.next().map_err(unreadable)? {
+        while let Some(member) = archive.next_member().map_err(unreadable)? {
             let content = match member.kind {
                 EntryType::Regular | EntryType::Continuous => {
                     files += 1;

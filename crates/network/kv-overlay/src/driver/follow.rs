@@ -16,7 +16,7 @@ impl ClusterStore {
             }
             self.world.send_modify(|world| {
                 for error in world.update(documents) {
-                    tracing::warn!(%error, directory = self.keys.documents, "ignoring a key");
+                    tracing::warn!(%error, folder = self.keys.documents, "ignoring a key");
                 }
             });
         };

@@ -46,7 +46,7 @@ pub(crate) fn extract_below(
     let unpacker = Unpacker::new(archive, root).map_err(io_error(directory.display()))?;
     let mut extractor = Extractor { unpacker, directory, options };
     let unreadable = || io_error("Error processing tar file");
-    while let Some(mut member) = extractor.unpacker.tarball.next().map_err(unreadable())? {
+    while let Some(mut member) = extractor.unpacker.tarball.next_member().map_err(unreadable())? {
         // The destination keeps its own attributes.
         if member.path.as_os_str().is_empty() || !is_wanted(&member) {
             continue;
