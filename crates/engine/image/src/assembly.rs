@@ -13,14 +13,17 @@ use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
 use swarm_archive::transfer::{Archive, Cancellable, produce};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_docker_values::digest::Digest;
+use swarm_docker_values::reference::Reference;
 use swarm_files::durable;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{CONFIG_BYTES_MAX, chain_ids};
+use crate::archive::check_runnable;
+use crate::config::{CONFIG_BYTES_MAX, Image, chain_ids};
 use crate::layers::StagedLayer;
 use crate::lease::Lease;
 use crate::outgoing::{HeldImage, OutgoingLayer};
-use crate::{Digest, Image, ImageStore, Reference, check_runnable};
+use crate::store::ImageStore;
 
 /// An image to build on. Its layers stay as long as this does.
 pub struct BaseImage {

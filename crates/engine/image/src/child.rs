@@ -12,11 +12,11 @@ use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
 
-use super::check_runnable;
 use super::config::{CONFIG_BYTES_MAX, History, Image};
 use super::layers::StagedLayer;
 use super::outgoing::HeldImage;
 use super::store::ImageStore;
+use crate::archive::check_runnable;
 
 /// The fields that a child takes from its parent's config.
 const INHERITED: [&str; 6] =

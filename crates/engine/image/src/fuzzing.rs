@@ -12,7 +12,10 @@ use swarm_docker_values::pattern::Pattern;
 use swarm_docker_values::reference::AnyReference;
 use tar::Header;
 
-use crate::{Hashing, ImageStore, Progress, changes};
+use crate::changes;
+use crate::outgoing::Hashing;
+use crate::progress::Progress;
+use crate::store::ImageStore;
 
 /// A property that must hold for any input; panics if it does not.
 pub type Target = fn(&[u8]);

@@ -12,7 +12,8 @@ use swarm_base::error::{Error, Result};
 use super::address::{Address, HostPort, split_scheme};
 use super::link::Link;
 use super::tls::Tls;
-use super::{Buffer, Message, Options, Origin, Sink, random_id};
+use crate::message::{Buffer, Message, Origin, Sink, random_id};
+use crate::options::Options;
 
 const KEYS: [&str; 11] = [
     "fluentd-address",

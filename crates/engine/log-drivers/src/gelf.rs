@@ -11,7 +11,8 @@ use swarm_base::error::{Error, Result};
 
 use super::address::{Address, HostPort, split_scheme};
 use super::link::Link;
-use super::{Message, Options, Origin, Sink};
+use crate::message::{Message, Origin, Sink};
+use crate::options::Options;
 
 const TYPE: &str = "gelf-compression-type";
 const LEVEL: &str = "gelf-compression-level";

@@ -7,7 +7,7 @@ use swarm_docker_values::timestamp;
 
 use super::address::Address;
 use super::link::Link;
-use super::{Message, Origin, Sink, random_id};
+use crate::message::{Message, Origin, Sink, random_id};
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::{Message, Sink};
+use crate::message::{Message, Sink};
 
 /// A plugin's pipe.
 pub(super) struct Pipe(File);
@@ -72,8 +72,8 @@ fn varint(output: &mut Vec<u8>, mut value: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Partial;
     use super::*;
+    use crate::message::Partial;
 
     #[test]
     fn frames_a_piece_of_a_line() {

@@ -12,7 +12,8 @@ use swarm_base::error::{Error, Result, io as io_error};
 use super::address::{Address, HostPort, split_scheme};
 use super::link::Link;
 use super::tls::Tls;
-use super::{Message, Options, Origin, Sink};
+use crate::message::{Message, Origin, Sink};
+use crate::options::Options;
 
 const KEYS: [&str; 7] = [
     "syslog-address",

@@ -16,7 +16,9 @@ use super::publisher::Publisher;
 use super::pull::select;
 use super::push::{CONFIG, manifest};
 use super::session::{Session, open};
-use super::{PullRequest, RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
+use crate::pull::PullRequest;
 
 /// An image whose layers are still in the registry.
 pub struct RemoteCache {

@@ -26,7 +26,7 @@ pub struct RegistryConfig {
     /// `--credential-helper`: the programs that get credentials for the images of tasks.
     pub helpers: Vec<CredentialHelper>,
     /// The limits of pulls and pushes.
-    pub transfers: super::Transfers,
+    pub transfers: crate::tuning::Transfers,
 }
 
 /// A server to send requests to.

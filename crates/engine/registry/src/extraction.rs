@@ -42,7 +42,7 @@ pub(super) async fn install_layers(
     session: &Session,
     layers: &[Descriptor],
     diff_ids: &[Digest],
-    transfers: super::Transfers,
+    transfers: crate::tuning::Transfers,
     progress: &Progress,
 ) -> Result<Lease> {
     let mut lease = Lease::new(images);

@@ -13,8 +13,8 @@ use swarm_docker_values::reference::DEFAULT_DOMAIN;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-use super::RegistryAuth;
 use super::address::domain;
+use crate::auth::RegistryAuth;
 
 /// Helpers ask a cloud's API, which answers in seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,7 +7,8 @@ use swarm_image::{Image, Reference};
 use super::failure::Failure;
 use super::manifest::{Manifest, PlatformEntry};
 use super::session::{Session, with_session};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 impl RegistryClient {
     /// Returns the digest, size and platforms of an image in its registry.

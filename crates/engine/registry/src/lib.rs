@@ -11,6 +11,7 @@ mod auth;
 mod authorizations;
 mod build_cache;
 mod challenge;
+mod client;
 mod connection_error;
 mod download;
 mod endpoint;
@@ -34,48 +35,21 @@ mod search;
 mod session;
 mod tags;
 mod task;
+#[cfg(test)]
+mod tests;
 mod token;
 mod trust;
 mod tuning;
 mod upload;
 pub mod web;
 
-use std::sync::Arc;
-
 pub use auth::{AuthConfig, RegistryAuth, parse_auth, parse_registry_config};
 pub use build_cache::RemoteCache;
+pub use client::RegistryClient;
 pub use endpoint::RegistryConfig;
 pub use helper::CredentialHelper;
-use parking_lot::Mutex;
 pub use proxy::Proxies;
 pub use pull::PullRequest;
 pub use push::PushRequest;
 pub use search::SearchResult;
-use swarm_image::ImageStore;
 pub use tuning::Transfers;
-
-/// Moves images between registries and a store.
-#[derive(Clone)]
-pub struct RegistryClient {
-    images: ImageStore,
-    config: Arc<Mutex<Arc<RegistryConfig>>>,
-}
-
-impl RegistryClient {
-    /// A client for the store `images`.
-    pub fn new(images: ImageStore, config: RegistryConfig) -> Self {
-        Self { images, config: Arc::new(Mutex::new(Arc::new(config))) }
-    }
-
-    /// Replaces the settings of this client and of its clones.
-    pub fn reload(&self, config: RegistryConfig) {
-        *self.config.lock() = Arc::new(config);
-    }
-
-    fn config(&self) -> Arc<RegistryConfig> {
-        self.config.lock().clone()
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -7,7 +7,8 @@ use super::address::domain;
 use super::failure::Failure;
 use super::http::PATIENCE;
 use super::session::{connect, first_working};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 impl RegistryClient {
     /// Logs in to the registry at `address`, a host or a URL. Returns the identity token that replaces the password, if

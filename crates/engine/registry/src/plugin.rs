@@ -12,7 +12,8 @@ use super::manifest::Descriptor;
 use super::publisher::Publisher;
 use super::pull::select;
 use super::session::{Session, open};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 const CONFIG_TYPE: &str = "application/vnd.docker.plugin.v1+json";
 
@@ -91,7 +92,7 @@ impl RemotePlugin {
         let id = layer.digest.short();
         progress.send(Message::of(id, "Pulling fs layer").with_progress(None, None)).await;
         let permits = Arc::new(Semaphore::new(1));
-        let attempts_max = super::Transfers::default().download_attempts_max;
+        let attempts_max = crate::tuning::Transfers::default().download_attempts_max;
         let download =
             Download::start(session, layer, target, permits, attempts_max, progress.clone());
         tokio::select! {

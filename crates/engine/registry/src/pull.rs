@@ -11,7 +11,8 @@ use super::extraction::install_layers;
 use super::failure::Failure;
 use super::manifest::{Descriptor, ImageManifest, Manifest, candidates, no_match};
 use super::session::{Fetched, Session, open_with, with_session};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 /// How many manifests are read to find one image. An index that names no platforms has one for each, a few dozen.
 const MANIFESTS_MAX: usize = 100;

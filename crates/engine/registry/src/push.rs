@@ -18,7 +18,8 @@ use super::manifest::DOCKER_MANIFEST;
 use super::publisher::Publisher;
 use super::remote::Remote;
 use super::session::{connect, first_working};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 pub(super) const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";

@@ -12,7 +12,8 @@ use super::failure::Failure;
 use super::http::{self, Answer, PATIENCE, Problem};
 use super::remote::Remote;
 use super::session::{connect, first_working};
-use super::{RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
 
 /// The host of Docker Hub's index.
 const HUB: &str = "index.docker.io";

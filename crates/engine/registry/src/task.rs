@@ -7,7 +7,9 @@ use swarm_image::{Digest, Progress};
 
 use super::failure::Failure;
 use super::session::{Session, with_session};
-use super::{PullRequest, RegistryAuth, RegistryClient};
+use crate::auth::RegistryAuth;
+use crate::client::RegistryClient;
+use crate::pull::PullRequest;
 
 /// How long a task that could start waits to learn whether its tag has moved. That takes three requests on up to two
 /// connections, about two seconds from the other side of the world.

@@ -18,9 +18,9 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use swarm_image::Reference;
 use tempfile::TempDir;
 
-use super::RegistryAuth;
 use super::endpoint::Endpoint;
 use super::session::{FirstRequest, attempt};
+use crate::auth::RegistryAuth;
 
 /// A certificate that is its own CA, as `openssl req -x509 -addext subjectAltName=…` creates it.
 fn self_signed(name: &str) -> (rcgen::Certificate, KeyPair) {

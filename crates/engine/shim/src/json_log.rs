@@ -147,7 +147,8 @@ impl JsonLog {
         self.file = file;
         self.size_bytes = 0;
         if self.compresses && self.files_max > 1 {
-            self.compression = super::applet("compress").arg(self.numbered(1)).spawn().ok();
+            self.compression =
+                crate::process::applet("compress").arg(self.numbered(1)).spawn().ok();
         }
         Ok(())
     }

@@ -19,6 +19,7 @@
 //! The executable calls [`main`]. A daemon launches it from a [`ReadOnlyExecutable`], and shares only a bundle with it:
 //! it writes a [`ShimConfig`] or an [`ExecCommand`] there, and gets a [`LaunchReply`] and later an [`ExitRecord`].
 
+mod applets;
 mod attached;
 mod bundle;
 mod cgroup_view;
@@ -41,6 +42,7 @@ mod log_feed;
 mod logger;
 mod monitor;
 mod probe;
+mod process;
 mod propagation;
 mod proxy;
 mod runtime;
@@ -53,6 +55,7 @@ mod termination;
 mod trace;
 mod working_dir;
 
+pub use applets::main;
 pub use bundle::{
     CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LOGGER_FAILURE_FILE,
     LaunchReply, SECCOMP_FILE, SOCKET_FILE, ShimConfig, StopSettings,
@@ -61,44 +64,3 @@ pub use executable::{HostFile, ReadOnlyExecutable};
 pub use proxy::hand_over;
 pub use swarm_oci::cgroup::BlockIoLimits;
 pub use sys::{forget_code, receive_file, send_file};
-
-/// The umask of containers' processes, which is Docker's.
-const UMASK: nix::sys::stat::Mode = nix::sys::stat::Mode::from_bits_truncate(0o022);
-
-/// The command for another applet of this executable, without standard streams.
-fn applet(name: &str) -> std::process::Command {
-    use std::os::unix::process::CommandExt as _;
-    use std::process::Stdio;
-    let mut command = std::process::Command::new("/proc/self/exe");
-    command.arg0("swarm").args(["shim", name]);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command
-}
-
-/// Runs the shim applet: `run <bundle>`, `exec <directory>`, `monitor …`, `probe …`, `dns …`, `wireguard …` or
-/// `proxy <bundle>`. Returns the process's exit code.
-///
-/// Call it before any thread is started.
-pub fn main(args: &[String]) -> i32 {
-    // The daemon may have been started with a different umask, which containers would inherit.
-    nix::sys::stat::umask(UMASK);
-    match args.first().map(String::as_str) {
-        // The launcher passes files to the monitor; the other applets inherit none.
-        Some("monitor") => monitor::run(&args[1..], true),
-        Some(applet) => {
-            descriptors::close_inherited();
-            match applet {
-                "run" if args.len() == 2 => launch::run(&args[1]),
-                "exec" if args.len() == 2 => exec::run(&args[1]),
-                "dns" => sidecar::run(c"swarm-dns", &args[1..], swarm_dns::serve),
-                "wireguard" => sidecar::run(c"swarm-wireguard", &args[1..], swarm_wireguard::serve),
-                "logger" => logger::run(),
-                "compress" if args.len() == 2 => log_compression::run(&args[1]),
-                "probe" => probe::run(&args[1..]),
-                "proxy" if args.len() == 2 => proxy::run(&args[1]),
-                _ => 2,
-            }
-        }
-        None => 2,
-    }
-}

@@ -20,7 +20,7 @@ use super::{log_feed, monitor, sys};
 pub(super) fn launch() -> Result<OwnedFd, Failure> {
     let launch = || {
         let (ours, theirs) = UnixStream::pair()?;
-        super::applet("logger").stdin(OwnedFd::from(theirs)).spawn()?;
+        crate::process::applet("logger").stdin(OwnedFd::from(theirs)).spawn()?;
         let mut report = String::new();
         BufReader::new(&ours).read_line(&mut report)?;
         match report.as_str() {

@@ -17,8 +17,9 @@ use super::logs::{self, LogFile};
 use super::record::DockerContainer;
 use super::source::Source;
 use super::tree::Tree;
-use super::{Step, Target, Verdict, Work, images, networks, volumes};
+use super::{images, networks, volumes};
 use crate::files::children;
+use crate::step::{Step, Target, Verdict, Work};
 
 const KIND: &str = "container";
 

@@ -12,7 +12,7 @@ use swarm_image::{Digest, Image, Lease, Reference};
 
 use super::source::Source;
 use super::tree::Tree;
-use super::{Step, Target, Work};
+use crate::step::{Step, Target, Work};
 use crate::stores::{DockerImage, Layer};
 
 pub(super) const KIND: &str = "image";

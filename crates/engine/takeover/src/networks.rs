@@ -10,8 +10,8 @@ use swarm_engine::offline::StoredNetworks;
 
 use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::Source;
-use super::{Step, Target, Work};
 use crate::files::parse_json;
+use crate::step::{Step, Target, Work};
 
 pub(super) const KIND: &str = "network";
 const DATABASE: &str = "network/files/local-kv.db";

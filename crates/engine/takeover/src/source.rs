@@ -9,8 +9,10 @@ use swarm_base::error::{Error, Result, io};
 use swarm_engine::ContainerId;
 
 use super::record::DockerContainer;
-use super::{Options, Step, containerd, graph};
+use super::{containerd, graph};
 use crate::files::{children, read_json};
+use crate::options::Options;
+use crate::step::Step;
 use crate::stores::Stores;
 
 /// dockerd holds a lock on this file for as long as it runs.

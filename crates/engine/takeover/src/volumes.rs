@@ -14,8 +14,8 @@ use swarm_engine::volume::CreateVolume;
 use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::{Source, VOLUME_DATABASE};
 use super::tree::Tree;
-use super::{Step, Target, Work};
 use crate::files::{children, file_name, parse_json, read_json};
+use crate::step::{Step, Target, Work};
 
 pub(super) const KIND: &str = "volume";
 /// A file beside a moved volume's data that names its origin. It tells a repeated run that the volume is not another

@@ -19,7 +19,9 @@ use crate::container::copy::extract::extract_below;
 
 /// Whether the bytes begin with a tar archive, compressed or not.
 pub fn is_archive(content: impl Read + Send) -> bool {
-    decompress(content).and_then(|plain| Tarball::new(plain).next()).is_ok_and(|it| it.is_some())
+    decompress(content)
+        .and_then(|plain| Tarball::new(plain).next_member())
+        .is_ok_and(|it| it.is_some())
 }
 
 /// Unpacks an archive into `directory`, which is the root for all links on its members' ways. `owner` replaces

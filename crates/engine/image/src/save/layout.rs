@@ -8,10 +8,11 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 use swarm_base::error::{Error, Result, io};
+use swarm_docker_values::digest::Digest;
+use swarm_docker_values::reference::Reference;
 use tar::{EntryType, Header};
 
 use crate::outgoing::{OutgoingImage, OutgoingLayer};
-use crate::{Digest, Reference};
 
 const BLOCK: usize = 512;
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::RegistryAuth;
+use crate::auth::RegistryAuth;
 use crate::endpoint::Endpoint;
 use crate::failure::Failure;
 use crate::remote::Remote;

@@ -1,0 +1,16 @@
+//! The options of `swarm takeover`.
+
+use std::path::PathBuf;
+
+/// What to take over.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// dockerd's data root.
+    pub from: PathBuf,
+    /// The root of the containerd that dockerd used, if that is not below `from`.
+    pub containerd_root: Option<PathBuf>,
+    /// Our data root, which must exist and which the caller has locked.
+    pub data_root: PathBuf,
+    /// Copy the files of layers even if hard links are possible.
+    pub copies_layers: bool,
+}

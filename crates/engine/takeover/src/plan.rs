@@ -1,0 +1,79 @@
+//! Plans all items, and moves them in order.
+
+use std::collections::HashSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use swarm_base::error::{Result, io};
+use swarm_engine::EngineConfig;
+use swarm_engine::volume::VolumeStore;
+use swarm_image::ImageStore;
+
+use crate::options::Options;
+use crate::source::Source;
+use crate::step::{Item, Step, Target, Verdict};
+use crate::{containers, images, networks, volumes};
+
+/// A planned takeover. dockerd can't start while it exists.
+pub struct Takeover {
+    _source: Source,
+    target: Target,
+    steps: Vec<Step>,
+}
+
+impl Takeover {
+    /// Reads dockerd's data. Fails if dockerd or one of its containers runs.
+    pub fn plan(options: &Options) -> Result<Self> {
+        let source = Source::open(options)?;
+        let root = &options.data_root;
+        let device = |path: &Path| fs::metadata(path).map(|status| status.dev()).ok();
+        let target = Target {
+            config: EngineConfig::new(root.clone(), PathBuf::new(), PathBuf::new()),
+            images: ImageStore::open(&root.join("image"))?,
+            volumes: VolumeStore::open(&root.join("volumes"))?,
+            links_layers: !options.copies_layers
+                && device(&source.root.join("overlay2")) == device(&root.join("image")),
+        };
+        let mut steps = images::plan(&source, &target);
+        steps.extend(volumes::plan(&source, &target)?);
+        steps.extend(networks::plan(&source, &target)?);
+        steps.extend(containers::plan(&source, &target, &steps));
+        steps.extend(source.others());
+        let mut missing = HashSet::new();
+        steps.iter_mut().for_each(|step| step.check_needs(&mut missing));
+        Ok(Self { _source: source, target, steps })
+    }
+
+    /// The items, in the order in which they move.
+    pub fn items(&self) -> impl Iterator<Item = &Item> {
+        self.steps.iter().map(|step| &step.item)
+    }
+
+    /// The bytes that the takeover needs, and those that are free in our data root.
+    pub fn space(&self) -> Result<(u64, u64)> {
+        let needed = self.items().map(|item| match item.verdict {
+            Verdict::Moves(bytes) => bytes,
+            _ => 0,
+        });
+        let root = &self.target.config.data_root;
+        let disk = rustix::fs::statvfs(root).map_err(|e| io(root.display())(e.into()))?;
+        Ok((needed.fold(0, u64::saturating_add), disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
+    /// Moves the items, and reports each one that was to move. One that fails stays, and the others go on.
+    pub fn run(self, mut report: impl FnMut(&Item)) {
+        let mut missing = HashSet::new();
+        for mut step in self.steps {
+            let was_to_move = step.work.is_some();
+            step.check_needs(&mut missing);
+            if let Some(Err(error)) = step.work.take().map(|work| work(&self.target)) {
+                step.item.verdict = Verdict::Stays(error.to_string());
+                missing.insert((step.item.kind, step.item.name.clone()));
+            }
+            if was_to_move {
+                report(&step.item);
+            }
+        }
+    }
+}
