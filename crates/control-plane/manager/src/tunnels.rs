@@ -5,7 +5,7 @@
 //!   manager <═ chunks ═> leader <═══════ Accept ═════ node
 //! ```
 //!
-//! The leader only passes chunks on. The ends, in the crate `tunnel`, interpret them.
+//! The leader only passes chunks on. The ends, in the crate `grpc-stream`, interpret them.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! The driver for log plugins: writes each message into the plugin's pipe as a protocol buffer after its length.
 //!
-//! Mirrors moby's `LogEntry`. The daemon creates the pipe and tells the plugin about it (`plugin::logs`).
+//! Mirrors moby's `LogEntry`. The daemon creates the pipe and tells the plugin about it (`plugin::logs` in the crate
+//! `engine`).
 
 use std::fs::File;
 use std::io::{self, Write};
