@@ -26,12 +26,14 @@ impl Engine {
                 left_alone.push(id);
             }
         }
+
         let adopted: Vec<_> = loaded.containers.into_iter().map(|f| self.register(f)).collect();
         for id in loaded.incomplete {
             if let Err(error) = self.remove_incomplete(&id) {
                 tracing::error!(container.id = %id, %error, "removing an incomplete container failed");
             }
         }
+
         let mut running = Vec::new();
         let mut ended = Vec::new();
         for container in &adopted {
@@ -42,7 +44,9 @@ impl Engine {
             self.adopt_execs(container).await;
             running.push(container.clone());
         }
+
         self.restore_networks(&running, &left_alone).await;
+
         // Only now, since restoring the networks disconnects all other containers.
         for container in ended {
             // The daemon does not wait for a plugin.
@@ -142,6 +146,7 @@ impl Engine {
             Err(_) => None,
         };
         let Some((client, end, pid)) = connected else { return false };
+
         container.set_shim(Some(client));
         self.close_abandoned_sockets(container);
         let has_dead_socket = self.finds_dead_socket(container, pid);
@@ -149,6 +154,7 @@ impl Engine {
             record.state.has_dead_socket = has_dead_socket;
             // If a shutdown had begun, the container has outlived it.
             record.state.stopped_by_shutdown = false;
+            // The previous daemon may have died after it launched the shim, but before it recorded the start.
             if !record.is_running() || record.state.pid != pid {
                 record.state.started_at = timestamp::now_nanos();
             }
@@ -158,15 +164,18 @@ impl Engine {
                 record.state.health = Some(Health::starting(None));
             }
         });
+
         for name in container.record().mounts.iter().filter_map(|mount| mount.name.as_deref()) {
             if let Err(error) = self.volumes().mount(name, container.id.as_str()) {
                 tracing::error!(container.id = %container.id, %error, "adopting a volume failed");
             }
         }
+
         tracing::info!(container.id = %container.id, pid, "adopted");
         self.adopt_limits(container);
         self.adopt_pause(container);
         self.monitor_health(container, pid);
+
         let engine = self.clone();
         let container = container.clone();
         tokio::spawn(async move {

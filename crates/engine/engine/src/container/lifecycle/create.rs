@@ -43,9 +43,11 @@ impl Engine {
         let (mut config, mut host, networks) = split(body);
         validate::check_network_mode(&config, &host)?;
         normalize(&mut config, &mut host);
+
         let reference = config.image.clone().unwrap_or_default();
         let image = self.inner.images.find(&reference, platform)?;
         merge(&mut config, image.config());
+
         self.fill_defaults(&mut host);
         let mut warnings = validate::check(&config, &host, &self.current_config())?;
         self.check_log_plugin(&host).await?;
@@ -55,10 +57,12 @@ impl Engine {
         if platform.is_none() {
             warnings.extend(platform_warning(&image.platform(), &Platform::host()));
         }
+
         let id = ContainerId::random();
         if config.hostname.as_deref().unwrap_or_default().is_empty() {
             config.hostname = Some(default_hostname(&host, &id)?);
         }
+
         let volumes = self.volumes().create_plugin_volumes(id.as_str(), &config, &host).await;
         let record = Record {
             image: reference,
@@ -67,6 +71,7 @@ impl Engine {
             selinux,
             ..Record::new(id.clone(), config.clone(), host.clone())
         };
+
         let made = volumes.and_then(|()| {
             let name = self.take_name(name, &id)?;
             let made = self.make(Record { name: name.clone(), ..record });
@@ -75,6 +80,7 @@ impl Engine {
         if made.is_err() {
             self.volumes().remove_plugin_volumes(id.as_str(), &config, &host).await;
         }
+
         let container = made?;
         container.publish(&self.inner.events, "create", &[]);
         Ok(ContainerCreateResponse { id: id.to_string(), warnings })

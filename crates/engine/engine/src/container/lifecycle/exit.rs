@@ -37,6 +37,7 @@ impl Engine {
         if container.read(|record| !record.is_running() || record.state.pid != pid) {
             return;
         }
+
         let exit = reported.unwrap_or_else(|| self.exit_record(&container, pid));
         if exit.lost_log_lines > 0 {
             let lines = exit.lost_log_lines;
@@ -47,8 +48,10 @@ impl Engine {
         {
             tracing::warn!(container.id = %container.id, error, "the log driver lost lines of the container");
         }
+
         container.set_shim(None);
         self.tear_down(&container).await;
+
         let before = container.record();
         // Read this before the end is announced, which lets the restart continue and finish.
         let is_restarted = container.progress.borrow().is_restarted();
@@ -71,6 +74,7 @@ impl Engine {
             }
             record.sandbox = Default::default();
         });
+
         if exit.oom_killed {
             container.publish(&self.inner.events, "oom", &[]);
         }
@@ -78,6 +82,8 @@ impl Engine {
         let ran = exit.finished_at_nanos.saturating_sub(before.state.started_at) / 1_000_000_000;
         self.announce_end(&container, &[code, ("execDuration", ran.to_string())]);
         tracing::debug!(container.id = %container.id, exit_code = exit.exit_code, "container ended");
+
+        // The removal below takes this lock too.
         drop(operation);
         match delay {
             Some(delay) => self.restart_after(container, delay),
@@ -153,6 +159,7 @@ impl Engine {
         if self.is_shutting_down() {
             return;
         }
+
         container.set_last_delay(delay);
         let engine = self.clone();
         tokio::spawn(async move {
@@ -162,6 +169,8 @@ impl Engine {
                 return;
             }
             engine.await_dependencies(&container).await;
+
+            // The restart may have been cancelled while this task waited for the dependencies or the lock.
             let _operation = container.operation.lock().await;
             if container.read(|record| record.state.status != Status::Restarting) {
                 return;

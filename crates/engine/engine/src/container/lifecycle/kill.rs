@@ -15,6 +15,7 @@ impl Engine {
             Some(signal) => signal::parse(signal)?,
             None => libc::SIGKILL,
         };
+
         let container = self.container(reference).map_err(|error| {
             let message = format!("cannot kill container: {reference}: {error}");
             Error::new(error.class(), message).with_source(error)
@@ -27,10 +28,14 @@ impl Engine {
         };
         let shim = container.shim().filter(|_| container.read(Record::is_running));
         let shim = shim.ok_or_else(not_running)?;
+
+        // The stop is recorded before the signal is sent, since the restart policy reads it when the container ends.
         let stop_signal = container.read(stop_signal);
         if number == libc::SIGKILL || number == stop_signal {
             container.update_or_retry(true, |record| record.manually_stopped = true);
         }
+
+        // A restart policy may start the container again at once, so the wait below compares the number of exits.
         let mut progress = container.progress.subscribe();
         let exits = progress.borrow().exits;
         match shim.kill(number).await {
@@ -42,12 +47,14 @@ impl Engine {
             }
         }
         container.publish(&self.inner.events, "kill", &[("signal", number.to_string())]);
+
         // As in Docker, a container with a stop signal of its own stays paused after other signals.
         let has_own =
             container.read(|r| r.config.stop_signal.as_ref().is_some_and(|s| !s.is_empty()));
         if number == libc::SIGKILL || number == stop_signal || !has_own {
             self.resume(&container).await?;
         }
+
         if number == libc::SIGKILL {
             let _ = progress.wait_for(|p| p.exits > exits || p.has_ended()).await;
             await_auto_removal(&container).await;

@@ -17,6 +17,8 @@ impl Engine {
         let in_progress =
             || Error::conflict(format!("removal of container {reference} is already in progress"));
         let _mark = container.mark_for_removal().ok_or_else(in_progress)?;
+
+        // The container is killed without the operation lock, since the handler of its end needs that lock.
         let operation = loop {
             match container.read(|record| record.state.status) {
                 Status::Running if !force && container.is_paused() => {
@@ -45,6 +47,7 @@ impl Engine {
                 // An earlier removal was interrupted, or it holds the lock that is taken below.
                 Status::Created | Status::Exited | Status::Removing => {}
             }
+
             let operation = container.operation.lock().await;
             if container.progress.borrow().removed {
                 // The container was removed automatically when it ended.
@@ -55,6 +58,7 @@ impl Engine {
                 break operation;
             }
         };
+
         self.remove_stopped(&container, volumes).await?;
         drop(operation);
         Ok(())
@@ -67,9 +71,12 @@ impl Engine {
         container: &Arc<Container>,
         volumes: bool,
     ) -> Result<()> {
+        // If the daemon dies in between, this status makes the next one finish the removal.
         let record =
             container.update_or_retry(false, |record| record.state.status = Status::Removing);
+
         let network = self.detach_networks(container).await;
+        // A `docker cp` may still use the files that are removed next.
         container.copies.end().await;
         let overlay = self.unmount_images(&record).and_then(|()| container.overlay.remove());
         self.inner.cgroups.remove(&container.cgroup);
@@ -78,6 +85,7 @@ impl Engine {
         let volume = self.release_volumes(&record, volumes);
         let directory = remove_directory(&container.directory);
         let directory = directory.map_err(io_error(container.directory.display()));
+
         self.with_registry(|registry| registry.remove(&container.id));
         self.volumes().unmount_plugin_volumes(container.id.as_str()).await;
         if volumes {
@@ -88,6 +96,7 @@ impl Engine {
         self.forget_execs(&container.id);
         self.drop_removed_images();
         self.networks().release_swarm_networks(record.networks.keys().cloned().collect()).await;
+
         container.publish(&self.inner.events, "destroy", &[]);
         container.progress.send_modify(|progress| {
             progress.running = false;

@@ -59,6 +59,7 @@ impl Engine {
             self.remove_if_temporary(container).await?;
             return Err(Error::new(ErrorClass::Unavailable, "the machine is shutting down"));
         }
+
         match self.launch_container(container).await {
             Ok(()) => {
                 self.update_linking(container);
@@ -98,6 +99,7 @@ impl Engine {
         let reply = launch(&self.inner.config, &self.inner.executable, "run", &container.bundle)
             .await
             .map_err(system)?;
+
         self.unpin_subpaths(&container.id);
         let pid = match reply {
             LaunchReply { pid: Some(pid), .. } => pid,
@@ -105,6 +107,7 @@ impl Engine {
                 return Err((launch_error(&error.unwrap_or_default(), exit_code), exit_code));
             }
         };
+
         let connected = ShimClient::connect(&container.bundle).await;
         container.connect_attachers(attachers).await;
         let (client, end) = match connected {
@@ -119,6 +122,7 @@ impl Engine {
             }
             Err(error) => return Err(system(io_error("connecting to the shim")(error))),
         };
+
         container.set_shim(Some(client));
         self.share_api_sockets(container).await;
         self.start_proxy(container, sandbox.gateway.as_deref()).await.map_err(system)?;

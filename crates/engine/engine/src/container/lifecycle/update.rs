@@ -25,6 +25,7 @@ impl Engine {
             let message = format!("Cannot update container {}: {error}", container.id);
             Error::new(error.class(), message).with_source(error)
         };
+
         let _operation = container.operation.lock().await;
         let record = container.record();
         if record.state.status == Status::Removing {
@@ -32,16 +33,20 @@ impl Engine {
                 "container is marked for removal and cannot be \"update\"",
             )));
         }
+
         validate::check_memory_minimum(body.memory.unwrap_or(0))?;
         let support = self.limit_support();
         let mut host = merge(&record.host, body, support.swap).map_err(failed)?;
         let warnings = unsupported_limits::discard(&mut host, &support)?;
         validate::check_limits(&host)?;
+
         if record.is_running() {
             self.update_running(&container, &record.host, host).map_err(failed)?;
         } else {
             container.update(true, |record| record.host = host).map_err(failed)?;
         }
+
+        // The old policy may have scheduled a restart that the new one does not want.
         if record.state.status == Status::Restarting && !container.read(|r| restarts(&r.host)) {
             self.cancel_restart(&container);
         }
@@ -109,6 +114,8 @@ fn restarts(host: &HostConfig) -> bool {
 fn merge(before: &HostConfig, body: ContainerUpdateBody, limits_swap: bool) -> Result<HostConfig> {
     check_conflicts(before, &body, limits_swap)?;
     let mut host = before.clone();
+
+    // The default limit of swap depends on the memory, so it is written down before the memory changes.
     for (own, given) in [
         (&mut host.cpu_shares, body.cpu_shares),
         (&mut host.nano_cpus, body.nano_cpus),
@@ -130,16 +137,19 @@ fn merge(before: &HostConfig, body: ContainerUpdateBody, limits_swap: bool) -> R
     if !limits_swap && host.memory_swap.is_some_and(|swap| swap > 0) {
         host.memory_swap = Some(-1);
     }
+
     host.cpuset_cpus = body.cpuset_cpus.filter(|set| !set.is_empty()).or(host.cpuset_cpus);
     host.cpuset_mems = body.cpuset_mems.filter(|set| !set.is_empty()).or(host.cpuset_mems);
     let pids_limit = body.pids_limit.map(|limit| if limit > 0 { limit } else { PIDS_LIMIT_LIFTED });
     host.pids_limit = pids_limit.or(host.pids_limit);
+
     host.blkio_weight = body.blkio_weight.filter(|weight| *weight != 0).or(host.blkio_weight);
     host.blkio_weight_device = body.blkio_weight_device.or(host.blkio_weight_device);
     host.blkio_device_read_bps = body.blkio_device_read_bps.or(host.blkio_device_read_bps);
     host.blkio_device_write_bps = body.blkio_device_write_bps.or(host.blkio_device_write_bps);
     host.blkio_device_read_iops = body.blkio_device_read_iops.or(host.blkio_device_read_iops);
     host.blkio_device_write_iops = body.blkio_device_write_iops.or(host.blkio_device_write_iops);
+
     let is_named = |name| !matches!(name, None | Some(RestartPolicyNameEnum::EMPTY));
     host.restart_policy =
         body.restart_policy.filter(|own| is_named(own.name)).or(host.restart_policy);

@@ -21,6 +21,18 @@ pub enum WaitCondition {
     Removed,
 }
 
+impl WaitCondition {
+    /// Whether the condition holds for a waiter that began when the container had ended `seen` times.
+    fn holds(self, progress: &Progress, seen: u64) -> bool {
+        match self {
+            Self::NotRunning => progress.has_ended() || progress.exits > seen,
+            Self::Ended => progress.has_ended() && !progress.is_restarted(),
+            Self::NextExit => progress.removed || progress.exits > seen,
+            Self::Removed => progress.removed,
+        }
+    }
+}
+
 impl Engine {
     /// Waits until `condition` holds, and returns the exit code.
     pub async fn wait(
@@ -32,15 +44,9 @@ impl Engine {
         let mut progress = container.progress.subscribe();
         drop(container);
         let seen = progress.borrow().exits;
-        let holds = |p: &Progress| match condition {
-            WaitCondition::NotRunning => {
-                p.removed || p.exits > seen || (!p.running && !p.restarting)
-            }
-            WaitCondition::Ended => p.has_ended() && !p.is_restarted(),
-            WaitCondition::NextExit => p.removed || p.exits > seen,
-            WaitCondition::Removed => p.removed,
-        };
-        let reached = progress.wait_for(holds).await.map(|reached| reached.clone());
+        let reached = progress.wait_for(|now| condition.holds(now, seen)).await;
+        let reached = reached.map(|reached| reached.clone());
+
         // The container is no longer in memory, so it was removed.
         let Progress { exit_code, error, removed, .. } =
             reached.unwrap_or_else(|_| progress.borrow().clone());

@@ -2,7 +2,7 @@
 //!
 //! Links are followed as a process in the container would follow them. They may lead to a path that does not exist yet,
 //! which Docker creates. The result is a path without links. Where another container could add one before the mount is
-//! made, the shim follows none (`shim::late_mounts`).
+//! made, the shim follows none (`late_mounts` in the crate `shim`).
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -67,6 +67,8 @@ impl<'a> Destinations<'a> {
                 resolved = next;
                 continue;
             };
+
+            // The link's target takes its place in the path, and may contain links itself.
             links += 1;
             if links > LINKS_MAX {
                 return Err(nix::errno::Errno::ELOOP.into());

@@ -76,7 +76,9 @@ impl Engine {
                 "the container's secrets and configs are only available while its task runs",
             ));
         }
+
         for target in &record.memory_files {
+            // The image's files say nothing about a target that is inside a mount.
             let mut mounts = record.mounts.iter().filter_map(|mount| mount.destination.as_ref());
             if mounts.any(|mount| target.starts_with(mount)) {
                 continue;
@@ -98,18 +100,21 @@ impl Engine {
     /// Read-only binds of the files that exist at the moment.
     pub(crate) fn memory_mounts(&self, record: &Record) -> Vec<ResolvedMount> {
         let directory = self.memory_directory(&record.id);
-        let bind = |(index, target): (usize, &PathBuf)| {
+        let mut mounts = Vec::new();
+        for (index, target) in record.memory_files.iter().enumerate() {
             let source = directory.join(index.to_string());
-            source.exists().then(|| ResolvedMount {
-                destination: target.clone(),
-                source: MountSource::Path(source),
-                read_only: true,
-                read_only_below: false,
-                propagation: "rprivate".to_owned(),
-                recursive: false,
-            })
-        };
-        record.memory_files.iter().enumerate().filter_map(bind).collect()
+            if source.exists() {
+                mounts.push(ResolvedMount {
+                    destination: target.clone(),
+                    source: MountSource::Path(source),
+                    read_only: true,
+                    read_only_below: false,
+                    propagation: "rprivate".to_owned(),
+                    recursive: false,
+                });
+            }
+        }
+        mounts
     }
 
     /// Removes the files and their tmpfs, if there are any.

@@ -17,6 +17,7 @@ pub(super) fn check(mount: &Mount) -> Result<()> {
     let Some(kind) = mount.typ else { return Ok(()) };
     let invalid =
         |why: &str| Err(Error::invalid(format!("invalid mount config for type \"{kind}\": {why}")));
+
     for (given, owner, field) in [
         (mount.bind_options.is_some(), MountType::BIND, "BindOptions"),
         (mount.volume_options.is_some(), MountType::VOLUME, "VolumeOptions"),
@@ -27,6 +28,7 @@ pub(super) fn check(mount: &Mount) -> Result<()> {
             return invalid(&format!("field {field} must not be specified"));
         }
     }
+
     if let Some(subpath) = subpath_of(mount) {
         if kind == MountType::VOLUME && mount.source.as_deref().is_none_or(str::is_empty) {
             return invalid("must not set Subpath when using anonymous volumes");
@@ -35,6 +37,7 @@ pub(super) fn check(mount: &Mount) -> Result<()> {
             return invalid("subpath must be a relative path within the volume");
         }
     }
+
     if let Some(options) = &mount.bind_options {
         let set = |flag: Option<bool>| flag == Some(true);
         if set(options.read_only_non_recursive) && set(options.read_only_force_recursive) {
@@ -42,6 +45,7 @@ pub(super) fn check(mount: &Mount) -> Result<()> {
             return Err(Error::invalid(why));
         }
     }
+
     let options = mount.tmpfs_options.iter().flat_map(|options| options.options.iter().flatten());
     for option in options {
         match option.as_slice() {

@@ -120,6 +120,7 @@ impl Engine {
         let source = mount.source.as_deref().unwrap_or_default();
         let target = mount.target.as_deref().unwrap_or_default();
         let writable = mount.read_only != Some(true);
+
         let Some(kind) = mount.typ else {
             return Err(invalid("", "mount type unknown"));
         };
@@ -129,6 +130,7 @@ impl Engine {
         }
         let target = destination(target).map_err(|why| invalid(&name, &why))?;
         mount_options::check(mount)?;
+
         match kind {
             MountType::BIND => {
                 if source.is_empty() {
@@ -138,6 +140,7 @@ impl Engine {
                     let why = format!("invalid mount path: '{source}' mount path must be absolute");
                     return Err(invalid(&name, &why));
                 }
+
                 let options = mount.bind_options.as_ref();
                 if !Path::new(source).exists() {
                     if options.and_then(|o| o.create_mountpoint) != Some(true) {
@@ -146,6 +149,7 @@ impl Engine {
                     }
                     fs::create_dir_all(source).map_err(io_error(source))?;
                 }
+
                 let mut point = self.bind_point(source, &target, writable);
                 let propagation = options.and_then(|o| o.propagation).map(|p| p.to_string());
                 if let Some(propagation) = propagation.filter(|text| !text.is_empty()) {

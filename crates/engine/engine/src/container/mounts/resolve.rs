@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use bollard_stubs::models::MountPoint;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
@@ -30,53 +31,19 @@ impl Engine {
         implied.retain(|mount| targets().all(|target| mount.destination != Path::new(target)));
         let mut resolved = default_files(container, record);
         resolved.append(&mut implied);
+
         for (index, point) in record.mounts.iter().enumerate() {
             let target = PathBuf::from(point.destination.clone().unwrap_or_default());
             let source = match point.typ.as_deref() {
                 Some(TMPFS) => MountSource::Tmpfs(tmpfs_options(record, &target)),
                 Some(IMAGE) => {
-                    let mut directory = self.mount_image(record, index)?;
-                    if let Some(subpath) = mount_options::subpath(record, &target) {
-                        let part = subpath::open(&directory, subpath)?;
-                        directory = self.pin_subpath(&record.id, index, &part)?;
-                    }
-                    MountSource::Path(directory)
+                    let directory = self.mount_image(record, index)?;
+                    MountSource::Path(self.narrow_to_subpath(record, index, &target, directory)?)
                 }
                 Some(VOLUME) => {
-                    let name = point.name.as_deref().unwrap_or_default();
-                    let mounted = self.volumes().mount(name, record.id.as_str());
-                    let mut directory = mounted.map_err(|error| {
-                        let path = point.source.as_deref().unwrap_or_default();
-                        let message = format!("error while mounting volume '{path}': {error}");
-                        Error::new(error.class(), message).with_source(error)
-                    })?;
-                    if let Some(subpath) = mount_options::subpath(record, &target) {
-                        let part = subpath::open(&directory, subpath)?;
-                        directory = self.pin_subpath(&record.id, index, &part)?;
-                    }
-                    if !skips_copy_up(record, point) {
-                        self.volumes().fill(name, &directory, rootfs, &target)?;
-                    }
-                    let attributes = [
-                        ("container", record.id.to_string()),
-                        ("driver", point.driver.clone().unwrap_or_default()),
-                        ("destination", target.display().to_string()),
-                        ("read/write", (point.rw != Some(false)).to_string()),
-                        ("propagation", point.propagation.clone().unwrap_or_default()),
-                    ];
-                    self.volumes().local().publish("mount", name, &attributes);
-                    MountSource::Path(directory)
+                    MountSource::Path(self.volume_source(record, index, &target, rootfs)?)
                 }
-                _ => {
-                    let path = PathBuf::from(point.source.clone().unwrap_or_default());
-                    if !path.exists() {
-                        let why = format!("bind source path does not exist: {}", path.display());
-                        return Err(Error::invalid(invalid_mount(BIND, &why)));
-                    }
-                    let wanted = point.propagation.as_deref().unwrap_or_default();
-                    propagation::check(&path, wanted)?;
-                    MountSource::Path(path)
-                }
+                _ => MountSource::Path(bind_source(point)?),
             };
             let propagation = point.propagation.clone().filter(|p| !p.is_empty());
             let submounts = mount_options::submounts(record, &target);
@@ -90,6 +57,7 @@ impl Engine {
             });
         }
         resolved.extend(self.memory_mounts(record));
+
         // A mount inside another one must be made after it.
         resolved.sort_by_key(|mount| mount.destination.components().count());
         let mut destinations = Destinations::new(root);
@@ -108,11 +76,57 @@ impl Engine {
                 )));
             }
         }
+
         let working_dir = record.config.working_dir.as_deref().filter(|dir| !dir.is_empty());
         let working_dir = Path::new(working_dir.unwrap_or("/"));
         let working_dir =
             destinations.resolve(working_dir).map_err(io_error(working_dir.display()))?;
         Ok((resolved, working_dir))
+    }
+
+    /// Mounts the volume of the mount point with this index, and returns the directory to bind.
+    fn volume_source(
+        &self,
+        record: &Record,
+        index: usize,
+        target: &Path,
+        rootfs: &Path,
+    ) -> Result<PathBuf> {
+        let point = &record.mounts[index];
+        let name = point.name.as_deref().unwrap_or_default();
+        let directory = self.volumes().mount(name, record.id.as_str()).map_err(|error| {
+            let path = point.source.as_deref().unwrap_or_default();
+            let message = format!("error while mounting volume '{path}': {error}");
+            Error::new(error.class(), message).with_source(error)
+        })?;
+
+        let directory = self.narrow_to_subpath(record, index, target, directory)?;
+        if !skips_copy_up(record, point) {
+            self.volumes().fill(name, &directory, rootfs, target)?;
+        }
+
+        let attributes = [
+            ("container", record.id.to_string()),
+            ("driver", point.driver.clone().unwrap_or_default()),
+            ("destination", target.display().to_string()),
+            ("read/write", (point.rw != Some(false)).to_string()),
+            ("propagation", point.propagation.clone().unwrap_or_default()),
+        ];
+        self.volumes().local().publish("mount", name, &attributes);
+        Ok(directory)
+    }
+
+    /// Returns the pinned subpath of `directory` if the mount at `target` asks for one, and otherwise `directory`.
+    fn narrow_to_subpath(
+        &self,
+        record: &Record,
+        index: usize,
+        target: &Path,
+        directory: PathBuf,
+    ) -> Result<PathBuf> {
+        let Some(subpath) = mount_options::subpath(record, target) else { return Ok(directory) };
+        let part = subpath::open(&directory, subpath)?;
+        self.pin_subpath(&record.id, index, &part)
     }
 
     /// Releases the volumes of a container whose run has ended, so that they can be unmounted.
@@ -145,6 +159,17 @@ impl Engine {
         }
         result
     }
+}
+
+/// The source of a bind, which must exist and allow the bind's propagation.
+fn bind_source(point: &MountPoint) -> Result<PathBuf> {
+    let path = PathBuf::from(point.source.clone().unwrap_or_default());
+    if !path.exists() {
+        let why = format!("bind source path does not exist: {}", path.display());
+        return Err(Error::invalid(invalid_mount(BIND, &why)));
+    }
+    propagation::check(&path, point.propagation.as_deref().unwrap_or_default())?;
+    Ok(path)
 }
 
 /// Options of a tmpfs from `--tmpfs` or `--mount type=tmpfs`.
