@@ -97,6 +97,7 @@ impl<'a, W: Write> Packer<'a, W> {
                 levels.pop();
                 continue;
             };
+
             let path = [&level.prefix, name.as_bytes()].concat();
             if self.is_layer && name.as_bytes().starts_with(WHITEOUT_PREFIX) {
                 return Err(Error::invalid(format!(
@@ -104,14 +105,17 @@ impl<'a, W: Write> Packer<'a, W> {
                     String::from_utf8_lossy(&path)
                 )));
             }
+
             self.source = level.source;
             let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
             match openat(&level.directory, name.as_os_str(), flags, Mode::empty()) {
                 Ok(file) => levels.extend(self.add_one(file.into(), &path)?),
+                // The container has removed the file since the directory was listed.
                 Err(Errno::ENOENT) => {}
                 Err(error) => return Err(failed(&path)(error.into())),
             }
         }
+
         self.source = source;
         Ok(())
     }
@@ -120,6 +124,7 @@ impl<'a, W: Write> Packer<'a, W> {
     fn add_one(&mut self, file: File, name: &[u8]) -> Result<Option<Level<'a>>> {
         let status = file.metadata().map_err(failed(name))?;
         let is_plain = matches!(self.source, Source::Files);
+        // `file` was opened with `O_PATH`, so reading its content or its extended attributes takes another descriptor.
         let (content, marks) = if status.is_file() || (status.is_dir() && !is_plain) {
             let content = File::open(through_proc(&file)).map_err(failed(name))?;
             let marks =
@@ -128,17 +133,21 @@ impl<'a, W: Write> Packer<'a, W> {
         } else {
             (None, Marks::default())
         };
+
         if !status.is_dir() {
             if !marks.is_elsewhere {
                 self.entry(&file, content, &status, name, &marks).map_err(failed(name))?;
                 return Ok(None);
             }
+
+            // Only the attributes were copied to the upper directory, so the content must be read through the overlay.
             let Some(file) = self.merged(name)? else { return Ok(None) };
             let source = std::mem::replace(&mut self.source, Source::Files);
             let added = self.add_one(file, name);
             self.source = source;
             return added;
         }
+
         let name = [name, b"/"].concat();
         self.entry(&file, None, &status, &name, &marks).map_err(failed(&name))?;
         if marks.is_opaque || marks.is_elsewhere {
@@ -147,6 +156,9 @@ impl<'a, W: Write> Packer<'a, W> {
         if !marks.is_elsewhere {
             return Level::open(file, name, self.source);
         }
+
+        // The directory was renamed, and its content stayed in a lower layer under the old name. An archive can't
+        // express that, so it gets all that the container sees there.
         self.merged(&name)?
             .map_or(Ok(None), |directory| Level::open(directory, name, Source::Files))
     }

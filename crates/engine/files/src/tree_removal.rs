@@ -26,6 +26,7 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
     if path.symlink_metadata()?.is_symlink() {
         return fs::remove_file(path);
     }
+
     let mut directory = open(CWD, path)?;
     let mut levels = Vec::new();
     let mut left = remove_files(&directory)?;
@@ -35,6 +36,7 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
             levels.push(Level { identity: identity(&directory)?, entered, left });
             (left, directory) = (remove_files(&inner)?, inner);
         } else if let Some(level) = levels.pop() {
+            // Only the current directory is open, so the way back is `..`, which leads elsewhere after a move.
             directory = open(&directory, "..")?;
             if identity(&directory)? != level.identity {
                 return Err(io::Error::other("a folder was moved while it was being removed"));

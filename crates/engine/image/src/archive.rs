@@ -116,6 +116,7 @@ impl ImageStore {
                     "invalid manifest, layers length mismatch: expected {expected}, got {got}"
                 )));
             }
+
             let mut parent: Option<Digest> = None;
             for ((chain, diff_id), name) in
                 image.chain_ids().into_iter().zip(diff_ids).zip(&found.layers)
@@ -136,24 +137,19 @@ impl ImageStore {
         spool: &Spool,
         progress: &Progress,
     ) -> Result<Vec<StagedLayer>> {
-        let stage = |layer: &Missing<'_>| {
-            let file = spool.open(layer.name)?;
-            let total = file.metadata().map_err(spool::unreadable)?.len();
-            let bar = Bar::new(layer.diff_id.short(), "Loading layer", total, progress);
-            let tar = decompress(bar.watch(file)).map_err(spool::unreadable)?;
-            self.stage_layer(layer.parent.as_ref(), Some(&layer.diff_id), tar)
-        };
         let results: Vec<OnceLock<_>> = layers.iter().map(|_| OnceLock::new()).collect();
         let next = AtomicUsize::new(0);
         let work = || {
             let mut number = next.fetch_add(1, Ordering::Relaxed);
             while let Some(layer) = layers.get(number) {
-                if results[number].get_or_init(|| stage(layer)).is_err() {
+                let stage = || self.stage_missing(layer, spool, progress);
+                if results[number].get_or_init(stage).is_err() {
                     next.store(layers.len(), Ordering::Relaxed);
                 }
                 number = next.fetch_add(1, Ordering::Relaxed);
             }
         };
+
         std::thread::scope(|scope| {
             for _ in 1..stagings_at_once().min(layers.len()) {
                 // The other threads do the work of one that does not start.
@@ -161,7 +157,23 @@ impl ImageStore {
             }
             work();
         });
+
+        // Layers are begun in order, so a layer without a result comes after the error that is returned.
         results.into_iter().filter_map(OnceLock::into_inner).collect()
+    }
+
+    /// Unpacks one layer from the spool, with a progress bar.
+    fn stage_missing(
+        &self,
+        layer: &Missing<'_>,
+        spool: &Spool,
+        progress: &Progress,
+    ) -> Result<StagedLayer> {
+        let file = spool.open(layer.name)?;
+        let total = file.metadata().map_err(spool::unreadable)?.len();
+        let bar = Bar::new(layer.diff_id.short(), "Loading layer", total, progress);
+        let tar = decompress(bar.watch(file)).map_err(spool::unreadable)?;
+        self.stage_layer(layer.parent.as_ref(), Some(&layer.diff_id), tar)
     }
 
     /// Docker's lines about the images that lose a name.

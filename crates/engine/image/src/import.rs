@@ -52,9 +52,11 @@ impl ImageStore {
             return Err(Error::invalid("cannot import digest reference"));
         }
         let config = changes::apply(Default::default(), &options.changes)?;
+
         let mut lease = Lease::new(self);
         let tar = decompress(tar).map_err(|e| Error::invalid(e.to_string()).with_source(e))?;
         let diff_id = self.add_layer(None, None, tar, &mut lease)?;
+
         let platform = options.platform.unwrap_or_else(Platform::host);
         let created = Some(timestamp::now());
         let comment = options.message.unwrap_or_default();
@@ -73,6 +75,7 @@ impl ImageStore {
         };
         let json = serde_json::to_vec(&file)
             .map_err(|e| Error::system("encode image config").with_source(e))?;
+
         let names: Vec<Reference> = options.name.map(Reference::or_latest).into_iter().collect();
         let image = self.add(&json, &names, &lease)?;
         names.iter().for_each(|name| self.publish("tag", &image, &name.familiar()));

@@ -20,6 +20,7 @@ impl ImageStore {
         let names = state.index.names(&image.id);
         let tagged =
             state.index.images.get(&image.id).and_then(|record| record.last_tagged.clone());
+
         Ok(ImageInspect {
             id: Some(image.id.to_string()),
             repo_tags: Some(
@@ -69,6 +70,7 @@ impl ImageStore {
             })
             .collect();
         steps.reverse();
+
         // A commit adds one step.
         for (step, id) in steps.iter_mut().zip(state.lineage(&image.id)) {
             step.id = id.to_string();

@@ -106,6 +106,7 @@ impl ImageStore {
         let diff = directory.path().join("diff");
         let split_path = directory.path().join(split::FILE);
         let split = File::create_new(&split_path).map_err(io("create layer folder"))?;
+
         let mut reader = HashingReader::new(tar);
         let buffered = BufReader::with_capacity(COPY_BYTES, &mut reader);
         let unpacked = unpack(buffered, &diff, split).map_err(layer_error)?;
@@ -115,9 +116,12 @@ impl ImageStore {
                 "invalid layer digest: expected \"{expected}\", got \"{diff_id}\""
             )));
         }
+
+        // If a member has replaced another, the split data can't reproduce the archive.
         if unpacked.has_overwritten {
             fs::remove_file(split_path).map_err(io("write layer record"))?;
         }
+
         let record = LayerRecord {
             version: LAYER_VERSION,
             diff_id,

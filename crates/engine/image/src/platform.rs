@@ -64,6 +64,7 @@ impl Platform {
                 "\"{text}\" is an invalid OS/architecture specifier: invalid argument"
             )));
         }
+
         let of = |os: &str, architecture: &str, variant: Option<&str>| {
             let os = os.to_owned();
             let architecture = architecture.to_owned();
@@ -137,6 +138,7 @@ impl Platform {
         let arm = |newest| -> Vec<Self> {
             (OLDEST_ARM..=newest).rev().map(|number| of("arm", Some(number))).collect()
         };
+
         let mut all = vec![self.clone()];
         match self.architecture.as_str() {
             "amd64" => {

@@ -108,6 +108,7 @@ impl ImageStore {
         check_keys(filters, &filters::IMAGE_PRUNE)?;
         let only_dangling = boolean(filters, "dangling")?.unwrap_or(true);
         let selection = Selection::of(filters)?;
+
         let images: Vec<_> = self.state().images.values().cloned().collect();
         let mut records = Records::new();
         let mut reclaimed = 0;
@@ -118,6 +119,8 @@ impl ImageStore {
             if (only_dangling && !is_dangling(&self.state())) || !users(&image.id).is_empty() {
                 continue;
             }
+
+            // `users` must be called without the lock, so the image may have been tagged or removed in the meantime.
             let mut state = self.state();
             if (!only_dangling || is_dangling(&state)) && state.images.contains_key(&image.id) {
                 let names = state.index.names(&image.id);
@@ -127,6 +130,7 @@ impl ImageStore {
                 self.publish_removed(&image, &records[before..]);
             }
         }
+
         self.publish_pruned(reclaimed);
         Ok(ImagePruneResponse {
             images_deleted: Some(records).filter(|records| !records.is_empty()),

@@ -69,6 +69,7 @@ impl Settings {
         let limit = |key| options.duration(key).map(|limit| limit.filter(|limit| !limit.is_zero()));
         let is_async = flag("fluentd-async")? | flag("fluentd-async-connect")?;
         let lines_max = options.size("fluentd-buffer-limit")?.unwrap_or(BUFFER_LINES);
+
         let reconnect_interval = limit(RECONNECT_INTERVAL)?;
         if reconnect_interval
             .is_some_and(|interval| !(100..=10_000).contains(&interval.as_millis()))
@@ -77,6 +78,7 @@ impl Settings {
                 "invalid value for {RECONNECT_INTERVAL}: it must be between 100ms and 10s"
             )));
         }
+
         Ok(Self {
             address,
             has_tls: url.starts_with("tls://"),
@@ -174,6 +176,8 @@ fn encode(origin: &Origin, message: &Message, has_nanos: bool, chunk: Option<&st
         ]
     });
     record.extend(partial.iter().flatten().map(|(key, value)| (*key, value.as_bytes())));
+
+    // In MessagePack, 0x94 begins an array of four elements, and 0xce an integer of 32 bits.
     let mut out = vec![0x94];
     add_text(&mut out, origin.tag.as_bytes());
     let seconds = (message.nanos / 1_000_000_000) as u32;

@@ -56,6 +56,7 @@ impl Settings {
         if !is_udp && options.get(TYPE).or(options.get(LEVEL)).is_some() {
             return Err(Error::invalid("compression is only supported on UDP"));
         }
+
         let unknown = |key, value| {
             Error::invalid(format!(
                 "unknown value {value:?} for log opt {key:?} for gelf log driver"
@@ -73,21 +74,11 @@ impl Settings {
                 text.parse().ok().filter(|level| *level <= 9).ok_or_else(|| unknown(LEVEL, text))?
             }
         };
-        let of_tcp = |key: &str, default: u32| match options.get(key) {
-            None => Ok(default),
-            Some(_) if is_udp => Err(Error::invalid(format!("{key:?} is only valid for TCP"))),
-            Some(text) => text
-                .parse()
-                .map_err(|_| Error::invalid(format!("{key:?} must be a positive integer"))),
-        };
-        let reconnect_delay = Duration::from_secs(of_tcp(DELAY, 1)?.into());
-        Ok(Self {
-            address,
-            packing,
-            level,
-            reconnects_max: of_tcp(RECONNECTS, 3)?,
-            reconnect_delay,
-        })
+
+        let delay_seconds = tcp_number(options, DELAY, is_udp)?.unwrap_or(1);
+        let reconnect_delay = Duration::from_secs(delay_seconds.into());
+        let reconnects_max = tcp_number(options, RECONNECTS, is_udp)?.unwrap_or(3);
+        Ok(Self { address, packing, level, reconnects_max, reconnect_delay })
     }
 
     pub(super) fn open(&self, origin: &Origin) -> io::Result<Gelf> {
@@ -163,6 +154,17 @@ fn datagrams(packed: Vec<u8>, id: [u8; 8]) -> io::Result<Vec<Vec<u8>>> {
         .zip(0..count)
         .map(|(chunk, number)| [&[0x1e, 0x0f][..], &id, &[number, count], chunk].concat())
         .collect())
+}
+
+/// Reads a number from an option that only applies to TCP.
+fn tcp_number(options: &Options<'_>, key: &str, is_udp: bool) -> Result<Option<u32>> {
+    let Some(text) = options.get(key) else { return Ok(None) };
+    if is_udp {
+        return Err(Error::invalid(format!("{key:?} is only valid for TCP")));
+    }
+    text.parse()
+        .map(Some)
+        .map_err(|_| Error::invalid(format!("{key:?} must be a positive integer")))
 }
 
 fn address(url: Option<&str>) -> Result<Address> {

@@ -111,6 +111,7 @@ impl Link {
         let mut stream =
             dial("tcp", target, |address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT))?;
         stream.set_nodelay(true)?;
+
         let mut session = None;
         if let Some(config) = &self.tls {
             let name = ServerName::try_from(target.host.clone()).map_err(io::Error::other)?;
@@ -124,6 +125,7 @@ impl Link {
                 tls.complete_io(&mut stream).map_err(failed)?;
             }
         }
+
         stream.set_read_timeout(self.read_timeout)?;
         stream.set_write_timeout(self.write_timeout)?;
         Ok(match session {

@@ -125,6 +125,8 @@ impl Settings {
                 format!("<{priority}>1 {text} {hostname} {tag} {pid} {tag} - ")
             }
         };
+
+        // Over TLS, RFC 5425 puts the length before each message. The length includes the final newline.
         let is_counted =
             self.tls.is_some() && matches!(self.format, Format::Rfc5424 | Format::Rfc5424Micro);
         let count = if is_counted {

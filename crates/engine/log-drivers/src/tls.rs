@@ -32,11 +32,13 @@ impl Tls {
             let servers = Pinned::servers(listed.unwrap_or_default(), roots, provider.clone());
             Arc::new(servers.map_err(io::Error::other)?)
         };
+
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
+
         Ok(Arc::new(match (&self.certificate, &self.key) {
             (Some(certificate), Some(path)) => {
                 let key =

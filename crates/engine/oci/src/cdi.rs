@@ -104,6 +104,7 @@ impl Catalog {
         for request in requests {
             names.extend(self.names(request)?);
         }
+
         let missing: Vec<&str> = names
             .iter()
             .map(String::as_str)
@@ -115,6 +116,8 @@ impl Catalog {
                 missing.join(", ")
             )));
         }
+
+        // A file's own edits apply once, before those of the first of its devices.
         let mut edits = Edits::default();
         let mut files = BTreeSet::new();
         for (file, device) in names.iter().filter_map(|name| self.devices.get(name)) {
@@ -142,6 +145,7 @@ impl Catalog {
                 }
             };
         }
+
         let capabilities = request.capabilities.as_deref().unwrap_or_default();
         let wants_gpu =
             !driver.is_empty() || capabilities.iter().flatten().any(|name| name == "gpu");
@@ -153,6 +157,7 @@ impl Catalog {
                 "could not select device driver {driver:?} with capabilities: [{sets}]"
             )));
         };
+
         let full = |name: &str| {
             if name.contains('=') { name.to_owned() } else { format!("{kind}={name}") }
         };
@@ -162,6 +167,7 @@ impl Catalog {
             Ok(count) => (0..count.min(self.devices.len() + 1))
                 .map(|index| full(&index.to_string()))
                 .collect(),
+            // A negative count asks for all devices.
             Err(_) if self.devices.contains_key(&full(ALL)) => vec![full(ALL)],
             Err(_) => {
                 self.devices.keys().filter(|name| name.starts_with(&full(""))).cloned().collect()

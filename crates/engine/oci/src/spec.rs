@@ -66,6 +66,7 @@ pub fn build(input: &SpecInput<'_>) -> Result<Spec> {
         ipc_mode: input.host.ipc_mode.as_deref().unwrap_or_default(),
         user: input.mounts,
     })?;
+
     let mut builder = SpecBuilder::default()
         .version("1.0.2")
         .root(built(root)?)
@@ -80,6 +81,7 @@ pub fn build(input: &SpecInput<'_>) -> Result<Spec> {
             builder = builder.domainname(domain);
         }
     }
+
     let mut spec = built(builder.build())?;
     // The builder sets hooks by default, but Docker has none.
     spec.set_hooks(None);

@@ -48,23 +48,11 @@ impl Download {
                 .acquire()
                 .await
                 .map_err(|e| Error::system("download stopped").with_source(e))?;
+
             let file = File::create(&target).await.map_err(io("store layer"))?;
             let mut received = Received { file, hash: Hasher::default(), bytes: 0 };
-            let mut attempt = 1;
-            loop {
-                match fetch(&session, &layer, &mut received, &progress).await {
-                    Ok(()) => break,
-                    Err(FetchError::Permanent(error)) => return Err(error),
-                    Err(FetchError::Temporary(error)) if attempt >= attempts_max => {
-                        return Err(error);
-                    }
-                    Err(FetchError::Temporary(error)) => {
-                        tracing::info!(layer = %layer.digest, %error, attempt, "retrying layer download");
-                        wait(&id, attempt, &progress).await;
-                        attempt += 1;
-                    }
-                }
-            }
+            fetch_with_retries(&session, &layer, &mut received, attempts_max, &progress).await?;
+
             progress.step(&id, "Verifying Checksum").await;
             progress.step(&id, "Download complete").await;
             Ok(target)
@@ -117,6 +105,29 @@ impl Received {
     }
 }
 
+/// Fetches a layer, and tries again after temporary errors until it has made `attempts_max` attempts.
+async fn fetch_with_retries(
+    session: &Session,
+    layer: &Descriptor,
+    received: &mut Received,
+    attempts_max: u32,
+    progress: &Progress,
+) -> Result<()> {
+    let mut attempt = 1;
+    loop {
+        match fetch(session, layer, received, progress).await {
+            Ok(()) => return Ok(()),
+            Err(FetchError::Permanent(error)) => return Err(error),
+            Err(FetchError::Temporary(error)) if attempt >= attempts_max => return Err(error),
+            Err(FetchError::Temporary(error)) => {
+                tracing::info!(layer = %layer.digest, %error, attempt, "retrying layer download");
+                wait(layer.digest.short(), attempt, progress).await;
+                attempt += 1;
+            }
+        }
+    }
+}
+
 /// Makes one attempt to fetch the rest of a layer.
 async fn fetch(
     session: &Session,
@@ -135,6 +146,7 @@ async fn fetch(
         );
         return Err(FetchError::Permanent(Error::system(message)));
     };
+
     let interrupted = |problem: Problem| {
         let cause = broken(&problem, session.reference().domain()).unwrap_or_default();
         FetchError::Temporary(
@@ -157,6 +169,7 @@ async fn fetch(
         }
     }
     received.file.flush().await.map_err(not_stored)?;
+
     if std::mem::take(&mut received.hash).finish() == layer.digest {
         return Ok(());
     }

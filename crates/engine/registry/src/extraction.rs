@@ -49,8 +49,10 @@ pub(super) async fn install_layers(
     let scratch = ScratchDirectory::new(&images.scratch()).map_err(io("create download folder"))?;
     let downloads = Arc::new(Semaphore::new(transfers.downloads_max));
     let threads = Semaphore::new(stagings_at_once());
+    // Dropping this future does not end the threads that unpack, so the guard tells them to stop.
     let stop = CancellationToken::new();
     let _stop_on_drop = stop.clone().drop_guard();
+
     let chain = chain_ids(diff_ids);
     let mut extractions = FuturesOrdered::new();
     for (number, layer) in layers.iter().enumerate() {
@@ -59,6 +61,7 @@ pub(super) async fn install_layers(
             progress.step(layer.digest.short(), "Already exists").await;
             continue;
         }
+
         progress.step(layer.digest.short(), "Pulling fs layer").await;
         let target = scratch.path().join(number.to_string());
         let download = Download::start(
@@ -80,6 +83,7 @@ pub(super) async fn install_layers(
         };
         extractions.push_back(extraction.run(download, &threads));
     }
+
     // All threads end before a failure is reported, so that they leave nothing behind.
     let mut staged = Vec::new();
     let mut failure = None;
@@ -93,6 +97,7 @@ pub(super) async fn install_layers(
             None => {}
         }
     }
+
     let images = images.clone();
     blocking(move || match failure {
         Some(error) => Err(error),

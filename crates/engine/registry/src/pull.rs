@@ -145,10 +145,12 @@ impl RegistryClient {
         names: &[Reference],
         progress: &Progress,
     ) -> Result<(Arc<Image>, bool)> {
+        // An image's ID is the digest of its config, so a known image needs no download.
         if let Ok(known) = self.images.resolve(manifest.config.digest.as_str()) {
             let is_new = self.images.name_all(&known, names)?;
             return Ok((known, is_new));
         }
+
         let config = session.config(&manifest.config).await?;
         let image = Image::parse(&config)?;
         check_runnable(&image)?;
@@ -158,6 +160,7 @@ impl RegistryClient {
                 "invalid rootfs in image configuration: its layers are not those of the manifest",
             ));
         }
+
         let lease = install_layers(
             &self.images,
             session,

@@ -66,6 +66,7 @@ impl RegistryClient {
         if reference.digest().is_some() {
             return Err(Error::invalid("cannot push a digest reference"));
         }
+
         let repository = reference.name_only();
         progress
             .send(Message::status(format!("The push refers to repository [{repository}]")))
@@ -79,6 +80,7 @@ impl RegistryClient {
             progress,
             self.config().transfers.uploads_max,
         );
+
         let mut last = None;
         for (tag, id) in tags {
             last = Some(self.push_image(&publisher, &tag, &id, progress).await?);
@@ -142,6 +144,7 @@ impl RegistryClient {
         let held = self.images.hold_image(id)?;
         let images = self.images.clone();
         let (outgoing, held) = blocking(move || Ok((images.outgoing(&held)?, held))).await?;
+
         let layers = push_layers(publisher, &outgoing.layers, progress).await?;
         let config = publisher.config(outgoing.config).await?;
         if config.0 != *id {
@@ -151,6 +154,7 @@ impl RegistryClient {
             );
             progress.send(Message::status(note)).await;
         }
+
         let tag = name.tag().unwrap_or_default();
         let manifest = manifest(CONFIG, config, layers)?;
         publisher.manifest(tag, &manifest).await?;
@@ -159,6 +163,7 @@ impl RegistryClient {
         if let Err(error) = self.images.name_all(&held.image, &[name.with_digest(digest.clone())]) {
             tracing::warn!(image = %name, %digest, %error, "the image was pushed, but its digest was not recorded");
         }
+
         progress.send(Message::status(format!("{tag}: digest: {digest} size: {size}"))).await;
         let aux = Some(json!({ "Tag": tag, "Digest": digest, "Size": size }));
         progress.send(Message { aux, ..Message::default() }.with_progress(None, None)).await;

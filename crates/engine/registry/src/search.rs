@@ -62,6 +62,7 @@ impl RegistryClient {
             let message = format!("limit {limit} is outside the range of [1, {}]", LIMITS.1);
             return Err(Error::invalid(message));
         }
+
         let (domain, words) = split(term)?;
         let endpoints = match domain.as_str() {
             DEFAULT_DOMAIN => {
@@ -74,6 +75,7 @@ impl RegistryClient {
             let remote = connect(&endpoint, "", auth)?.with_scopes(scopes);
             ask(&remote, auth, words, limit).await.map_err(|problem| Failure::at(problem, &remote))
         });
+
         let results = entries.await?.into_iter().map(|entry| SearchResult {
             star_count: entry.star_count.unwrap_or_default(),
             is_official: entry.is_official.unwrap_or_default(),

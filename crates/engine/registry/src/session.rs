@@ -105,6 +105,7 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
         if given_up.as_ref() == Some(&endpoint.host) {
             continue;
         }
+
         let host = endpoint.host.clone();
         let mirror = endpoint.mirror;
         match attempt(endpoint).await {
@@ -115,9 +116,13 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
                 } else {
                     tracing::debug!(host, error = %failure.error, "registry endpoint failed");
                 }
+
+                // Another protocol on the same host can only help if this one failed quickly and without an HTTP
+                // response.
                 if failure.timed_out || !failure.unreachable {
                     given_up = Some(host);
                 }
+                // The registry's own answer is final, but a mirror's is not.
                 let last = !mirror && !failure.unreachable;
                 failed = Some(failure);
                 if last {

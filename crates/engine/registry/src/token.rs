@@ -51,6 +51,7 @@ impl TokenRequest<'_> {
             }
             RegistryAuth::Anonymous | RegistryAuth::Bearer(_) => client.get(self.url(None)),
         };
+
         let response = http::send(client, request.build()?, PATIENCE).await?;
         let status = response.status();
         if status.is_server_error() || status.is_redirection() {
@@ -60,6 +61,7 @@ impl TokenRequest<'_> {
         if status != StatusCode::OK {
             return Err(Problem::Token(String::from_utf8_lossy(&body).into_owned()));
         }
+
         let issued: Issued = serde_json::from_slice(&body).unwrap_or_default();
         let access = [issued.token, issued.access_token];
         let access = access.into_iter().flatten().find(|token| !token.is_empty());

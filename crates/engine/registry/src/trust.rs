@@ -22,6 +22,7 @@ pub(super) fn config(endpoint: &Endpoint, directory: &Path) -> Result<ClientConf
         Error::system(format!("prepare for registry {}: {error}", endpoint.host))
     };
     let provider = swarm_ca::provider();
+
     // A registry reached in plain text may redirect to TLS, which can't be trusted more than the registry itself.
     let verifier: Arc<dyn ServerCertVerifier> = if endpoint.tls && endpoint.verify {
         let listed = authorities(directory)?;
@@ -38,6 +39,7 @@ pub(super) fn config(endpoint: &Endpoint, directory: &Path) -> Result<ClientConf
     } else {
         Arc::new(AnyCertificate::new(&provider))
     };
+
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| failed(&error))?
@@ -69,6 +71,7 @@ fn client_certificates(directory: &Path) -> Result<ClientCertificates> {
                 file.display()
             )));
         }
+
         all.add(certificates(&file)?, private_key(&key)?).map_err(|error| {
             let cause = match error {
                 rustls::Error::InconsistentKeys(_) => {

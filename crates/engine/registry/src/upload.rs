@@ -94,6 +94,7 @@ impl Remote {
         mode: Mode,
     ) -> Result<(Digest, u64), UploadError> {
         let mut upload = Upload::of(self, &self.begin("").await?)?;
+
         let stop = CancellationToken::new();
         let _stop_on_drop = stop.clone().drop_guard();
         let (output, pieces) = Transfer::new(stop).download();
@@ -104,10 +105,12 @@ impl Remote {
             output.flush().map_err(io("sending the blob"))?;
             Ok(output.finish())
         });
+
         match mode {
             Mode::Stream => upload.send(upload.patch(), pieces).await?,
             Mode::Chunks => upload.send_chunks(pieces).await?,
         }
+
         let early =
             |_| Problem::Invalid("the registry accepted an upload that it has not read".into());
         let produced = timeout(PATIENCE, producer).await.map_err(early)?;

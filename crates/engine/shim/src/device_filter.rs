@@ -82,18 +82,23 @@ fn block(rule: &LinuxDeviceCgroup) -> Vec<[u8; 8]> {
         Some(LinuxDeviceType::C | LinuxDeviceType::U) => tests.push(unequal(KIND, KIND_CHARACTER)),
         _ => {}
     }
+
     let access = access(rule.access().as_deref().unwrap_or("rwm"));
     if access != ACCESS_ALL {
+        // The rule matches if it has every requested access, which is so if masking with it changes nothing.
         tests.push(instruction(MOVE_REGISTER, CONTEXT, ACCESS, 0, 0));
         tests.push(instruction(AND, CONTEXT, 0, 0, access));
         tests.push(instruction(JUMP_UNEQUAL_REGISTER, CONTEXT, ACCESS, 0, 0));
     }
+
     for (register, number) in [(MAJOR, rule.major()), (MINOR, rule.minor())] {
         if let Some(number) = number.and_then(|n| i32::try_from(n).ok()).filter(|n| *n >= 0) {
             tests.push(unequal(register, number));
         }
     }
     tests.extend(answer(rule.allow()));
+
+    // The distance of the jumps is only known now that the block is complete.
     let length = tests.len();
     for (at, test) in tests.iter_mut().enumerate() {
         if test[0] == JUMP_UNEQUAL || test[0] == JUMP_UNEQUAL_REGISTER {

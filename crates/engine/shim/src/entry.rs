@@ -53,8 +53,10 @@ impl ContainerEntry {
             mount_label: None,
             start_hooks: StartHooks::default(),
             working_dir: config.working_dir(&spec),
+            // `execute` replaces this with the pipe that it is given.
             failure_pipe: -1,
         };
+
         keyring::join(&config.id).map_err(|e| internal("session keyring", e))?;
         let process = spec.process().as_ref();
         if let Some(profile) = process.and_then(|process| process.apparmor_profile().as_ref()) {
@@ -65,10 +67,13 @@ impl ContainerEntry {
         let score = process.and_then(|process| process.oom_score_adj());
         fs::write("/proc/self/oom_score_adj", score.unwrap_or(0).to_string())
             .map_err(|e| internal("OOM score", e))?;
+
+        // The cgroups are opened now, since the host's paths are out of reach in the container's mount namespace.
         let cgroup = spec.linux().as_ref().and_then(|linux| linux.cgroups_path().clone());
         let layout = CgroupLayout::detect().map_err(|e| internal("cgroups", e))?;
         let cgroups = layout.entrances(&cgroup.unwrap_or_default(), pid);
         let cgroups = cgroups.map_err(|e| internal("cgroups", e))?;
+
         join(pid, &config.id)?;
         Ok(Self { spec: Box::new(spec), executor, cgroups })
     }
@@ -129,20 +134,25 @@ fn assume(spec: &Spec, working_dir: &Path) -> Result<(), Failure> {
     let Some(process) = spec.process() else { return Ok(()) };
     let failed = |what: &'static str| move |e: io::Error| internal(what, e);
     let of_nix = |what: &'static str| move |e: nix::Error| internal(what, e.into());
+
     for limit in process.rlimits().iter().flatten() {
         sys::limit_resource(limit.typ(), limit.soft(), limit.hard()).map_err(failed("limits"))?;
     }
     if process.no_new_privileges() == Some(true) {
         nix::sys::prctl::set_no_new_privs().map_err(of_nix("no_new_privs"))?;
     }
+
+    // The groups are set before the user, while this process is still allowed to change them.
     let user = process.user();
     let group = |gid: u32| nix::unistd::Gid::from_raw(gid);
     let groups: Vec<_> = user.additional_gids().iter().flatten().copied().map(group).collect();
     nix::unistd::setgroups(&groups).map_err(of_nix("groups"))?;
     nix::unistd::setgid(group(user.gid())).map_err(of_nix("group"))?;
+    // Leaving root would otherwise clear the capabilities.
     sys::keep_capabilities().map_err(failed("capabilities"))?;
     nix::unistd::setuid(nix::unistd::Uid::from_raw(user.uid())).map_err(of_nix("user"))?;
     sys::raise_capabilities().map_err(failed("capabilities"))?;
+
     working_dir::enter_existing(working_dir).map_err(|error| {
         let path = working_dir.display();
         let why = lower(&error);

@@ -1,8 +1,8 @@
 //! Docker's json-file log, written by the shim: one JSON object per line of output, rotated by size.
 //!
 //! Mirrors moby's `jsonfilelog`: `{"log":"…\n","stream":"stdout","time":"…"}`. Lines longer than 16 KiB are split into
-//! pieces without a newline. Rotated files are `<name>.1`, `<name>.2`, …, newest first, with `.gz` once compressed. Reading is in
-//! `container::logs`.
+//! pieces without a newline. Rotated files are `<name>.1`, `<name>.2`, …, newest first, with `.gz` once compressed. The
+//! engine reads them.
 //!
 //! Lines that can't be written, such as on a full disk, are counted. Once writing works again, the log says how many
 //! are missing.
@@ -120,6 +120,7 @@ impl JsonLog {
         let length = timestamp::format_into(nanos, &mut time);
         self.line.extend_from_slice(&time[..length]);
         self.line.extend_from_slice(b"\"}\n");
+
         let added = self.line.len() as u64;
         if self.size_bytes_max > 0 && self.size_bytes + added > self.size_bytes_max {
             self.rotate()?;

@@ -92,6 +92,7 @@ fn become_monitor(
     launched: &Launched,
     listener: &UnixListener,
 ) -> io::Error {
+    // The monitor inherits these descriptors, and finds their numbers in its arguments.
     let fds = [
         Some(&launched.stdout),
         launched.stderr.as_ref(),
@@ -109,6 +110,7 @@ fn become_monitor(
     if let Err(error) = close_standard_streams() {
         return error;
     }
+
     let arguments = [
         "swarm".to_owned(),
         "shim".to_owned(),
@@ -122,11 +124,13 @@ fn become_monitor(
         number(launched.stdin.as_ref()).to_string(),
         number(launched.logger.as_ref()).to_string(),
     ];
+
     if config.attachers > 0 && Path::new(bundle).join(EXEC_FILE).exists() && ends_soon(launched.pid)
     {
         // A client waits for an exec that is over, so its memory is not worth freeing. The monitor owns the files.
         std::process::exit(monitor::run(&arguments[3..], false));
     }
+
     let arguments: Result<Vec<CString>, _> = arguments.into_iter().map(CString::new).collect();
     match arguments {
         Ok(arguments) => execute_monitor(config, &arguments),

@@ -13,18 +13,21 @@ use flate2::write::GzEncoder;
 pub(super) fn run(path: &str) -> i32 {
     // Rotation renames the files, so a name with a number would pile up after crashes.
     let unfinished = Path::new(path).with_extension("partial");
-    let compress = || {
-        let target = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o640)
-            .open(&unfinished)?;
-        let mut encoder = GzEncoder::new(target, Compression::fast());
-        io::copy(&mut File::open(path)?, &mut encoder)?;
-        encoder.finish()?.sync_data()?;
-        fs::rename(&unfinished, format!("{path}.gz"))?;
-        fs::remove_file(path)
-    };
-    compress().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_or(1, |()| 0)
+    if compress(path, &unfinished).is_err() {
+        let _ = fs::remove_file(&unfinished);
+        return 1;
+    }
+    0
+}
+
+/// Compresses `path` by way of the file `unfinished`. The original is removed last, so a crash loses no lines.
+fn compress(path: &str, unfinished: &Path) -> io::Result<()> {
+    let target =
+        File::options().write(true).create(true).truncate(true).mode(0o640).open(unfinished)?;
+    let mut encoder = GzEncoder::new(target, Compression::fast());
+    io::copy(&mut File::open(path)?, &mut encoder)?;
+    encoder.finish()?.sync_data()?;
+
+    fs::rename(unfinished, format!("{path}.gz"))?;
+    fs::remove_file(path)
 }

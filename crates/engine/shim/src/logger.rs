@@ -18,18 +18,22 @@ use super::{log_feed, monitor, sys};
 
 /// Starts the logger of the bundle in the current directory, and waits until it has reached its receiver.
 pub(super) fn launch() -> Result<OwnedFd, Failure> {
-    let launch = || {
-        let (ours, theirs) = UnixStream::pair()?;
-        crate::process::applet("logger").stdin(OwnedFd::from(theirs)).spawn()?;
-        let mut report = String::new();
-        BufReader::new(&ours).read_line(&mut report)?;
-        match report.as_str() {
-            "\n" => Ok(OwnedFd::from(ours)),
-            "" => Err(io::Error::other("the logger ended")),
-            why => Err(io::Error::other(why.trim_end())),
-        }
-    };
-    launch().map_err(|error| Failure { exit_code: 128, message: format!("{OPEN_FAILED}: {error}") })
+    spawn_and_await_report()
+        .map_err(|error| Failure { exit_code: 128, message: format!("{OPEN_FAILED}: {error}") })
+}
+
+/// Returns the socket to a new logger, or the reason that it reports for not working.
+fn spawn_and_await_report() -> io::Result<OwnedFd> {
+    let (ours, theirs) = UnixStream::pair()?;
+    crate::process::applet("logger").stdin(OwnedFd::from(theirs)).spawn()?;
+
+    let mut report = String::new();
+    BufReader::new(&ours).read_line(&mut report)?;
+    match report.as_str() {
+        "\n" => Ok(OwnedFd::from(ours)),
+        "" => Err(io::Error::other("the logger ended")),
+        why => Err(io::Error::other(why.trim_end())),
+    }
 }
 
 /// Runs the applet.
@@ -102,6 +106,7 @@ fn buffered(
     let size = |message: &Message| message.line.len().max(size_of::<Message>()) as u64;
     let waiting = Arc::new((AtomicU64::new(0), AtomicU64::new(0)));
     let (sender, receiver) = mpsc::channel();
+
     let counted = waiting.clone();
     thread::spawn(move || {
         let (lines, bytes) = &*counted;
@@ -117,6 +122,7 @@ fn buffered(
             }
         }
     });
+
     receiver.into_iter().inspect(move |message| {
         waiting.0.fetch_sub(1, Ordering::Relaxed);
         waiting.1.fetch_sub(size(message), Ordering::Relaxed);

@@ -97,24 +97,31 @@ impl Monitor {
         let [bundle, _id, pid, listener, stdout, stderr, stdin, logger] = args else { return None };
         sys::set_name(c"swarm-shim");
         std::env::set_current_dir(bundle).ok()?;
+
+        // Signals only arrive through a signalfd while they are blocked.
         let mut mask = termination::signals();
         mask.add(Signal::SIGCHLD);
         mask.thread_block().ok()?;
         let signals =
             SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK).ok()?;
+
         let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE).ok()?).ok()?;
         leave_daemon_cgroups(&config.shim_cgroups);
         evade_oom_killer();
+
         let log = config.log_path.as_deref().and_then(|path| open_log(path, &config));
         let feed = inherited(logger).map(LogFeed::new).transpose().ok()?;
         let listener = UnixListener::from(inherited(listener)?);
         listener.set_nonblocking(true).ok()?;
+
         let output = |stream, fd: &str| {
             let pipe = inherited(fd).map(File::from);
             Output { stream, pipe, splitter: LineSplitter::new() }
         };
         let outputs = [output(Stream::Stdout, stdout), output(Stream::Stderr, stderr)];
         let pid = Pid::from_raw(pid.parse().ok()?);
+
+        // A terminal has one descriptor for both directions.
         let input = match (config.tty, &outputs[0].pipe) {
             (true, Some(terminal)) => terminal.try_clone().ok(),
             _ => inherited(stdin).map(File::from),
@@ -123,6 +130,7 @@ impl Monitor {
             sys::set_nonblocking(input).ok()?;
         }
         let attached = Attached::new(input, config.stdin_once && !config.tty);
+
         let hold_until = timestamp::now_nanos() + ATTACHERS_NANOS_MAX;
         let clients = Vec::new();
         Some(Self {
@@ -161,6 +169,7 @@ impl Monitor {
                 self.report_lost_lines();
             }
         };
+
         self.is_over = true;
         self.drain();
         if let Some(feed) = &mut self.feed {
@@ -170,6 +179,7 @@ impl Monitor {
         if let Some(log) = &mut self.log {
             log.await_compression();
         }
+
         self.finish(status);
         while self.attached.is_behind() {
             self.wait_and_handle(PollTimeout::NONE);
@@ -217,6 +227,7 @@ impl Monitor {
         if ready.is_empty() {
             return false;
         }
+
         for source in ready {
             match source {
                 Source::Signal => self.read_signals(),
@@ -233,6 +244,8 @@ impl Monitor {
                 Source::Feed => {}
             }
         }
+
+        // `Source::Feed` only ends the wait. The feed is flushed here in any case, since `copy` may have added to it.
         if let Some(feed) = &mut self.feed {
             feed.flush();
         }
@@ -245,6 +258,8 @@ impl Monitor {
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.listener.as_fd(), PollFlags::POLLIN),
         ];
+
+        // While a reader is missing or behind, the output stays in the pipes. Once they are full, the container waits.
         let takes_output = !self.holds_output()
             && self.attached.has_space(self.is_over)
             && self.feed.as_ref().is_none_or(|feed| feed.has_space(self.is_over));
@@ -258,6 +273,7 @@ impl Monitor {
                 fds.push(PollFd::new(pipe.as_fd(), PollFlags::POLLIN));
             }
         }
+
         for client in &self.clients {
             sources.push(Source::Client(client.as_raw_fd()));
             fds.push(PollFd::new(client.as_fd(), PollFlags::POLLIN));
@@ -266,6 +282,7 @@ impl Monitor {
             sources.push(Source::Attached(fd.as_raw_fd(), PollFlags::empty()));
             fds.push(PollFd::new(fd, flags));
         }
+
         if poll(&mut fds, timeout).is_err() {
             return vec![Source::Signal]; // interrupted: check the children
         }
@@ -283,6 +300,7 @@ impl Monitor {
         let output = &mut self.outputs[index];
         let mut buffer = [0u8; READ_BYTES];
         let count = output.pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut buffer));
+
         let log = &mut self.log;
         let feed = &mut self.feed;
         let stream = output.stream;

@@ -30,10 +30,13 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
     let streams = Streams::open(config)?;
     let (failure_read, failure_write) = pipe()?;
     fs::create_dir_all(STATE_DIR).map_err(|e| internal(STATE_DIR, e))?;
+
     let spec = Spec::load("config.json").map_err(|e| create_failed(&e))?;
+    // Otherwise libcontainer would run the image's name service modules to find a home.
     if !home::is_known(&spec) {
         return Err(internal("config.json", io::Error::other("HOME is not set")));
     }
+
     let executor = ContainerExecutor {
         capabilities: config.capabilities,
         filters: read_filters().map_err(|e| internal(SECCOMP_FILE, e))?,
@@ -48,6 +51,7 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         working_dir: config.working_dir(&spec),
         failure_pipe: failure_write.as_raw_fd(),
     };
+
     let bundle = std::env::current_dir().map_err(|e| internal("bundle", e))?;
     let builder = ContainerBuilder::new(config.id.clone(), SyscallType::default())
         .with_executor(executor)
@@ -63,17 +67,21 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
             (builder.with_console_socket(Some(path)), Output::Terminal(console))
         }
     };
+
     let mut container = builder
         .as_init(&bundle)
         .with_systemd(false)
         .with_detach(true)
         .build()
         .map_err(|e| create_failed(&e))?;
+    // `read_failure` reads until the pipe is closed, so this process must not keep the writing end.
     drop(failure_write);
     let pid = container.pid().map(|p| p.as_raw()).ok_or_else(|| Failure {
         exit_code: 128,
         message: "the container has no process".to_owned(),
     })?;
+
+    // libcontainer leaves these limits out. They are applied before the start, so the program never runs without them.
     let limited = restrict_devices(config, &spec)
         .and_then(|()| limit_block_io(config))
         .and_then(|()| disable_oom_killer(config, &spec));
@@ -81,6 +89,7 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         let _ = container.delete(true);
         return Err(failure);
     }
+
     container.start().map_err(|e| create_failed(&e))?;
     match read_failure(failure_read) {
         None => output.launched(pid),
@@ -118,6 +127,7 @@ fn disable_oom_killer(config: &ShimConfig, spec: &Spec) -> Result<(), Failure> {
 pub(super) fn external(runtime: &Path, config: &ShimConfig) -> Result<Launched, Failure> {
     let streams = Streams::open(config)?;
     let invoke = |arguments: &[&str], streams| invoke(runtime, arguments, streams);
+
     let mut create = vec!["create", "--bundle", ".", "--pid-file", "init.pid"];
     let none = || [Stdio::null(), Stdio::null(), Stdio::null()];
     let (output, ends) = match streams {
@@ -134,8 +144,10 @@ pub(super) fn external(runtime: &Path, config: &ShimConfig) -> Result<Launched, 
     if !invoke(&create, ends)?.success() {
         return Err(external_failure());
     }
+
     let pid = fs::read_to_string("init.pid").map_err(|e| internal("init.pid", e))?;
     let pid = pid.trim().parse().map_err(|e| internal("init.pid", io::Error::other(e)))?;
+
     if !invoke(&["start", &config.id], none())?.success() {
         let _ = invoke(&["delete", "--force", &config.id], none());
         return Err(external_failure());
@@ -154,6 +166,7 @@ pub(super) fn external_exec(
     let process =
         serde_json::to_vec(&command.process).map_err(|e| internal("process", e.into()))?;
     fs::write("process.json", process).map_err(|e| internal("process.json", e))?;
+
     // The path of a socket has at most 107 bytes, so it must be relative to the bundle.
     let directory = std::env::current_dir().map_err(|e| internal("folder", e))?;
     std::env::set_current_dir("../..").map_err(|e| internal("bundle", e))?;
@@ -162,6 +175,7 @@ pub(super) fn external_exec(
     let process = file("process.json");
     let pid_file = file("init.pid");
     let console = file(CONSOLE_SOCKET);
+
     let mut arguments = vec!["exec", "--detach", "--pid-file", &pid_file, "--process", &process];
     let (output, ends) = match streams {
         Streams::Pipes(Pipes { stdin, stdout, stderr }) => (
@@ -177,6 +191,7 @@ pub(super) fn external_exec(
     if !invoke(runtime, &arguments, ends)?.success() {
         return Err(external_failure());
     }
+
     let pid = fs::read_to_string(&pid_file).map_err(|e| internal("init.pid", e))?;
     let pid = pid.trim().parse().map_err(|e| internal("init.pid", io::Error::other(e)))?;
     output.launched(pid)

@@ -56,6 +56,7 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
     if !root.join(DATABASE).exists() {
         return Ok(());
     }
+
     let database = Database::read(&root.join(DATABASE))?;
     let mut targets: BTreeMap<Digest, Vec<Reference>> = BTreeMap::new();
     for (name, image) in buckets(database.bucket(&["v1", "moby", "images"])?)? {
@@ -67,12 +68,14 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
             names.push(name.with_digest(digest));
         }
     }
+
     let store = Store { root, snapshots: snapshots(root, &database)? };
     for (docker_id, names) in targets {
         let shown = names.first().map_or_else(|| docker_id.short().to_owned(), Reference::familiar);
         let mut found = Vec::new();
         store.find(&docker_id, NESTING_MAX, &mut found);
         let fit = |image: &Image| Platform::host().accepts(&image.platform());
+        // `max_by_key` returns the last of equal images, so the order is reversed to get the first.
         match found.into_iter().rev().max_by_key(|(image, ..)| fit(image)) {
             Some((image, config, layers)) => stores.images.push(DockerImage {
                 id: image.id,
@@ -88,6 +91,7 @@ pub(super) fn read(root: &Path, stores: &mut Stores) -> Result<()> {
             }
         }
     }
+
     for (key, snapshot) in store.snapshots {
         let directory = root.join(SNAPSHOTS).join(format!("snapshots/{}/fs", snapshot.number));
         stores.changes.insert(key, Changes { directory, base: None });

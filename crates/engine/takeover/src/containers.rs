@@ -46,6 +46,7 @@ pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<St
         taken: ours.map(|record| record.name).collect(),
         networks: networks.map(|item| item.name.as_str()).collect(),
     };
+
     let steps = source.containers.iter().map(|(id, read)| match read {
         Err(error) => Step::stays(KIND, id.short(), error),
         Ok(container) => {
@@ -56,6 +57,7 @@ pub(super) fn plan(source: &Source, target: &Target, earlier: &[Step]) -> Vec<St
         }
     });
     let mut steps: Vec<Step> = steps.collect();
+
     // A container whose namespaces others share comes before those.
     let shares = |step: &Step| step.needs.iter().any(|(kind, _)| *kind == KIND);
     steps.sort_by(|a, b| (shares(a), &a.item.name).cmp(&(shares(b), &b.item.name)));
@@ -75,6 +77,7 @@ impl Planner<'_> {
         if config.container_dir(id.as_str()).exists() {
             return Ok(None);
         }
+
         let refusal = if container.managed {
             Some("it is a task, which its swarm starts again")
         } else if container.state.dead {
@@ -85,6 +88,7 @@ impl Planner<'_> {
             None
         };
         refusal.map_or(Ok(()), |why| Err(Error::conflict(why)))?;
+
         let Some(changes) = source.stores.changes.get(id.as_str()) else {
             let driver = &container.driver;
             return Err(Error::invalid(format!("its files were not found in the store {driver}")));
@@ -93,14 +97,18 @@ impl Planner<'_> {
             source.stores.images.iter().find(|one| one.docker_id.as_str() == container.image);
         let image = image.ok_or_else(|| Error::invalid("its image was not found"))?;
         needs.push((images::KIND, images::shown(image)));
+
         let mut record = container.record(id, &config.data_root);
         record.image_id = image.id.to_string();
         record.links = self.links(&mut record);
+
+        // The daemon's settings can gain the runtime later, so it only causes a note and is left out of the check.
         let mut checked = record.host.clone();
         if let Some(runtime) = checked.runtime.take() {
             notes.push(format!("it needs the runtime {runtime} in the daemon's settings"));
         }
         check_container(&record.config, &checked, config)?;
+
         needs.extend(record.mounts.iter().filter_map(|m| Some((volumes::KIND, m.name.clone()?))));
         let modes = [&record.host.network_mode, &record.host.ipc_mode, &record.host.pid_mode];
         let owners = modes.into_iter().filter_map(namespace_owner).filter_map(|it| self.find(it));

@@ -35,7 +35,9 @@ impl Graph<'_> {
         if configs.is_empty() {
             return Ok(());
         }
+        // A driver that can't be read fails once here, and not for each of its images.
         self.files("")?;
+
         let mut names = self.names()?;
         let metadata = children(&self.directory.join("imagedb/metadata/sha256"));
         let parents: HashSet<String> =
@@ -56,8 +58,10 @@ impl Graph<'_> {
                 Err(error) => stores.failures.push(("image", shown, error)),
             }
         }
+
         for mount in children(&self.directory.join("layerdb/mounts")) {
             let files = |name| self.files(&line(&mount.join(name))?);
+            // Only an overlay keeps the changes apart. With other drivers, they are the difference from the init layer.
             let base = if self.is_overlay() { Ok(None) } else { files("init-id").map(Some) };
             if let (Ok(directory), Ok(base)) = (files("mount-id"), base) {
                 stores.changes.insert(file_name(&mount), Changes { directory, base });

@@ -51,6 +51,7 @@ impl Planned {
         target: &Target,
         notes: &mut Vec<String>,
     ) -> Result<Option<(u64, Work)>> {
+        // A name stays with the image that has it already, in our store or earlier in this plan.
         let mut names = Vec::new();
         for name in &image.names {
             let stored = target.images.owner_of(name);
@@ -65,12 +66,14 @@ impl Planned {
                 }
             }
         }
+
         if names.is_empty() && target.images.resolve(image.id.as_str()).is_ok() {
             return Ok(None);
         }
         if image.id != image.docker_id {
             notes.push(format!("its ID becomes {}, the digest of its config", image.id.short()));
         }
+
         let mut bytes = image.config.len() as u64;
         for (chain, layer) in
             Image::parse(&image.config)?.chain_ids().into_iter().zip(&image.layers)
@@ -80,6 +83,7 @@ impl Planned {
                 self.layers.insert(chain);
             }
         }
+
         self.names.extend(names.iter().map(|name| (name.key(), image.id.clone())));
         let config = image.config.clone();
         let layers = image.layers.clone();

@@ -61,24 +61,26 @@ impl LogFile {
     }
 
     pub(super) fn copy(&self, directory: &Path) -> Result<()> {
-        let to = directory.join(&self.name);
-        let copy = || {
-            if self.is_json {
-                return copy_file(&self.from, &fs::metadata(&self.from)?, &to);
-            }
-            let file = File::options().write(true).create_new(true).mode(0o640).open(&to)?;
-            let from = File::open(&self.from)?;
-            let mut output = BufWriter::new(file);
-            if self.name.ends_with(".gz") {
-                let mut packed = GzEncoder::new(&mut output, Compression::fast());
-                convert(decompress(from)?, &mut packed)?;
-                packed.finish()?;
-            } else {
-                convert(BufReader::new(from), &mut output)?;
-            }
-            output.flush()
-        };
-        copy().map_err(io_error(self.from.display()))
+        self.copy_to(&directory.join(&self.name)).map_err(io_error(self.from.display()))
+    }
+
+    /// Writes the file's lines to `to` as JSON, compressed if the original is.
+    fn copy_to(&self, to: &Path) -> io::Result<()> {
+        if self.is_json {
+            return copy_file(&self.from, &fs::metadata(&self.from)?, to);
+        }
+
+        let file = File::options().write(true).create_new(true).mode(0o640).open(to)?;
+        let from = File::open(&self.from)?;
+        let mut output = BufWriter::new(file);
+        if self.name.ends_with(".gz") {
+            let mut packed = GzEncoder::new(&mut output, Compression::fast());
+            convert(decompress(from)?, &mut packed)?;
+            packed.finish()?;
+        } else {
+            convert(BufReader::new(from), &mut output)?;
+        }
+        output.flush()
     }
 }
 

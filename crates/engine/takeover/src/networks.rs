@@ -111,6 +111,7 @@ impl DockerNetwork {
         if self.id.is_empty() || !self.id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(Error::invalid(format!("invalid network ID {:?}", self.id)));
         }
+
         let mut config = subnets(&self.ipam_v4_config, &self.ipam_v4_info)?;
         config.extend(subnets(&self.ipam_v6_config, &self.ipam_v6_info)?);
         let ipam =
@@ -139,6 +140,7 @@ fn subnets(requested: &str, allocated: &str) -> Result<Vec<IpamConfig>> {
     };
     let requested = parse(requested)?;
     let allocated = parse(allocated)?;
+
     let mut configs = Vec::new();
     let none = Pool::default();
     for index in 0..requested.len().max(allocated.len()) {

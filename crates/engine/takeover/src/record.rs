@@ -124,6 +124,7 @@ impl DockerContainer {
         let mode =
             host.network_mode.take().filter(|mode| !["", "default"].contains(&mode.as_str()));
         host.network_mode = Some(mode.unwrap_or_else(|| BRIDGE.to_owned()));
+
         let tmpfs = host.tmpfs.iter().flatten().map(|(destination, _)| DockerMount {
             kind: "tmpfs".to_owned(),
             destination: destination.clone(),
@@ -133,6 +134,7 @@ impl DockerContainer {
         let tmpfs: Vec<DockerMount> = tmpfs.collect();
         let mounts = self.mount_points.values().chain(&tmpfs).map(|mount| mount.point(data_root));
         let networks = self.networks(id, host.network_mode.as_deref().unwrap_or(BRIDGE));
+
         let mut record = Record::new(id.clone(), self.config.clone(), host);
         record.name = self.name().to_owned();
         record.created = self.created.clone();

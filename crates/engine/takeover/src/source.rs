@@ -33,6 +33,7 @@ impl Source {
         if own.starts_with(&root) || root.starts_with(&own) {
             return Err(Error::invalid("the two data roots must not contain each other"));
         }
+
         let lock = lock(&root)?;
         let directories = children(&root.join("containers"));
         let containers: Vec<_> = directories
@@ -49,6 +50,7 @@ impl Source {
                 id.short()
             )));
         }
+
         let mut stores = Stores::default();
         let containerd = options.containerd_root.clone();
         let containerd = containerd.unwrap_or_else(|| root.join("containerd/daemon"));

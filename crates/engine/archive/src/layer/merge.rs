@@ -17,9 +17,12 @@ pub fn merge(layer: &Path, root: &Path) -> io::Result<()> {
             remove(&to)?;
             fs::create_dir(&to)?;
         }
+
         let status = fs::symlink_metadata(&from)?;
         lchown(&to, Some(status.uid()), Some(status.gid()))?;
         fs::set_permissions(&to, status.permissions())?;
+
+        // The entries are listed first, since the loop moves them out of the directory.
         for entry in fs::read_dir(&from)?.collect::<io::Result<Vec<_>>>()? {
             let status = entry.metadata()?;
             let target = to.join(entry.file_name());

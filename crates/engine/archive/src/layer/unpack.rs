@@ -128,9 +128,11 @@ impl<R: Read> Unpacker<R> {
             Marker::Deleted(name) => return whiteout::delete(&place.sibling(name)?),
             Marker::None => {}
         }
+
         let removed = clear(place, member.kind)?;
         let was_deleted = removed.as_ref().is_some_and(is_whiteout);
         self.done.has_overwritten |= removed.is_some() && !was_deleted;
+
         if is_file(member) {
             let before = self.done.size_bytes;
             let file = self.create_file(member, place)?;
@@ -139,11 +141,14 @@ impl<R: Read> Unpacker<R> {
             }
             return attributes::apply_to_file(member, place, &file);
         }
+
         self.create(member, place)?;
+        // A hard link shares the attributes of its target, which has them already.
         if member.kind == EntryType::Link {
             return Ok(());
         }
         attributes::apply(member, place)?;
+        // The directory has replaced a whiteout, so it must hide the lower layers in its place.
         if member.kind.is_dir() && was_deleted {
             whiteout::make_opaque(place)?;
         }

@@ -36,7 +36,9 @@ impl Marks {
             .split(|byte| *byte == 0)
             .filter_map(|name| str::from_utf8(name).ok())
             .collect();
+        // The same files must always give the same archive.
         names.sort_unstable();
+
         for name in names.into_iter().filter(|name| !name.is_empty()) {
             let mut value =
                 || length(fgetxattr(file, name, &mut *room)).map(|end| room[..end].to_vec());

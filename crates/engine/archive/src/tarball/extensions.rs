@@ -32,6 +32,7 @@ impl Extensions {
         let records = &mut self.records;
         let name = first([&records.sparse.name, &self.name, &records.path, &header.path_bytes()]);
         let target = first([&self.target, &records.target, text(&old.linkname)]);
+
         // Before directories had a type of their own, their names ended in a slash.
         let is_old_directory = old.linkflag == [0] && name.as_encoded_bytes().ends_with(b"/");
         let kind = if is_old_directory { EntryType::Directory } else { header.entry_type() };
@@ -40,6 +41,7 @@ impl Extensions {
             None if has_content(kind) => size_field(header)?,
             _ => 0,
         };
+
         let member = Member {
             kind,
             path: inside(Path::new(&name)),

@@ -107,16 +107,18 @@ fn best<'a>(
     entries: impl Iterator<Item = &'a Descriptor>,
     platform: &Platform,
 ) -> Option<&'a Descriptor> {
-    let fit = |entry: &Descriptor| match &entry.platform {
-        None => Some(0),
-        Some(entry) => platform.accepts(&Platform {
-            os: entry.os.clone(),
-            architecture: entry.architecture.clone(),
-            variant: entry.variant.clone(),
-        }),
-    };
-    let fitting = entries.filter_map(|entry| Some((fit(entry)?, entry)));
+    let fitting = entries.filter_map(|entry| Some((fit(entry, platform)?, entry)));
     fitting.reduce(|best, next| if next.0 > best.0 { next } else { best }).map(|(_, entry)| entry)
+}
+
+/// How well an entry suits a platform: higher is better. An entry without a platform ranks below all that match.
+fn fit(entry: &Descriptor, platform: &Platform) -> Option<u32> {
+    let Some(own) = &entry.platform else { return Some(0) };
+    platform.accepts(&Platform {
+        os: own.os.clone(),
+        architecture: own.architecture.clone(),
+        variant: own.variant.clone(),
+    })
 }
 
 fn verified(digest: &Digest, spool: &Spool) -> Result<Vec<u8>> {

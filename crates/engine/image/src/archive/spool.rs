@@ -47,6 +47,7 @@ impl Spool {
             ScratchDirectory::new(scratch).map_err(io_error("create temporary folder"))?;
         let json_bytes_left = AtomicU64::new(JSON_BYTES_MAX_IN_ALL);
         let mut spool = Self { directory, entries: HashMap::new(), json_bytes_left };
+
         let mut archive = Tarball::new(archive);
         let mut files = 0;
         let mut name_bytes = 0;
@@ -58,12 +59,15 @@ impl Spool {
                     Content::File(files)
                 }
                 EntryType::Symlink => {
+                    // Unlike that of a hard link, the target is relative to the link's directory.
                     let directory = member.path.parent().unwrap_or(Path::new(""));
                     Content::Link(inside(&directory.join(&member.target)))
                 }
                 EntryType::Link => Content::Link(inside(&member.target)),
                 _ => continue,
             };
+
+            // Files are counted separately, since files with the same name share an entry but each takes space on disk.
             name_bytes += member.path.as_os_str().len() + member.target.as_os_str().len();
             if files > ENTRIES_MAX
                 || spool.entries.len() >= ENTRIES_MAX

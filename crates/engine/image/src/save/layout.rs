@@ -54,6 +54,8 @@ impl<W: Write> Layout<W> {
         let config = self.blob(CONFIG, &image.config)?;
         let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers });
         let manifest = self.blob(MANIFEST, manifest.to_string().as_bytes())?;
+
+        // The index has an entry for each tag, and one without a name for an image that has no tags.
         for name in tags {
             let tag = name.tag().unwrap_or_default();
             let mut named = manifest.clone();
@@ -68,6 +70,7 @@ impl<W: Write> Layout<W> {
             }
         }
         self.index.extend(tags.is_empty().then_some(manifest));
+
         let tags: Vec<String> = tags.iter().map(Reference::familiar).collect();
         self.images.push(json!({
             "Config": path(&Digest::of(&image.config)),

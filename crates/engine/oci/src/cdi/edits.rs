@@ -27,6 +27,7 @@ impl Edits {
             self.devices.retain(|other| other.destination != node.path);
             self.devices.push(device(node)?);
         }
+
         for mount in edits.mounts.iter().flatten() {
             let kind = mount.kind.as_deref().unwrap_or_default();
             if !["", "bind", "none", "tmpfs"].contains(&kind) || !mount.container_path.is_absolute()
@@ -39,6 +40,7 @@ impl Edits {
             self.mounts.retain(|other| other.container_path != mount.container_path);
             self.mounts.push(mount.clone());
         }
+
         for hook in edits.hooks.iter().flatten() {
             if !self.hooks.contains(hook) {
                 self.hooks.push(hook.clone());
@@ -116,6 +118,7 @@ fn device(node: &DeviceNode) -> Result<ResolvedDevice> {
             node.path.display()
         )));
     }
+
     let source =
         node.host_path.as_ref().filter(|path| !path.as_os_str().is_empty()).unwrap_or(&node.path);
     let kind = match node.kind.as_deref() {
@@ -123,6 +126,7 @@ fn device(node: &DeviceNode) -> Result<ResolvedDevice> {
         Some("b") => Some(LinuxDeviceType::B),
         _ => None,
     };
+    // If the file gives the type and the major number, the node need not exist on the host.
     let described =
         kind.zip(node.major.filter(|major| *major != 0)).map(|(kind, major)| ResolvedDevice {
             destination: node.path.clone(),
@@ -137,6 +141,7 @@ fn device(node: &DeviceNode) -> Result<ResolvedDevice> {
     let found = described.or_else(|| devices::node(source, &node.path, access));
     let found =
         found.ok_or_else(|| failed(format!("{} is not a device node", source.display())))?;
+
     Ok(ResolvedDevice {
         mode: node.file_mode.map_or(found.mode, |mode| mode & 0o777),
         uid: node.uid.unwrap_or(found.uid),

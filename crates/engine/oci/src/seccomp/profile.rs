@@ -93,14 +93,17 @@ pub fn parse(text: &str, capabilities: CapabilitySet) -> Result<LinuxSeccomp> {
             "Decoding seccomp profile failed: 'name' and 'names' were specified in the seccomp profile, use either 'name' or 'names'",
         ));
     }
+
     let mut architectures = profile.architectures;
     for family in profile.arch_map.into_iter().filter(|family| family.architecture == NATIVE) {
         architectures.push(family.architecture);
         architectures.extend(family.sub_architectures);
     }
+
     let kernel = KernelVersion::running();
     let wanted = profile.syscalls.into_iter().filter(|rule| applies(rule, capabilities, kernel));
     let syscalls = wanted.map(resolve).collect::<std::result::Result<Vec<_>, _>>();
+
     let mut builder = LinuxSeccompBuilder::default().default_action(profile.default_action);
     if let Some(errno) = profile.default_errno_ret {
         builder = builder.default_errno_ret(errno);

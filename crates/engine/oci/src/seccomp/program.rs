@@ -125,6 +125,8 @@ fn test(condition: &LinuxSeccompArg, to_end: u8) -> Vec<Instruction> {
     let load_high = Instruction::new(LOAD, 0, 0, low_at + 4);
     let load_low = Instruction::new(LOAD, 0, 0, low_at);
     let jump = Instruction::new;
+
+    // The high halves decide unless they are equal, so they are compared first.
     match condition.op() {
         Op::ScmpCmpEq => vec![
             load_high,
@@ -152,6 +154,7 @@ fn test(condition: &LinuxSeccompArg, to_end: u8) -> Vec<Instruction> {
             ]
         }
         Op::ScmpCmpLt | Op::ScmpCmpLe => {
+            // "Less" is the opposite of "greater or equal", so the low halves use that test with its jumps swapped.
             let code = match condition.op() {
                 Op::ScmpCmpLt => JUMP_GREATER_OR_EQUAL,
                 _ => JUMP_GREATER,

@@ -21,13 +21,12 @@ pub(super) fn limits(former: &HostConfig, host: &HostConfig) -> Result<Option<Li
             LinuxWeightDeviceBuilder::default().major(major).minor(minor).weight(weight).build(),
         )?);
     }
+
     let rates = |of: fn(&HostConfig) -> &Option<Vec<ThrottleDevice>>| {
-        let own = of(host).as_deref().unwrap_or_default();
-        let is_lifted =
-            |device: &&ThrottleDevice| own.iter().all(|other| other.path != device.path);
-        let lifted = of(former).iter().flatten().filter(is_lifted).map(|device| rate(device, 0));
-        let all = lifted.chain(own.iter().map(|device| rate(device, device.rate.unwrap_or(0))));
-        all.collect::<Result<Vec<_>>>().map(|all| Some(all).filter(|all| !all.is_empty()))
+        throttles(
+            of(former).as_deref().unwrap_or_default(),
+            of(host).as_deref().unwrap_or_default(),
+        )
     };
     let mut limits = LinuxBlockIo::default();
     limits
@@ -38,6 +37,23 @@ pub(super) fn limits(former: &HostConfig, host: &HostConfig) -> Result<Option<Li
         .set_throttle_read_iops_device(rates(|host| &host.blkio_device_read_iops)?)
         .set_throttle_write_iops_device(rates(|host| &host.blkio_device_write_iops)?);
     Ok(Some(limits).filter(|limits| *limits != LinuxBlockIo::default()))
+}
+
+/// The limits for one kind of rate: 0 for the devices that only `former` has, then those of `own`.
+fn throttles(
+    former: &[ThrottleDevice],
+    own: &[ThrottleDevice],
+) -> Result<Option<Vec<LinuxThrottleDevice>>> {
+    let mut rates = Vec::new();
+    for device in former {
+        if own.iter().all(|other| other.path != device.path) {
+            rates.push(rate(device, 0)?);
+        }
+    }
+    for device in own {
+        rates.push(rate(device, device.rate.unwrap_or(0))?);
+    }
+    Ok(Some(rates).filter(|rates| !rates.is_empty()))
 }
 
 fn rate(device: &ThrottleDevice, rate: i64) -> Result<LinuxThrottleDevice> {

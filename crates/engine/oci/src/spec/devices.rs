@@ -38,12 +38,14 @@ pub fn resolve(host: &HostConfig) -> Result<Vec<ResolvedDevice>> {
         let dev = Path::new("/dev");
         collect(dev, dev, "rwm", &SKIPPED, &mut all);
     }
+
     for device in host.devices.iter().flatten() {
         let source = device.path_on_host.as_deref().unwrap_or_default();
         let destination = device.path_in_container.as_deref().unwrap_or(source);
         let access = device.cgroup_permissions.as_deref().filter(|p| !p.is_empty());
         let source = Path::new(source);
         let destination = Path::new(destination);
+
         let before = all.len();
         if source.is_dir() {
             collect(source, destination, access.unwrap_or("rwm"), &[], &mut all);
@@ -148,27 +150,30 @@ pub(super) fn rules(
 
 /// The rules of `--device-cgroup-rule`, such as `c 189:* rmw`.
 pub fn requested_rules(host: &HostConfig) -> Result<Vec<LinuxDeviceCgroup>> {
-    let number = |text: &str| match text {
-        "*" => Some(None),
-        text => text.parse::<u32>().ok().map(|number| Some(i64::from(number))),
-    };
-    let parse = |text: &str| {
-        let [kind, numbers, access] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
-        let kind = match kind {
-            "a" => None,
-            "b" => Some(LinuxDeviceType::B),
-            "c" => Some(LinuxDeviceType::C),
-            _ => return None,
-        };
-        let (major, minor) = numbers.split_once(':').filter(|_| is_access(access))?;
-        resources::rule(true, kind, number(major)?, number(minor)?, access).ok()
-    };
     let invalid = |text| Error::invalid(format!("invalid device cgroup rule format: '{text}'"));
     host.device_cgroup_rules
         .iter()
         .flatten()
-        .map(|text| parse(text).ok_or_else(|| invalid(text)))
+        .map(|text| parse_rule(text).ok_or_else(|| invalid(text)))
         .collect()
+}
+
+/// Parses `TYPE MAJOR:MINOR ACCESS`. The type `a` and the number `*` match all devices.
+fn parse_rule(text: &str) -> Option<LinuxDeviceCgroup> {
+    let [kind, numbers, access] = text.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let kind = match kind {
+        "a" => None,
+        "b" => Some(LinuxDeviceType::B),
+        "c" => Some(LinuxDeviceType::C),
+        _ => return None,
+    };
+
+    let number = |text: &str| match text {
+        "*" => Some(None),
+        text => text.parse::<u32>().ok().map(|number| Some(i64::from(number))),
+    };
+    let (major, minor) = numbers.split_once(':').filter(|_| is_access(access))?;
+    resources::rule(true, kind, number(major)?, number(minor)?, access).ok()
 }
 
 /// Whether a text names permissions of a device, such as `rw`.

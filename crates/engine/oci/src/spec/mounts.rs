@@ -1,7 +1,7 @@
 //! Mounts of a container: the kernel file systems that Docker always mounts, and the user's mounts.
 //!
-//! `container::mounts` decides where a volume is and whether a bind's source exists. This module only builds the OCI
-//! entries, sorted so that a parent is mounted before its children.
+//! The engine decides where a volume is and whether a bind's source exists. This module only builds the OCI entries,
+//! sorted so that a parent is mounted before its children.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -114,8 +114,10 @@ fn kernel_mounts(defaults: &DefaultMounts<'_>) -> Result<Vec<Mount>> {
     for (destination, kind, source, options) in table {
         all.push(entry(Path::new(destination), kind, Path::new(source), &options)?);
     }
+
     let cgroup_mode = if defaults.writable_cgroups { "rw" } else { sys_mode };
     all.extend(cgroup_mounts(defaults.cgroup_views, cgroup_mode)?);
+
     let shm = Path::new("/dev/shm");
     match defaults.ipc_mode {
         "none" => {}
@@ -155,6 +157,7 @@ fn user_mount(mount: &ResolvedMount) -> Result<Mount> {
                 options.push("rro");
             }
             bind(&mount.destination, source, &options)
+            // An option of the user removes the default that it contradicts.
         }
         MountSource::Tmpfs(options) => {
             let mut all = vec!["noexec", "nosuid", "nodev", "rprivate"];

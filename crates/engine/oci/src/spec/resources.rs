@@ -52,6 +52,8 @@ pub fn change(
     const CPU_SHARES: u64 = 1024;
     let mut changed = resources(to, Vec::new(), support)?;
     changed.set_devices(None).set_block_io(block_io::limits(from, to)?);
+
+    // A limit that is left out would stay as it is, so one that is lifted needs an explicit value.
     let is_lifted = |of: fn(&HostConfig) -> Option<i64>| {
         positive(of(from)).is_some() && positive(of(to)).is_none()
     };
@@ -61,6 +63,7 @@ pub fn change(
     if is_lifted(|host| host.memory) {
         changed.set_memory(Some(built(LinuxMemoryBuilder::default().limit(-1).build())?));
     }
+
     let mut cpu = cpu(to)?;
     if is_lifted(|host| host.nano_cpus.max(host.cpu_quota)) {
         cpu.set_quota(Some(-1));
@@ -103,6 +106,7 @@ fn cpu(host: &HostConfig) -> Result<LinuxCpu> {
     if let Some(shares) = positive(host.cpu_shares).and_then(|s| u64::try_from(s).ok()) {
         builder = builder.shares(shares);
     }
+
     if let Some(nano) = positive(host.nano_cpus) {
         let period = i64::try_from(CPU_PERIOD_MICROSECONDS).unwrap_or(i64::MAX);
         builder = builder.period(CPU_PERIOD_MICROSECONDS);
@@ -115,12 +119,14 @@ fn cpu(host: &HostConfig) -> Result<LinuxCpu> {
             builder = builder.quota(quota);
         }
     }
+
     if let Some(period) = positive(host.cpu_realtime_period) {
         builder = builder.realtime_period(period.unsigned_abs());
     }
     if let Some(runtime) = host.cpu_realtime_runtime.filter(|runtime| *runtime != 0) {
         builder = builder.realtime_runtime(runtime);
     }
+
     if let Some(cpus) = host.cpuset_cpus.as_deref().filter(|text| !text.is_empty()) {
         builder = builder.cpus(cpus);
     }

@@ -30,6 +30,7 @@ pub fn resolve(spec: &str, group_add: &[String], passwd: &str, group: &str) -> R
     let (user, wanted_group) = spec.split_once(':').unwrap_or((spec, ""));
     let entry = find_user(passwd, user);
     let numeric = number(user);
+    // A number needs no entry in the passwd file, but a name does.
     let (uid, mut gid, home, name) = match (&entry, numeric) {
         (Some(entry), _) => (entry.uid, entry.gid, entry.home.to_owned(), entry.name),
         (None, _) if user.is_empty() => (0, 0, "/".to_owned(), ""),
@@ -40,6 +41,8 @@ pub fn resolve(spec: &str, group_add: &[String], passwd: &str, group: &str) -> R
             )));
         }
     };
+
+    // A group that is given replaces not only the user's primary group, but also its memberships.
     let mut additional_gids = Vec::new();
     if wanted_group.is_empty() {
         if !name.is_empty() {
@@ -51,11 +54,13 @@ pub fn resolve(spec: &str, group_add: &[String], passwd: &str, group: &str) -> R
     for extra in group_add {
         additional_gids.push(find_group(group, extra)?);
     }
+
     if !additional_gids.contains(&gid) {
         additional_gids.insert(0, gid);
     }
     let mut seen = HashSet::new();
     additional_gids.retain(|gid| seen.insert(*gid));
+
     let home = if home.is_empty() { "/".to_owned() } else { home };
     let additional_gids = additional_gids.into_iter().map(id).collect::<Result<_>>()?;
     Ok(ProcessUser { uid: id(uid)?, gid: id(gid)?, additional_gids, home })
@@ -85,19 +90,21 @@ fn number(text: &str) -> Option<i64> {
 /// Finds a user by number or by name. The default is user 0.
 fn find_user<'a>(passwd: &'a str, wanted: &str) -> Option<UserEntry<'a>> {
     let wanted = if wanted.is_empty() { "0" } else { wanted };
-    let entries = || {
-        passwd.lines().filter_map(|line| {
-            let mut fields = line.split(':');
-            let name = fields.next()?;
-            let uid = fields.nth(1)?.parse().ok()?;
-            let gid = fields.next()?.parse().ok()?;
-            Some(UserEntry { name, uid, gid, home: fields.nth(1).unwrap_or("/") })
-        })
-    };
     match number(wanted) {
-        Some(uid) => entries().find(|entry| entry.uid == uid),
-        None => entries().find(|entry| entry.name == wanted),
+        Some(uid) => users(passwd).find(|entry| entry.uid == uid),
+        None => users(passwd).find(|entry| entry.name == wanted),
     }
+}
+
+/// The entries of a passwd file. Lines that can't be parsed are skipped.
+fn users(text: &str) -> impl Iterator<Item = UserEntry<'_>> {
+    text.lines().filter_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        let uid = fields.nth(1)?.parse().ok()?;
+        let gid = fields.next()?.parse().ok()?;
+        Some(UserEntry { name, uid, gid, home: fields.nth(1).unwrap_or("/") })
+    })
 }
 
 struct GroupEntry<'a> {
