@@ -14,6 +14,24 @@ pub struct Connection {
     pub channel: Channel,
 }
 
+/// Why a node does not accept a manager. Users see these texts.
+#[derive(Debug, thiserror::Error)]
+pub enum AdmitError {
+    /// The manager is of another swarm, and the node's own swarm has a leader.
+    #[error(
+        "it belongs to another swarm with this one's ID, and {witness} knows the leader of this node's own"
+    )]
+    OwnSwarmHasLeader {
+        /// The address of the manager that knows the leader.
+        witness: String,
+    },
+    /// The manager is of another swarm, and the node has not given up on its own yet.
+    #[error(
+        "it belongs to another swarm with this one's ID, and this node is still looking for its own managers"
+    )]
+    StillSearching,
+}
+
 /// Provides connections to the known managers.
 #[async_trait]
 pub trait Connector: Send + Sync {
@@ -22,7 +40,7 @@ pub trait Connector: Send + Sync {
     ///
     /// # Errors
     /// The reason to show users, if the manager is not accepted.
-    async fn admit(&self, _address: &str, _first: &SessionMessage) -> Result<(), String> {
+    async fn admit(&self, _address: &str, _first: &SessionMessage) -> Result<(), AdmitError> {
         Ok(())
     }
 

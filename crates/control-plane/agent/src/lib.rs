@@ -34,7 +34,7 @@ mod worker;
 
 pub use agent::Agent;
 pub use config::AgentConfig;
-pub use connector::{Connection, Connector};
+pub use connector::{AdmitError, Connection, Connector};
 pub use container::{
     ContainerExecutor, ExecutorConfig, GenericResourceError, parse_generic_resources,
 };

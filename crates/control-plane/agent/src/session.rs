@@ -100,7 +100,7 @@ impl Session<'_> {
         };
         if let Err(why) = self.config.connector.admit(self.address, &first).await {
             session_id.clear();
-            return End::not_established(Status::failed_precondition(why));
+            return End::not_established(Status::failed_precondition(why.to_string()));
         }
         session_id.clone_from(&first.session_id);
         info!(

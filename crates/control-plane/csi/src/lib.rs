@@ -22,7 +22,7 @@ mod tests;
 
 pub use controller::driver::run_controller;
 pub use discovery::{Location, Plugins, sockets_in};
-pub use node::volumes::{Mounted, NodeVolumes, Secrets};
+pub use node::volumes::{Mounted, NodeVolumes, Secrets, VolumeNotReady};
 
 /// The messages and services of CSI, package `csi.v1`.
 #[allow(

@@ -20,6 +20,8 @@ use swarm_proto::v1::VolumeAssignment;
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
 use swarm_proto::v1::volume_access_mode::Sharing;
 
+use crate::error::Error;
+
 /// What the managers want.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) enum Wish {
@@ -49,6 +51,19 @@ pub(crate) enum Step {
     Unmount(VolumeAssignment),
 }
 
+/// Why a task has to wait for a volume.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum WaitReason {
+    #[error("it is not attached to this node yet, see docker volume inspect")]
+    NotAttached,
+    #[error("it is not mounted yet")]
+    NotMounted,
+    #[error(transparent)]
+    StepFailed(Error),
+    #[error("another task still uses it")]
+    InUse,
+}
+
 /// One volume on this node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LocalVolume {
@@ -61,7 +76,7 @@ pub(crate) struct LocalVolume {
     /// Whether the last step unmounted the volume. A missing record does not prove that: it may have been damaged.
     is_unmounted: bool,
     /// Why the last step failed.
-    error: String,
+    error: Option<Error>,
     /// The error that the managers know.
     reported_error: String,
 }
@@ -101,8 +116,8 @@ impl LocalVolume {
     }
 
     /// A step has ended. A mount results in the volume's path.
-    pub(crate) fn finish(&mut self, step: Step, result: Result<Option<PathBuf>, String>) {
-        self.error = result.as_ref().err().cloned().unwrap_or_default();
+    pub(crate) fn finish(&mut self, step: Step, result: Result<Option<PathBuf>, Error>) {
+        self.error = result.as_ref().err().cloned();
         let Ok(path) = result else { return };
         match step {
             Step::Save(record) => self.record = Some(record),
@@ -116,11 +131,11 @@ impl LocalVolume {
         &self,
         task_id: &str,
         writes: bool,
-    ) -> Result<(&Path, &VolumeAssignment), &str> {
-        let Wish::Publish(wanted) = &self.wish else { return Err(NOT_ATTACHED) };
+    ) -> Result<(&Path, &VolumeAssignment), WaitReason> {
+        let Wish::Publish(wanted) = &self.wish else { return Err(WaitReason::NotAttached) };
         let is_current = self.record.as_ref().is_some_and(|record| record.assignment == *wanted);
         let Some(path) = self.path.as_deref().filter(|_| is_current) else {
-            return Err(if self.error.is_empty() { "it is not mounted yet" } else { &self.error });
+            return Err(self.error.clone().map_or(WaitReason::NotMounted, WaitReason::StepFailed));
         };
         // The managers count a task as ended when they reject it, while its container still has to stop.
         let sharing = wanted.access_mode.as_ref().map_or(Sharing::None, |mode| mode.sharing());
@@ -128,14 +143,14 @@ impl LocalVolume {
         let is_taken = others.any(|(_, other_writes)| {
             sharing == Sharing::None || (sharing == Sharing::OneWriter && writes && *other_writes)
         });
-        if is_taken { Err("another task still uses it") } else { Ok((path, wanted)) }
+        if is_taken { Err(WaitReason::InUse) } else { Ok((path, wanted)) }
     }
 
     /// What the managers must be told.
     pub(crate) fn report(&self) -> Option<VolumeStatusUpdate> {
         let Wish::Release(released) = &self.wish else { return None };
         let id = released.id.clone();
-        let error = self.error.clone();
+        let error = self.error.as_ref().map(Error::to_string).unwrap_or_default();
         let is_news = self.is_unmounted || (!error.is_empty() && error != self.reported_error);
         is_news.then_some(VolumeStatusUpdate { id, unpublished: self.is_unmounted, error })
     }
@@ -155,6 +170,3 @@ impl LocalVolume {
             && self.holders.is_empty()
     }
 }
-
-/// Why a task waits for a volume that the managers have not sent.
-const NOT_ATTACHED: &str = "it is not attached to this node yet, see docker volume inspect";

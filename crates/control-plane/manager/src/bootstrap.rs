@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use ipnet::Ipv4Net;
 use swarm_allocator::network::DEFAULT_SUBNET_SIZE;
-use swarm_ca::{JoinToken, RootCa, UnlockKey};
+use swarm_ca::{CaError, JoinToken, RootCa, UnlockKey};
 use swarm_heartbeat::SECRET_BYTES;
 use swarm_proto::id::new_id;
 use swarm_proto::v1::issuance_status::State as Issuance;
@@ -17,6 +17,7 @@ use swarm_proto::v1::{
     NetworkSpec, Node, NodeRole, NodeSpec, RootCa as RootCaObject,
 };
 use swarm_store::{DEFAULT_CLUSTER_NAME, Error, Transaction};
+use tonic::Status;
 
 use crate::control::{check_new_roots, check_spec, manager_key};
 use crate::{ingress, network_keys};
@@ -53,39 +54,66 @@ pub struct Bootstrap {
     pub data_path_port: u32,
 }
 
+/// Why no cluster can be created with some parameters.
+#[derive(Debug, thiserror::Error)]
+pub enum BootstrapError {
+    /// The settings are invalid. An update of a cluster would get the same answer.
+    #[error("{}", .0.message())]
+    InvalidSpec(Status),
+    /// Some nodes could not use a root certificate in the settings.
+    #[error(transparent)]
+    UnusableRoot(CaError),
+    /// Subnets with this prefix length have too few addresses.
+    #[error("subnet size is out of range: {0}")]
+    SubnetSizeOutOfRange(u32),
+    /// This address pool is not an IPv4 network.
+    #[error("invalid CIDR address: {0}")]
+    InvalidPool(String),
+    /// An address pool is smaller than one subnet.
+    #[error("invalid CIDR: {pool:?}. Subnet size is too small for pool: {size}")]
+    PoolTooSmall {
+        /// The pool as it was given.
+        pool: String,
+        /// The prefix length of the subnets.
+        size: u32,
+    },
+    /// This port is privileged or ephemeral.
+    #[error(
+        "invalid data path port {0}: it must lie between {first} and {last}",
+        first = DATA_PATH_PORTS.start(),
+        last = DATA_PATH_PORTS.end()
+    )]
+    InvalidDataPathPort(u32),
+}
+
 impl Bootstrap {
     /// Checks the parameters before anything is created.
     ///
     /// # Errors
-    /// The error message for the user.
-    pub fn check(&self) -> Result<(), String> {
+    /// The first invalid parameter.
+    pub fn check(&self) -> Result<(), BootstrapError> {
         check_spec(cluster(self).spec.as_ref().unwrap_or(&self.spec))
-            .map_err(|status| status.message().to_owned())?;
+            .map_err(BootstrapError::InvalidSpec)?;
         if let Some(config) = &self.spec.ca_config {
-            check_new_roots(config, None).map_err(|error| error.to_string())?;
+            check_new_roots(config, None).map_err(BootstrapError::UnusableRoot)?;
         }
         let size =
             if self.subnet_size == 0 { DEFAULT_SUBNET_SIZE.into() } else { self.subnet_size };
         if !self.default_address_pool.is_empty() && size > SUBNET_SIZE_MAX {
-            return Err(format!("subnet size is out of range: {size}"));
+            return Err(BootstrapError::SubnetSizeOutOfRange(size));
         }
         for pool in &self.default_address_pool {
-            let net: Ipv4Net = pool.parse().map_err(|_| format!("invalid CIDR address: {pool}"))?;
+            let net: Ipv4Net =
+                pool.parse().map_err(|_| BootstrapError::InvalidPool(pool.clone()))?;
             if size < u32::from(net.prefix_len()) {
-                return Err(format!(
-                    "invalid CIDR: {pool:?}. Subnet size is too small for pool: {size}"
-                ));
+                return Err(BootstrapError::PoolTooSmall { pool: pool.clone(), size });
             }
         }
         match self.data_path_port {
             // Zero means the default port.
             0 => Ok(()),
             port if DATA_PATH_PORTS.contains(&port) => Ok(()),
-            port => Err(format!(
-                "invalid data path port {port}: it must lie between {} and {}",
-                DATA_PATH_PORTS.start(),
-                DATA_PATH_PORTS.end()
-            )),
+            port => Err(BootstrapError::InvalidDataPathPort(port)),
         }
     }
 }
@@ -243,7 +271,7 @@ mod tests {
         for (change, expect) in cases {
             let mut bootstrap = bootstrap();
             change(&mut bootstrap);
-            match (bootstrap.check(), expect) {
+            match (bootstrap.check().map_err(|error| error.to_string()), expect) {
                 (Ok(()), None) => {}
                 (Err(said), Some(expect)) => assert!(said.starts_with(expect), "{said}"),
                 other => panic!("{other:?}"),

@@ -43,7 +43,7 @@ mod term;
 mod tunnels;
 
 pub use backup::{Backup, BackupDirectory, BackupError, BackupSource, Restore, write_file};
-pub use bootstrap::Bootstrap;
+pub use bootstrap::{Bootstrap, BootstrapError};
 pub use control::{Control, RaftMember, RaftMembership};
 pub use log_broker::LogBroker;
 pub use manager::{Manager, ManagerConfig, ManagerError};

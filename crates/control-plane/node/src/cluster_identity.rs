@@ -14,6 +14,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use swarm_agent::AdmitError;
 use swarm_ca::TlsMaterials;
 use swarm_proto::v1::HeartbeatRequest;
 use swarm_proto::v1::dispatcher_client::DispatcherClient;
@@ -129,20 +130,17 @@ impl Search {
         asked: &[(Peer, ProbeResult)],
         is_manager: bool,
         now: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdmitError> {
         if let Some(((_, addr), _)) =
             asked.iter().find(|(_, result)| *result == ProbeResult::HasLeader)
         {
             self.begin(now);
-            return Err(format!(
-                "it belongs to another swarm with this one's ID, and {addr} knows the leader of this node's own"
-            ));
+            return Err(AdmitError::OwnSwarmHasLeader { witness: addr.clone() });
         }
         let since = *self.since.get_or_insert(now);
         let search_max = if is_manager { MANAGERS_SEARCH_MAX } else { WORKERS_SEARCH_MAX };
         if now.saturating_duration_since(since) < search_max {
-            return Err("it belongs to another swarm with this one's ID, and this node is still looking for its own managers"
-                .to_owned());
+            return Err(AdmitError::StillSearching);
         }
         Ok(())
     }

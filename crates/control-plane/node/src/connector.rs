@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
-use swarm_agent::{Connection, Connector};
+use swarm_agent::{AdmitError, Connection, Connector};
 use swarm_ca::{Role, TlsMaterials};
 use swarm_proto::Channel;
 use swarm_proto::v1::SessionMessage;
@@ -104,7 +104,7 @@ pub(crate) fn managers_in(message: &SessionMessage) -> Vec<Peer> {
 
 #[async_trait]
 impl Connector for Managers {
-    async fn admit(&self, address: &str, first: &SessionMessage) -> Result<(), String> {
+    async fn admit(&self, address: &str, first: &SessionMessage) -> Result<(), AdmitError> {
         if address == LOCAL {
             return Ok(());
         }

@@ -48,7 +48,7 @@ impl Node {
             subnet_size: options.subnet_size,
             data_path_port: options.data_path_port,
         };
-        bootstrap.check().map_err(NodeError::invalid)?;
+        bootstrap.check().map_err(|error| NodeError::invalid(error.to_string()))?;
         let lock = Lock { key: bootstrap.unlock_key.clone(), version: 0 };
         let root_ca = bootstrap.root_ca.clone();
         let issued = root_ca.issue_for(&identity, expiry).map_err(system)?;

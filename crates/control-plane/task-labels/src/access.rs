@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{Task, TaskPolicy};
 
-use crate::{Invalid, Labels, value};
+use crate::{Invalid, LabelProblem, Labels, value};
 
 const PRIVILEGED: &str = "swarm.privileged";
 const DEVICES: &str = "swarm.devices";
@@ -15,7 +15,7 @@ pub const LABELS: [&str; 3] = [PRIVILEGED, DEVICES, GPUS];
 /// The entry in a node's list of devices that allows [`GPUS`].
 const ANY_GPU: &str = "gpus";
 /// The scheduler compares each device with the list of each node. A directory counts as one.
-const DEVICES_MAX: usize = 64;
+pub(crate) const DEVICES_MAX: usize = 64;
 
 /// What a task asks of its machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,13 +65,12 @@ impl Access {
     /// # Errors
     /// The first invalid label.
     pub fn read(labels: &Labels) -> Result<Self, Invalid> {
-        let is_privileged = value(labels, PRIVILEGED, |text| {
-            text.parse().map_err(|_| "expected \"true\" or \"false\"".into())
-        })?;
+        let is_privileged =
+            value(labels, PRIVILEGED, |text| text.parse().map_err(|_| LabelProblem::NotBoolean))?;
         let gpus = value(labels, GPUS, |text| match text {
             "all" => Ok(Gpus::All),
             "reserved" => Ok(Gpus::Reserved),
-            _ => Err("expected \"all\" or \"reserved\"".into()),
+            _ => Err(LabelProblem::UnknownGpus),
         })?;
         let devices = value(labels, DEVICES, devices)?.unwrap_or_default();
         Ok(Self { is_privileged: is_privileged.unwrap_or_default(), devices, gpus })
@@ -121,13 +120,11 @@ fn matches(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
 }
 
-fn devices(text: &str) -> Result<Vec<Device>, String> {
+fn devices(text: &str) -> Result<Vec<Device>, LabelProblem> {
     if text.split(',').count() > DEVICES_MAX {
-        return Err(format!("expected at most {DEVICES_MAX} devices"));
+        return Err(LabelProblem::TooManyDevices);
     }
-    let expected =
-        "expected /dev/NAME[:/dev/TARGET][:rwm] or vendor.com/class=name, separated by commas";
-    text.split(',').map(|entry| device(entry.trim()).ok_or_else(|| expected.into())).collect()
+    text.split(',').map(|entry| device(entry.trim()).ok_or(LabelProblem::InvalidDevice)).collect()
 }
 
 fn device(text: &str) -> Option<Device> {

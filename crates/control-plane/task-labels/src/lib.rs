@@ -4,6 +4,7 @@
 //! Pure: no I/O, no clock.
 
 pub mod access;
+mod error;
 pub mod readiness;
 
 use std::collections::HashMap;
@@ -11,20 +12,11 @@ use std::collections::HashMap;
 use swarm_proto::v1::Annotations;
 
 pub use access::Access;
+pub use error::{Invalid, LabelProblem};
 pub use readiness::Readiness;
 
 /// A service's labels, by name.
 pub type Labels = HashMap<String, String>;
-
-/// A label has an invalid value.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("label {name}: {problem}")]
-pub struct Invalid {
-    /// The label's name.
-    pub name: &'static str,
-    /// What is wrong, and which values are valid.
-    pub problem: String,
-}
 
 /// Whether a task that was created with the labels of `old` must be replaced to have those of `new`.
 pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
@@ -39,7 +31,7 @@ pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
 fn value<T>(
     labels: &Labels,
     name: &'static str,
-    read: impl FnOnce(&str) -> Result<T, String>,
+    read: impl FnOnce(&str) -> Result<T, LabelProblem>,
 ) -> Result<Option<T>, Invalid> {
     let value = labels.get(name).map(|text| read(text)).transpose();
     value.map_err(|problem| Invalid { name, problem })

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use swarm_proto::v1::Task;
 
-use crate::{Invalid, Labels, value};
+use crate::{Invalid, LabelProblem, Labels, value};
 
-const COMMAND: &str = "swarm.ready.command";
-const HTTP: &str = "swarm.ready.http";
+pub(crate) const COMMAND: &str = "swarm.ready.command";
+pub(crate) const HTTP: &str = "swarm.ready.http";
 const INTERVAL: &str = "swarm.ready.interval";
 const TIMEOUT: &str = "swarm.ready.timeout";
 const RETRIES: &str = "swarm.ready.retries";
@@ -67,11 +67,9 @@ impl Readiness {
             (Some(probe), None) | (None, Some(probe)) => {
                 Ok(Some(Self { probe, interval, timeout, retries }))
             }
-            (Some(_), Some(_)) => {
-                Err(Invalid { name: HTTP, problem: format!("can't be combined with {COMMAND}") })
-            }
+            (Some(_), Some(_)) => Err(Invalid { name: HTTP, problem: LabelProblem::TwoProbes }),
             (None, None) => match LABELS.into_iter().find(|name| labels.contains_key(*name)) {
-                Some(name) => Err(Invalid { name, problem: format!("needs {COMMAND} or {HTTP}") }),
+                Some(name) => Err(Invalid { name, problem: LabelProblem::NoProbe }),
                 None => Ok(None),
             },
         }
@@ -79,21 +77,21 @@ impl Readiness {
 }
 
 /// As in a Dockerfile: a JSON array is a program with its arguments, and other text is for the shell.
-fn command(text: &str) -> Result<Probe, String> {
+fn command(text: &str) -> Result<Probe, LabelProblem> {
     let shell = || ["/bin/sh", "-c", text].map(str::to_owned).to_vec();
     let words: Vec<String> = match serde_json::from_str(text) {
         Ok(words) => words,
-        Err(_) if text.starts_with("[\"") => return Err("expected a JSON array of strings".into()),
+        Err(_) if text.starts_with("[\"") => return Err(LabelProblem::InvalidArray),
         Err(_) => shell(),
     };
     let is_empty = text.trim().is_empty() || words.first().is_none_or(String::is_empty);
     if is_empty || words.iter().any(|word| word.contains('\0')) {
-        return Err("expected a command, such as test -e /ready or [\"/app\", \"ready\"]".into());
+        return Err(LabelProblem::InvalidCommand);
     }
     Ok(Probe::Command(words))
 }
 
-fn http(text: &str) -> Result<Probe, String> {
+fn http(text: &str) -> Result<Probe, LabelProblem> {
     let (port, path) = text.find('/').map_or((text, "/"), |slash| text.split_at(slash));
     let port = match port.strip_prefix(':').unwrap_or(port) {
         "" if text.starts_with('/') => Some(80),
@@ -102,19 +100,19 @@ fn http(text: &str) -> Result<Probe, String> {
     let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"#<>`".contains(&byte));
     match port.filter(|_| is_plain) {
         Some(port) => Ok(Probe::Http { port, path: path.to_owned() }),
-        None => Err("expected a port and a percent-encoded path, such as 8080/ready".into()),
+        None => Err(LabelProblem::InvalidHttpTarget),
     }
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+fn duration(text: &str) -> Result<Duration, LabelProblem> {
     let duration = swarm_base::duration(text);
     let duration = duration.filter(|duration| (DURATION_MIN..=DURATION_MAX).contains(duration));
-    duration.ok_or_else(|| "expected a duration from 100ms to 1h, such as 5s".into())
+    duration.ok_or(LabelProblem::InvalidDuration)
 }
 
-fn count(text: &str) -> Result<u32, String> {
+fn count(text: &str) -> Result<u32, LabelProblem> {
     let count = text.parse().ok().filter(|count| *count > 0);
-    count.ok_or_else(|| "expected a number of 1 or more".into())
+    count.ok_or(LabelProblem::InvalidCount)
 }
 
 #[cfg(test)]

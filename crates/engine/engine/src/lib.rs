@@ -27,6 +27,7 @@ pub use container::attacher::AttachOptions;
 pub use container::commit::CommitOptions;
 pub use container::exec::ExecStreams;
 pub use container::health::monitor::Verdict;
+pub use container::health::probe::ProbeError;
 pub use container::lifecycle::prune::PruneReport;
 pub use container::lifecycle::stop::StopOptions;
 pub use container::lifecycle::wait::WaitCondition;

@@ -213,17 +213,28 @@ fn add_text(out: &mut Vec<u8>, text: &[u8]) {
     out.extend(text);
 }
 
-fn address(url: &str) -> std::result::Result<Address, String> {
+/// Why the value of `fluentd-address` is invalid.
+#[derive(Debug, thiserror::Error)]
+enum AddressError {
+    #[error("path is empty")]
+    EmptyPath,
+    #[error("should not contain a path element")]
+    UnexpectedPath,
+    #[error("invalid port")]
+    InvalidPort,
+    #[error("unsupported scheme: '{0}'")]
+    UnsupportedScheme(String),
+}
+
+fn address(url: &str) -> std::result::Result<Address, AddressError> {
     match split_scheme(url) {
-        ("unix", path) if path.trim_matches('/').is_empty() => Err("path is empty".into()),
+        ("unix", path) if path.trim_matches('/').is_empty() => Err(AddressError::EmptyPath),
         ("unix", path) => Ok(Address::Unix(path.into())),
-        ("" | "tcp" | "tls", rest) if rest.contains('/') => {
-            Err("should not contain a path element".into())
-        }
+        ("" | "tcp" | "tls", rest) if rest.contains('/') => Err(AddressError::UnexpectedPath),
         ("" | "tcp" | "tls", rest) => {
-            HostPort::parse(rest, Some(PORT)).map(Address::Tcp).ok_or_else(|| "invalid port".into())
+            HostPort::parse(rest, Some(PORT)).map(Address::Tcp).ok_or(AddressError::InvalidPort)
         }
-        (other, _) => Err(format!("unsupported scheme: '{other}'")),
+        (other, _) => Err(AddressError::UnsupportedScheme(other.to_owned())),
     }
 }
 

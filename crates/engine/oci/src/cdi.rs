@@ -70,7 +70,7 @@ impl Catalog {
                 else {
                     continue;
                 };
-                let text = swarm_base::read_text(&path).map_err(|error| error.to_string());
+                let text = swarm_base::read_text(&path).map_err(file::SpecFileError::Read);
                 match text.and_then(|text| file::parse(&text, extension == "json")) {
                     Ok(file) => files.push(file),
                     Err(why) => catalog.problems.push(format!("{}: {why}", path.display())),

@@ -34,6 +34,13 @@ fn release() -> String {
 #[serde(try_from = "String")]
 pub(crate) struct KernelVersion(u32, u32);
 
+/// A text does not start with a major and a minor number.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid kernel version: {text:?}, expected 'VersionMajor.VersionMinor'")]
+pub(crate) struct InvalidKernelVersion {
+    text: String,
+}
+
 impl KernelVersion {
     /// The running kernel's version. One that can't be parsed counts as the oldest.
     pub(crate) fn running() -> Self {
@@ -48,23 +55,21 @@ impl fmt::Display for KernelVersion {
 }
 
 impl FromStr for KernelVersion {
-    type Err = String;
+    type Err = InvalidKernelVersion;
 
-    fn from_str(text: &str) -> std::result::Result<Self, String> {
+    fn from_str(text: &str) -> std::result::Result<Self, InvalidKernelVersion> {
         let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
         match (numbers.next(), numbers.next()) {
             (Some(Ok(major)), Some(Ok(minor))) => Ok(Self(major, minor)),
-            _ => Err(format!(
-                "invalid kernel version: {text:?}, expected 'VersionMajor.VersionMinor'"
-            )),
+            _ => Err(InvalidKernelVersion { text: text.to_owned() }),
         }
     }
 }
 
 impl TryFrom<String> for KernelVersion {
-    type Error = String;
+    type Error = InvalidKernelVersion;
 
-    fn try_from(text: String) -> std::result::Result<Self, String> {
+    fn try_from(text: String) -> std::result::Result<Self, InvalidKernelVersion> {
         text.parse()
     }
 }

@@ -102,7 +102,7 @@ pub(super) fn client(
         Error::system(format!("prepare for registry {}: {error}", endpoint.host)).with_source(error)
     };
     let proxies = Proxies::current();
-    proxies.check().map_err(Error::system)?;
+    proxies.check().map_err(|error| Error::system(error.to_string()))?;
     let mut builder = Client::builder()
         .proxy(Proxy::custom(|url| proxies.for_url(url)))
         .tls_backend_preconfigured(trust::config(endpoint, certificates)?)

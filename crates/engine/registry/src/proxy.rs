@@ -23,6 +23,14 @@ pub struct Proxies {
     pub exempt: String,
 }
 
+/// The address of a proxy can't be used.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid proxy address {masked:?}: expected a URL with http, https or socks5")]
+pub(super) struct InvalidProxy {
+    /// The address without its password.
+    masked: String,
+}
+
 impl Proxies {
     /// The settings of this process.
     pub fn current() -> &'static Self {
@@ -46,13 +54,10 @@ impl Proxies {
     }
 
     /// Refuses a proxy that can't be used, rather than bypass it.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), InvalidProxy> {
         for proxy in [&self.http, &self.https] {
             if !proxy.is_empty() && parse(proxy).is_none() {
-                return Err(format!(
-                    "invalid proxy address {:?}: expected a URL with http, https or socks5",
-                    masked(proxy)
-                ));
+                return Err(InvalidProxy { masked: masked(proxy).into() });
             }
         }
         Ok(())
@@ -200,7 +205,7 @@ mod tests {
         assert_eq!(proxy.as_deref(), Some("socks5h://s.example:1080"));
         assert_eq!(proxies.check(), Ok(()));
         proxies.https = "ftp://me:pw@f.example".into();
-        let refusal = proxies.check().expect_err("no proxy for HTTP");
+        let refusal = proxies.check().expect_err("no proxy for HTTP").to_string();
         assert!(refusal.contains("ftp://xxxxx:xxxxx@f.example"), "{refusal}");
     }
 }

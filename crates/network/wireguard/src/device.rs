@@ -16,11 +16,21 @@ use crate::{Config, sys};
 pub const DEVICE: &str = "wireguard0";
 const TUN_PATH: &str = "/dev/net/tun";
 
-/// Checks that this process can create a TUN device in the calling thread's namespace, which SELinux may forbid. The error
-/// is a reason to show to users.
-pub fn check_support() -> Result<(), String> {
-    let tun = open_tun().map_err(|error| error.to_string())?;
-    sys::attach(&tun, DEVICE).map_err(|error| format!("can't create a TUN device: {error}"))?;
+/// Why this process can't have a TUN device. Users see these texts.
+#[derive(Debug, thiserror::Error)]
+pub enum SupportError {
+    /// The TUN driver's file can't be opened. The error names it.
+    #[error(transparent)]
+    Open(io::Error),
+    /// The kernel refused to create the device.
+    #[error("can't create a TUN device: {0}")]
+    Create(io::Error),
+}
+
+/// Checks that this process can create a TUN device in the calling thread's namespace, which SELinux may forbid.
+pub fn check_support() -> Result<(), SupportError> {
+    let tun = open_tun().map_err(SupportError::Open)?;
+    sys::attach(&tun, DEVICE).map_err(SupportError::Create)?;
     // Closing the file deletes the device, which takes tens of milliseconds.
     let _ = std::thread::Builder::new().spawn(|| drop(tun));
     Ok(())

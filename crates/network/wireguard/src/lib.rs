@@ -21,7 +21,7 @@ mod sys;
 mod tunnel;
 
 pub use config::{Config, OVERHEAD_BYTES, Peer};
-pub use device::{DEVICE, check_support};
+pub use device::{DEVICE, SupportError, check_support};
 pub use key::PrivateKey;
 pub use server::serve;
 pub use supervisor::Supervisor;

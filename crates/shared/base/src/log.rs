@@ -29,14 +29,21 @@ const LEVELS: [(&str, &str); 7] = [
 /// The width to which messages are padded on a terminal.
 const MESSAGE_COLUMNS: usize = 44;
 
+/// There is no log level with this name.
+#[derive(Debug, thiserror::Error)]
+#[error("not a valid logrus Level: {name:?}")]
+pub struct UnknownLevel {
+    name: String,
+}
+
 /// Starts logging to standard output.
 ///
 /// # Errors
-/// The message for an unknown level.
-pub fn begin(level: &str) -> Result<(), String> {
+/// If the level is unknown.
+pub fn begin(level: &str) -> Result<(), UnknownLevel> {
     let wanted = level.to_ascii_lowercase();
     let known = LEVELS.iter().find(|(name, _)| *name == wanted);
-    let (_, level) = known.ok_or_else(|| format!("not a valid logrus Level: {level:?}"))?;
+    let (_, level) = known.ok_or_else(|| UnknownLevel { name: level.to_owned() })?;
     let form =
         if std::io::stdout().is_terminal() { Form::Terminal(Instant::now()) } else { Form::Plain };
     // A second call in the same process has no effect.

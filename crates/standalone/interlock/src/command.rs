@@ -91,7 +91,7 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
 }
 
 fn start(flags: &Flags) -> Result<(), String> {
-    log::begin(if flags.debug { "debug" } else { "info" })?;
+    log::begin(if flags.debug { "debug" } else { "info" }).map_err(|error| error.to_string())?;
     check_plugins(&flags.plugin)?;
     let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (address, certificates) = cluster(flags, env)?;

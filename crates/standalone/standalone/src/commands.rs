@@ -188,7 +188,7 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
         global.text(&GLOBAL, "log-level")
     };
     if let Err(error) = log::begin(&level) {
-        return Some(fail(&error));
+        return Some(fail(&error.to_string()));
     }
     let own = &words[begin + 1..];
     if own.iter().any(|word| ["-h", "--h", "-help", "--help"].contains(&word.as_str())) {

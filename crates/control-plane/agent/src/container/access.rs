@@ -6,14 +6,27 @@ use swarm_proto::v1::{Task, TaskPolicy};
 use swarm_task_labels::Access;
 use swarm_task_labels::access::{Device, Gpus, is_gpu};
 
+/// Why a task can't have what its labels ask for.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AccessError {
+    #[error("{what} not allowed on this node")]
+    Denied { what: String },
+    #[error("this node does not list its GPUs by name in --node-generic-resource")]
+    UnnamedGpus,
+}
+
 /// The node decides again, since a stock manager places tasks without regard to its policy.
 ///
 /// # Errors
 /// The error for the task's status, if the policy does not allow what the task asks for.
-pub(super) fn grant(task: &Task, policy: &TaskPolicy, host: &mut HostConfig) -> Result<(), String> {
+pub(super) fn grant(
+    task: &Task,
+    policy: &TaskPolicy,
+    host: &mut HostConfig,
+) -> Result<(), AccessError> {
     let access = Access::of(task);
     if let Some(denied) = access.denied_by(policy) {
-        return Err(format!("{denied} not allowed on this node"));
+        return Err(AccessError::Denied { what: denied });
     }
     if access.is_privileged {
         host.privileged = Some(true);
@@ -41,7 +54,7 @@ pub(super) fn grant(task: &Task, policy: &TaskPolicy, host: &mut HostConfig) -> 
 }
 
 /// The request of `docker run --gpus all` or `--gpus device=…`.
-fn gpu_request(task: &Task, gpus: Gpus) -> Result<DeviceRequest, String> {
+fn gpu_request(task: &Task, gpus: Gpus) -> Result<DeviceRequest, AccessError> {
     let capabilities = Some(vec![vec!["gpu".to_owned()]]);
     let request = DeviceRequest { capabilities, ..DeviceRequest::default() };
     if gpus == Gpus::All {
@@ -56,9 +69,7 @@ fn gpu_request(task: &Task, gpus: Gpus) -> Result<DeviceRequest, String> {
         });
     let ids: Vec<String> = reserved.collect();
     if ids.is_empty() {
-        return Err(
-            "this node does not list its GPUs by name in --node-generic-resource".to_owned()
-        );
+        return Err(AccessError::UnnamedGpus);
     }
     Ok(DeviceRequest { device_ids: Some(ids), ..request })
 }
@@ -84,7 +95,7 @@ mod tests {
         };
         let policy = TaskPolicy { allows_privileged: false, allowed_devices: vec![allowed.into()] };
         let mut host = HostConfig::default();
-        grant(&task, &policy, &mut host).map(|()| host)
+        grant(&task, &policy, &mut host).map(|()| host).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bollard_stubs::models::{DeviceMapping, HostConfig, Mount, MountType};
-use swarm_csi::{Mounted, NodeVolumes};
+use swarm_csi::{Mounted, NodeVolumes, VolumeNotReady};
 use swarm_proto::v1::mount::Type;
 use swarm_proto::v1::{Task, TaskState};
 use tokio::sync::Mutex;
@@ -19,7 +19,7 @@ const QUIET: Duration = Duration::from_secs(1);
 pub(super) struct TaskVolumes {
     node: NodeVolumes,
     /// The reason for waiting that is in the task's status.
-    reason: Mutex<String>,
+    reason: Mutex<Option<VolumeNotReady>>,
 }
 
 impl TaskVolumes {
@@ -38,15 +38,15 @@ impl TaskVolumes {
             return Ok(Vec::new());
         }
         let mut reported = self.reason.lock().await;
-        let mut result = self.node.acquire(task, &reported).await;
+        let mut result = self.node.acquire(task, reported.as_ref()).await;
         let deadline = Instant::now() + QUIET;
         while let Err(reason) = result.clone()
-            && let Ok(next) = timeout_at(deadline, self.node.acquire(task, &reason)).await
+            && let Ok(next) = timeout_at(deadline, self.node.acquire(task, Some(&reason))).await
         {
             result = next;
         }
-        *reported = result.clone().err().unwrap_or_default();
-        result.map_err(ControllerError::Temporary)
+        *reported = result.clone().err();
+        result.map_err(|reason| ControllerError::Temporary(reason.to_string()))
     }
 
     pub(super) fn release(&self, task: &Task) {

@@ -49,7 +49,7 @@ pub(crate) struct ContainerController {
     dependencies: Arc<Dependencies>,
     volumes: TaskVolumes,
     /// Why the task's templates can't be expanded, if they can't.
-    template_error: Option<String>,
+    template_error: Option<swarm_template::Error>,
     /// Held during changes to the container. A change continues even if its caller is cancelled, and the next one waits
     /// for it. Requests are served in order.
     changing: Arc<Mutex<()>>,
@@ -147,13 +147,13 @@ async fn start(
 #[async_trait]
 impl Controller for ContainerController {
     async fn prepare(&self) -> Result<(), ControllerError> {
-        if let Some(reason) = &self.template_error {
-            return Err(ControllerError::Fatal(reason.clone()));
+        if let Some(error) = &self.template_error {
+            return Err(fatal(error));
         }
-        let mut body = create_body(&self.task).map_err(ControllerError::Fatal)?;
+        let mut body = create_body(&self.task).map_err(|error| fatal(&error))?;
         let host = body.host_config.get_or_insert_default();
-        access::grant(&self.task, &self.policy, host).map_err(ControllerError::Fatal)?;
-        let targets = files::targets(&self.task).map_err(ControllerError::Fatal)?;
+        access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
+        let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         self.fetch(body.image.as_deref().unwrap_or_default()).await?;
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
@@ -515,7 +515,7 @@ fn gone_or_stopped(error: &swarm_base::error::Error) -> bool {
     matches!(error.class(), ErrorClass::NotFound | ErrorClass::NotModified)
 }
 
-fn fatal(error: &swarm_base::error::Error) -> ControllerError {
+fn fatal(error: &impl std::error::Error) -> ControllerError {
     ControllerError::Fatal(error.to_string())
 }
 

@@ -20,13 +20,11 @@ pub(crate) struct Machine {
 ///
 /// # Errors
 /// The error for the task's status.
-pub(crate) fn expand(task: &mut Task, machine: &Machine) -> Result<(), String> {
+pub(crate) fn expand(task: &mut Task, machine: &Machine) -> Result<(), swarm_template::Error> {
     let context = context(task, machine);
     let Some(spec) = task.spec.as_mut() else { return Ok(()) };
     match spec.runtime.as_mut() {
-        Some(Runtime::Container(container)) => {
-            expand_container(container, &context).map_err(|error| error.to_string())
-        }
+        Some(Runtime::Container(container)) => expand_container(container, &context),
         _ => Ok(()),
     }
 }
@@ -75,7 +73,7 @@ mod tests {
             };
             let machine =
                 Machine { hostname: "worker".into(), os: "linux".into(), architecture: "x".into() };
-            let expanded = expand(&mut task, &machine);
+            let expanded = expand(&mut task, &machine).map_err(|error| error.to_string());
             let hostname = super::super::spec::container_spec(&task).map(|spec| &*spec.hostname);
             assert_eq!(
                 expanded.map(|()| hostname.unwrap_or_default()),

@@ -14,7 +14,7 @@ use super::spec::container_spec;
 use crate::controller::ControllerError;
 use crate::dependencies::{Dependencies, Held};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Secret,
     Config,
@@ -34,16 +34,53 @@ struct Payload<'a> {
     templating: Option<&'a Driver>,
 }
 
+/// How an error names a secret or config.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ObjectName {
+    kind: Kind,
+    name: String,
+}
+
+/// Why a secret or config can't become a file.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FileError {
+    #[error("invalid target {target:?} of {object}: it must name a file")]
+    InvalidTarget { object: ObjectName, target: String },
+    #[error("invalid {field} {value:?} of {object}: it must be a numeric ID")]
+    InvalidOwner { object: ObjectName, field: &'static str, value: String },
+    #[error("{one} and {other} have a conflicting target: '{}'", path.display())]
+    Conflict { one: ObjectName, other: ObjectName, path: PathBuf },
+    #[error("{0} not found")]
+    NotFound(ObjectName),
+    #[error("failed to expand templated {object}: {cause}")]
+    Expand { object: ObjectName, cause: ExpandError },
+}
+
+/// Why the template in a secret or config can't be expanded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ExpandError {
+    #[error("unrecognized template type {0:?}")]
+    UnknownDriver(String),
+    #[error("the template is not UTF-8 text")]
+    NotText,
+    #[error("line {line}: the template is malformed or expands to too much")]
+    MalformedSecret { line: usize },
+    #[error(transparent)]
+    Template(Error),
+}
+
 /// The paths of the task's files in its container.
 ///
 /// # Errors
 /// The error for the task's status, if a target or an owner is invalid.
-pub(super) fn targets(task: &Task) -> Result<Vec<PathBuf>, String> {
+pub(super) fn targets(task: &Task) -> Result<Vec<PathBuf>, FileError> {
     let references = references(task);
     let mut paths = Vec::new();
     let mut taken = BTreeMap::new();
-    let conflict = |one: &Reference<'_>, other: &Reference<'_>, path: &Path| {
-        format!("{one} and {other} have a conflicting target: '{}'", path.display())
+    let conflict = |one: &Reference<'_>, other: &Reference<'_>, path: &Path| FileError::Conflict {
+        one: one.object(),
+        other: other.object(),
+        path: path.to_owned(),
     };
     for reference in &references {
         reference.owner()?;
@@ -75,7 +112,8 @@ pub(super) fn contents(
     let held = dependencies.snapshot().ok_or_else(|| {
         ControllerError::Temporary("waiting for a manager to send the secrets and configs".into())
     })?;
-    render(task, &references, context, &held).map_err(ControllerError::Fatal)
+    render(task, &references, context, &held)
+        .map_err(|error| ControllerError::Fatal(error.to_string()))
 }
 
 fn render(
@@ -83,7 +121,7 @@ fn render(
     references: &[Reference<'_>],
     context: &Context,
     held: &Held,
-) -> Result<Vec<MemoryFile>, String> {
+) -> Result<Vec<MemoryFile>, FileError> {
     let env = container_spec(task).into_iter().flat_map(|spec| &spec.env);
     // Of two variables with the same name the first one counts, as in SwarmKit.
     let env = env.rev().filter_map(|variable| variable.split_once('=')).collect();
@@ -97,7 +135,7 @@ fn render(
     }
     let file = |reference: &Reference<'_>| {
         let data = expand(reference.kind, &reference.payload(task, held)?, context, &sources)
-            .map_err(|why| format!("failed to expand templated {reference}: {why}"))?;
+            .map_err(|cause| FileError::Expand { object: reference.object(), cause })?;
         let (uid, gid) = reference.owner()?;
         Ok(MemoryFile { data, uid, gid, mode: reference.file.mode })
     };
@@ -109,19 +147,19 @@ fn expand(
     payload: &Payload<'_>,
     context: &Context,
     sources: &Sources<'_>,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, ExpandError> {
     let Some(driver) = payload.templating else { return Ok(payload.data.to_vec()) };
     if driver.name != "golang" {
-        return Err(format!("unrecognized template type {:?}", driver.name));
+        return Err(ExpandError::UnknownDriver(driver.name.clone()));
     }
-    let text = str::from_utf8(payload.data).map_err(|_| "the template is not UTF-8 text")?;
+    let text = str::from_utf8(payload.data).map_err(|_| ExpandError::NotText)?;
     match context.expand_payload(text, sources) {
         Ok(expanded) => Ok(expanded.into_bytes()),
         // The parser's message quotes the text, and a task's status is logged and stored.
         Err(Error::Parse { line, .. }) if kind == Kind::Secret => {
-            Err(format!("line {line}: the template is malformed or expands to too much"))
+            Err(ExpandError::MalformedSecret { line })
         }
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(ExpandError::Template(error)),
     }
 }
 
@@ -150,15 +188,19 @@ fn references(task: &Task) -> Vec<Reference<'_>> {
 }
 
 impl Reference<'_> {
+    fn object(&self) -> ObjectName {
+        ObjectName { kind: self.kind, name: self.name.to_owned() }
+    }
+
     /// The absolute target, without `.` and `..`.
-    fn path(&self) -> Result<PathBuf, String> {
+    fn path(&self) -> Result<PathBuf, FileError> {
         let target = &self.file.name;
         let mut path = PathBuf::from(match self.kind {
             Kind::Secret => "/run/secrets",
             Kind::Config => "/",
         });
         if Path::new(target).file_name().is_none() || target.contains('\0') {
-            return Err(format!("invalid target {target:?} of {self}: it must name a file"));
+            return Err(FileError::InvalidTarget { object: self.object(), target: target.clone() });
         }
         for component in Path::new(target).components() {
             match component {
@@ -171,17 +213,21 @@ impl Reference<'_> {
     }
 
     /// The user and the group; root if they are not set.
-    fn owner(&self) -> Result<(u32, u32), String> {
-        let parse = |what: &str, text: &str| match text.parse() {
+    fn owner(&self) -> Result<(u32, u32), FileError> {
+        let parse = |field: &'static str, text: &str| match text.parse() {
             // To chown(2), the highest number means "unchanged".
             Ok(id) if id < u32::MAX => Ok(id),
             _ if text.is_empty() => Ok(0),
-            _ => Err(format!("invalid {what} {text:?} of {self}: it must be a numeric ID")),
+            _ => Err(FileError::InvalidOwner {
+                object: self.object(),
+                field,
+                value: text.to_owned(),
+            }),
         };
         Ok((parse("uid", &self.file.uid)?, parse("gid", &self.file.gid)?))
     }
 
-    fn payload<'h>(&self, task: &Task, held: &'h Held) -> Result<Payload<'h>, String> {
+    fn payload<'h>(&self, task: &Task, held: &'h Held) -> Result<Payload<'h>, FileError> {
         let payload = match self.kind {
             Kind::Secret => {
                 // The secret driver of a stock manager may issue a value for each task.
@@ -195,11 +241,11 @@ impl Reference<'_> {
                 spec.map(|spec| Payload { data: &spec.data, templating: spec.templating.as_ref() })
             }
         };
-        payload.ok_or_else(|| format!("{self} not found"))
+        payload.ok_or_else(|| FileError::NotFound(self.object()))
     }
 }
 
-impl fmt::Display for Reference<'_> {
+impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
             Kind::Secret => write!(f, "secret '{}'", self.name),

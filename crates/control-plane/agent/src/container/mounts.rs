@@ -13,15 +13,30 @@ use swarm_proto::v1::mount::bind_options::Propagation;
 
 use super::optional::{number, text};
 
+/// Why this node can't make a mount.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MountError {
+    #[error("invalid mount target, must be an absolute path: {0}")]
+    RelativeTarget(String),
+    #[error("invalid bind mount source, must be an absolute path: {0}")]
+    RelativeBindSource(String),
+    #[error("invalid volume mount source, must not be an absolute path: {0}")]
+    AbsoluteVolumeSource(String),
+    #[error("invalid tmpfs source, source must be empty")]
+    TmpfsWithSource,
+    #[error("mounts of type {} are not supported by this node", .0.as_str_name().to_lowercase())]
+    UnsupportedType(Type),
+}
+
 /// Converts all mounts but those of cluster volumes, whose paths are not known yet.
 ///
 /// # Errors
 /// The error for the task's status, if this node does not support a mount.
-pub(super) fn local(mounts: &[v1::Mount]) -> Result<Vec<Mount>, String> {
+pub(super) fn local(mounts: &[v1::Mount]) -> Result<Vec<Mount>, MountError> {
     mounts.iter().filter(|it| it.r#type() != Type::Cluster).map(mount).collect()
 }
 
-fn mount(mount: &v1::Mount) -> Result<Mount, String> {
+fn mount(mount: &v1::Mount) -> Result<Mount, MountError> {
     let typ = check(mount)?;
     Ok(Mount {
         target: Some(mount.target.clone()),
@@ -41,30 +56,21 @@ fn mount(mount: &v1::Mount) -> Result<Mount, String> {
 }
 
 /// Checks that the paths fit the mount's type, and returns the type.
-fn check(mount: &v1::Mount) -> Result<MountType, String> {
+fn check(mount: &v1::Mount) -> Result<MountType, MountError> {
     let source = &mount.source;
     let target = &mount.target;
     if !target.starts_with('/') {
-        return Err(format!("invalid mount target, must be an absolute path: {target}"));
+        return Err(MountError::RelativeTarget(target.clone()));
     }
     let is_absolute = source.starts_with('/');
     match mount.r#type() {
-        Type::Bind if !is_absolute => {
-            Err(format!("invalid bind mount source, must be an absolute path: {source}"))
-        }
-        Type::Volume if is_absolute => {
-            Err(format!("invalid volume mount source, must not be an absolute path: {source}"))
-        }
-        Type::Tmpfs if !source.is_empty() => {
-            Err("invalid tmpfs source, source must be empty".to_owned())
-        }
+        Type::Bind if !is_absolute => Err(MountError::RelativeBindSource(source.clone())),
+        Type::Volume if is_absolute => Err(MountError::AbsoluteVolumeSource(source.clone())),
+        Type::Tmpfs if !source.is_empty() => Err(MountError::TmpfsWithSource),
         Type::Bind => Ok(MountType::BIND),
         Type::Volume => Ok(MountType::VOLUME),
         Type::Tmpfs => Ok(MountType::TMPFS),
-        other => Err(format!(
-            "mounts of type {} are not supported by this node",
-            other.as_str_name().to_lowercase()
-        )),
+        other => Err(MountError::UnsupportedType(other)),
     }
 }
 
@@ -126,7 +132,7 @@ mod tests {
                 target: target.into(),
                 ..v1::Mount::default()
             };
-            assert_eq!(mount(&requested).err().as_deref(), expect);
+            assert_eq!(mount(&requested).err().map(|error| error.to_string()).as_deref(), expect);
         }
     }
 }

@@ -10,9 +10,18 @@ use swarm_proto::v1::{self, Network, NetworkAttachment, Task};
 
 use super::optional::text;
 
+/// Why a task can't be on its networks.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NetworkModeError {
+    #[error("network {0} is not available on this node")]
+    Unavailable(String),
+    #[error("a task can be on only one of the networks bridge, host and none")]
+    SeveralPredefined,
+}
+
 /// The task's first network, or the default bridge. The ingress network comes last.
-pub(super) fn mode(task: &Task) -> Result<String, String> {
-    let unavailable = |name: &str| Err(format!("network {name} is not available on this node"));
+pub(super) fn mode(task: &Task) -> Result<String, NetworkModeError> {
+    let unavailable = |name: &str| Err(NetworkModeError::Unavailable(name.to_owned()));
     let is_usable = |network: &Network, attachment| {
         is_predefined(name(network)) || is_of_node(network) || lease(network, attachment).is_some()
     };
@@ -31,7 +40,7 @@ pub(super) fn mode(task: &Task) -> Result<String, String> {
         }
     }
     if names.iter().filter(|name| is_predefined(name)).count() > 1 {
-        return Err("a task can be on only one of the networks bridge, host and none".to_owned());
+        return Err(NetworkModeError::SeveralPredefined);
     }
     Ok(names.first().copied().unwrap_or("bridge").to_owned())
 }

@@ -8,15 +8,22 @@ use swarm_proto::v1::privileges::SeLinuxContext;
 use swarm_proto::v1::privileges::app_armor_opts::AppArmorMode;
 use swarm_proto::v1::privileges::seccomp_opts::SeccompMode;
 
+/// A task has a credential spec.
+#[derive(Debug, thiserror::Error)]
+#[error("credential specs are for Windows containers, which this node can't run")]
+pub(crate) struct UnsupportedCredentialSpec;
+
 /// The options in the format of `--security-opt`.
 ///
 /// # Errors
 /// The error for the task's status, if the task needs something that this engine does not support.
-pub(super) fn security_options(spec: &ContainerSpec) -> Result<Vec<String>, String> {
+pub(super) fn security_options(
+    spec: &ContainerSpec,
+) -> Result<Vec<String>, UnsupportedCredentialSpec> {
     let mut options = Vec::new();
     let Some(privileges) = &spec.privileges else { return Ok(options) };
     if privileges.credential_spec.is_some() {
-        return Err("credential specs are for Windows containers, which this node can't run".into());
+        return Err(UnsupportedCredentialSpec);
     }
     if let Some(context) = &privileges.selinux_context {
         options.extend(labels(context));
@@ -90,7 +97,7 @@ mod tests {
             ),
         ] {
             let spec = ContainerSpec { privileges: Some(privileges), ..ContainerSpec::default() };
-            let options = security_options(&spec);
+            let options = security_options(&spec).map_err(|error| error.to_string());
             let expect = expect
                 .map(|words: Vec<&str>| words.into_iter().map(str::to_owned).collect::<Vec<_>>())
                 .map_err(str::to_owned);

@@ -15,8 +15,8 @@ use swarm_registry::{PullRequest, RegistryClient, parse_auth};
 
 use crate::controller::ControllerError;
 
-/// A pull. It stops when nobody waits for it any more. The error is a string, because all waiting tasks get a copy.
-type Pull = BoxFuture<'static, Result<(), String>>;
+/// A pull. It stops when nobody waits for it any more. All waiting tasks share its error.
+type Pull = BoxFuture<'static, Result<(), Arc<Error>>>;
 
 /// The pulls of a node's tasks. Clones share them.
 #[derive(Clone)]
@@ -41,9 +41,7 @@ impl Pulls {
     pub(crate) async fn pull(&self, reference: &str, auth: &str) -> Result<(), ControllerError> {
         let request = request(reference, auth).map_err(|error| failed(reference, &error))?;
         let registries = self.registries.clone();
-        let pull = async move {
-            registries.pull_for_task(request).await.map_err(|error| error.to_string())
-        };
+        let pull = async move { registries.pull_for_task(request).await.map_err(Arc::new) };
         let pulled = self.running.join(reference, auth, pull.boxed()).await;
         pulled.map_err(|error| failed(reference, &error))
     }
@@ -53,13 +51,11 @@ impl Pulls {
         // The reference may be the ID of an image.
         let Ok(request) = request(reference, auth) else { return };
         let registries = self.registries.clone();
-        let update = async move {
-            registries.update_for_task(request).await.map_err(|error| error.to_string())
-        };
+        let update = async move { registries.update_for_task(request).await.map_err(Arc::new) };
         if let Err(error) = self.running.join(reference, auth, update.boxed()).await {
             tracing::warn!(
                 image = reference,
-                error,
+                error = error.to_string(),
                 "the task uses the node's image, which may be outdated"
             );
         }
@@ -112,7 +108,7 @@ mod tests {
             let pull = async move {
                 started.fetch_add(1, Ordering::Relaxed);
                 go.notified().await;
-                Err("gone".to_owned())
+                Err(Arc::new(Error::not_found("gone")))
             };
             tokio::spawn(running.join(reference, auth, pull.boxed()))
         };
@@ -123,7 +119,8 @@ mod tests {
         }
         go.notify_waiters();
         for pull in same.into_iter().chain(others) {
-            assert_eq!(pull.await.expect("no panic"), Err("gone".to_owned()));
+            let error = pull.await.expect("no panic").expect_err("the pull fails");
+            assert_eq!(error.to_string(), "gone");
         }
         assert_eq!(started.load(Ordering::Relaxed), 3);
 

@@ -5,7 +5,7 @@ mod http;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use swarm_engine::Engine;
+use swarm_engine::{Engine, ProbeError};
 use swarm_proto::v1::Task;
 use swarm_task_labels::Readiness;
 use swarm_task_labels::readiness::Probe;
@@ -26,6 +26,15 @@ struct State {
     problem: Option<String>,
     failures: u32,
     pause: Duration,
+}
+
+/// Why one probe failed.
+#[derive(Debug, thiserror::Error)]
+enum ProbeFailure {
+    #[error(transparent)]
+    Command(ProbeError),
+    #[error(transparent)]
+    Http(http::HttpProbeError),
 }
 
 impl Monitor {
@@ -49,10 +58,13 @@ impl Monitor {
             tokio::time::sleep(pause).await;
             let timeout = self.check.timeout;
             let result = match &self.check.probe {
-                Probe::Command(command) => engine.probe_command(container, command, timeout).await,
-                Probe::Http { port, path } => {
-                    http::probe(engine, container, *port, path, timeout).await
-                }
+                Probe::Command(command) => engine
+                    .probe_command(container, command, timeout)
+                    .await
+                    .map_err(ProbeFailure::Command),
+                Probe::Http { port, path } => http::probe(engine, container, *port, path, timeout)
+                    .await
+                    .map_err(ProbeFailure::Http),
             };
             if let Some(is_ready) = self.state().observe(&self.check, result, is_starting) {
                 return is_ready;
@@ -71,7 +83,7 @@ impl State {
     fn observe(
         &mut self,
         check: &Readiness,
-        result: Result<(), String>,
+        result: Result<(), ProbeFailure>,
         is_starting: bool,
     ) -> Option<bool> {
         self.pause = if is_starting && result.is_err() {
@@ -105,7 +117,8 @@ mod tests {
         let check = Readiness { probe, interval, timeout: interval, retries: 2 };
         let mut state = State { problem: None, failures: 0, pause: Duration::ZERO };
         let observe = |sign| {
-            let result = if sign == '+' { Ok(()) } else { Err("no".to_owned()) };
+            let failure = ProbeFailure::Command(ProbeError::Exited(1));
+            let result = if sign == '+' { Ok(()) } else { Err(failure) };
             match state.observe(&check, result, is_starting) {
                 Some(true) => 'R',
                 Some(false) => 'N',

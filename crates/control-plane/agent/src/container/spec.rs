@@ -18,6 +18,21 @@ use super::{generic, mounts, networks, privileges};
 /// The prefix of the labels that mark the containers of tasks.
 pub(crate) const LABEL_PREFIX: &str = "com.docker.swarm";
 
+/// Why a task can't run as a container here.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpecError {
+    #[error("the task is not a container")]
+    NotAContainer,
+    #[error("dockerexec: image required")]
+    NoImage,
+    #[error(transparent)]
+    Network(#[from] networks::NetworkModeError),
+    #[error(transparent)]
+    Mount(#[from] mounts::MountError),
+    #[error(transparent)]
+    CredentialSpec(#[from] privileges::UnsupportedCredentialSpec),
+}
+
 /// The container specification of a task, if it has one.
 pub(crate) fn container_spec(task: &Task) -> Option<&ContainerSpec> {
     match task.spec.as_ref()?.runtime.as_ref()? {
@@ -44,10 +59,10 @@ pub(crate) fn container_name(task: &Task) -> String {
 ///
 /// # Errors
 /// The error for the task's status, if the task cannot run as a container here.
-pub(crate) fn create_body(task: &Task) -> Result<ContainerCreateBody, String> {
-    let spec = container_spec(task).ok_or("the task is not a container")?;
+pub(crate) fn create_body(task: &Task) -> Result<ContainerCreateBody, SpecError> {
+    let spec = container_spec(task).ok_or(SpecError::NotAContainer)?;
     if spec.image.is_empty() {
-        return Err("dockerexec: image required".to_owned());
+        return Err(SpecError::NoImage);
     }
     let (entrypoint, cmd) = command(spec);
     Ok(ContainerCreateBody {
@@ -111,7 +126,7 @@ fn labels(task: &Task, spec: &ContainerSpec) -> HashMap<String, String> {
     labels
 }
 
-fn host_config(task: &Task, spec: &ContainerSpec) -> Result<HostConfig, String> {
+fn host_config(task: &Task, spec: &ContainerSpec) -> Result<HostConfig, SpecError> {
     let requirements = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let limits = requirements.and_then(|resources| resources.limits.as_ref());
     let reserved = requirements.and_then(|resources| resources.reservations.as_ref());
@@ -316,12 +331,12 @@ mod tests {
     #[test]
     fn refuses_tasks_that_it_cannot_run() {
         let no_image = task(ContainerSpec::default());
-        assert_eq!(create_body(&no_image).unwrap_err(), "dockerexec: image required");
+        assert_eq!(create_body(&no_image).unwrap_err().to_string(), "dockerexec: image required");
         let mut overlay = task(ContainerSpec { image: "x".into(), ..ContainerSpec::default() });
         overlay.spec.get_or_insert_default().networks.push(v1::NetworkAttachmentConfig {
             target: "backend".into(),
             ..v1::NetworkAttachmentConfig::default()
         });
-        assert!(create_body(&overlay).unwrap_err().contains("backend"));
+        assert!(create_body(&overlay).unwrap_err().to_string().contains("backend"));
     }
 }

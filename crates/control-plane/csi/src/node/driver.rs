@@ -54,8 +54,11 @@ pub(super) async fn run(shared: &SharedVolumes) {
                 shared.state.send_modify(|state| {
                     let volume = state.volumes.entry(id.clone()).or_default();
                     match (&step, &result) {
-                        (_, Err(error)) if *error == volume.error => {}
-                        (_, Err(error)) => warn!(volume.id = id, ?error, "failed to {} a cluster volume", step.name()),
+                        (_, Err(error)) if volume.error.as_ref() == Some(error) => {}
+                        (_, Err(error)) => {
+                            let error = error.to_string();
+                            warn!(volume.id = id, ?error, "failed to {} a cluster volume", step.name());
+                        }
                         (Step::Save(_), Ok(_)) => {}
                         (_, Ok(_)) => info!(volume.id = id, "{}ed a cluster volume", step.name()),
                     }
@@ -80,8 +83,8 @@ async fn attempt(
     shared: &SharedVolumes,
     id: String,
     step: Step,
-) -> (String, Step, Result<Option<PathBuf>, String>) {
-    let result = perform(shared, &step).await.map_err(|error| error.to_string());
+) -> (String, Step, Result<Option<PathBuf>, Error>) {
+    let result = perform(shared, &step).await;
     (id, step, result)
 }
 

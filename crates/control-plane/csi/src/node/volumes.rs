@@ -14,7 +14,7 @@ use swarm_scheduler::volumes::cluster_mounts;
 use tokio::sync::watch;
 
 use super::records::Records;
-use super::{LocalVolume, NOT_ATTACHED, Wish, driver, monitor};
+use super::{LocalVolume, WaitReason, Wish, driver, monitor};
 use crate::discovery::Plugins;
 
 /// How long a node that leaves its swarm waits for its volumes to be unmounted. The rest follows in the background.
@@ -33,6 +33,15 @@ pub struct Mounted {
     pub path: PathBuf,
     /// Whether the path is a block device instead of a directory.
     pub is_block: bool,
+}
+
+/// A task has to wait for one of its volumes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("waiting for cluster volume {volume}: {reason}")]
+pub struct VolumeNotReady {
+    /// The name or group by which the task's mount refers to the volume.
+    volume: String,
+    reason: WaitReason,
 }
 
 /// The cluster volumes of this node. Clones share them.
@@ -124,7 +133,11 @@ impl NodeVolumes {
     ///
     /// # Errors
     /// Why the task has to wait. While the reason is `known`, this call waits instead.
-    pub async fn acquire(&self, task: &Task, known: &str) -> Result<Vec<Mounted>, String> {
+    pub async fn acquire(
+        &self,
+        task: &Task,
+        known: Option<&VolumeNotReady>,
+    ) -> Result<Vec<Mounted>, VolumeNotReady> {
         let mut changes = self.0.state.subscribe();
         loop {
             let mut result = Ok(Vec::new());
@@ -136,7 +149,7 @@ impl NodeVolumes {
                 false
             });
             match result {
-                Err(reason) if reason == known => drop(changes.changed().await),
+                Err(reason) if known == Some(&reason) => drop(changes.changed().await),
                 result => return result,
             }
         }
@@ -205,11 +218,11 @@ impl VolumesState {
         task_id: &str,
         wanted: &VolumeAttachment,
         writes: bool,
-    ) -> Result<Mounted, String> {
-        let volume = self.volumes.get(&wanted.id).ok_or(NOT_ATTACHED);
+    ) -> Result<Mounted, VolumeNotReady> {
+        let volume = self.volumes.get(&wanted.id).ok_or(WaitReason::NotAttached);
         let offer = volume.and_then(|volume| volume.offer(task_id, writes));
         let (path, assignment) =
-            offer.map_err(|why| format!("waiting for cluster volume {}: {why}", wanted.source))?;
+            offer.map_err(|reason| VolumeNotReady { volume: wanted.source.clone(), reason })?;
         let access = assignment.access_mode.as_ref().and_then(|mode| mode.access_type.as_ref());
         Ok(Mounted {
             path: path.to_owned(),

@@ -6,6 +6,7 @@ use swarm_proto::v1::volume_publish_status::State;
 use swarm_proto::v1::{Task, TaskState, Volume, VolumeAssignment};
 use swarm_store::Tables;
 
+use crate::error::Error;
 use crate::node::{LocalVolume, Step, Wish};
 
 #[derive(Debug, Default)]
@@ -88,8 +89,8 @@ impl Machine {
     pub(super) fn step(&mut self, mut fails: impl FnMut() -> bool) {
         for (id, volume) in &mut self.volumes {
             if let Some(step) = self.steps.remove(id) {
-                volume
-                    .finish(step, if fails() { Err("failed".into()) } else { Ok(Some(id.into())) });
+                let failure = Error::NotReady("plugin".into());
+                volume.finish(step, if fails() { Err(failure) } else { Ok(Some(id.into())) });
                 continue;
             }
             let Some(step) = volume.next() else { continue };

@@ -11,6 +11,16 @@ use swarm_store::Tables;
 /// Identifies one listening stream of a node, so that the end of an old stream does not affect a newer one.
 pub(super) type ListenerId = u64;
 
+/// A subscription has ended without the logs of some tasks.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "warning: incomplete log stream. some logs could not be retrieved for the following reasons: {}",
+    reasons.join(", ")
+)]
+pub(super) struct IncompleteLogs {
+    reasons: Vec<String>,
+}
+
 /// All subscriptions and the listening nodes.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
@@ -170,7 +180,7 @@ impl Registry {
 
     /// What is missing, once all of a subscription's nodes are done. None until then, and always for a followed
     /// subscription.
-    pub(super) fn outcome(&self, id: &str) -> Option<Result<(), String>> {
+    pub(super) fn outcome(&self, id: &str) -> Option<Result<(), IncompleteLogs>> {
         let subscription = self.subscriptions.get(id)?;
         let is_finished = !subscription.follows() && subscription.nodes.is_empty();
         is_finished.then(|| subscription.missing())
@@ -240,17 +250,14 @@ impl Subscription {
         self.nodes.remove(node_id);
     }
 
-    fn missing(&self) -> Result<(), String> {
+    fn missing(&self) -> Result<(), IncompleteLogs> {
         let unscheduled =
             self.pending_tasks.iter().map(|id| format!("task {id} has not been scheduled"));
         let reasons: Vec<String> = self.errors.iter().cloned().chain(unscheduled).collect();
         if reasons.is_empty() {
             return Ok(());
         }
-        Err(format!(
-            "warning: incomplete log stream. some logs could not be retrieved for the following reasons: {}",
-            reasons.join(", ")
-        ))
+        Err(IncompleteLogs { reasons })
     }
 }
 

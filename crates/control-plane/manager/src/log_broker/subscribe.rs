@@ -50,7 +50,11 @@ pub(super) async fn serve(
                     return;
                 }
             }
-            let result = if is_over { Err(stopped()) } else { outcome.map_err(Status::unknown) };
+            let result = if is_over {
+                Err(stopped())
+            } else {
+                outcome.map_err(|error| Status::unknown(error.to_string()))
+            };
             if let Err(status) = result {
                 // A client that has disconnected needs no reason.
                 let _ = client.send(Err(status)).await;

@@ -3,7 +3,7 @@
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_task_labels::access::{GPUS, Gpus, is_gpu};
-use swarm_task_labels::{Access, Invalid, Readiness};
+use swarm_task_labels::{Access, Invalid, LabelProblem, Readiness};
 
 use super::label::{Labels, OptionError};
 
@@ -14,7 +14,7 @@ pub(super) fn check_readiness(_: &ServiceSpec, labels: &Labels) -> Result<(), Op
 pub(super) fn check_access(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
     let access = Access::read(labels).map_err(|invalid| refused(labels, invalid))?;
     if access.gpus == Some(Gpus::Reserved) && !reserves_gpus(spec) {
-        let problem = "the service reserves no GPUs; add --generic-resource gpu=1".to_owned();
+        let problem = LabelProblem::NoReservedGpus;
         return Err(refused(labels, Invalid { name: GPUS, problem }));
     }
     Ok(())
@@ -30,5 +30,5 @@ fn reserves_gpus(spec: &ServiceSpec) -> bool {
 
 fn refused(labels: &Labels, invalid: Invalid) -> OptionError {
     let value = labels.get(invalid.name).map_or("", String::as_str);
-    OptionError::new(invalid.name, value, invalid.problem)
+    OptionError::new(invalid.name, value, invalid.problem.to_string())
 }

@@ -4,7 +4,7 @@
 //! moby's `daemon/health.go`.
 
 pub(crate) mod monitor;
-mod probe;
+pub(crate) mod probe;
 
 use std::collections::VecDeque;
 use std::time::Duration;

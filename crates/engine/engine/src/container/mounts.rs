@@ -47,11 +47,20 @@ pub(super) fn default_files(container: &Container, record: &Record) -> Vec<Resol
         .collect()
 }
 
+/// Why nothing can be mounted at a path in a container.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DestinationError {
+    #[error("invalid mount path: '{0}' mount path must be absolute")]
+    Relative(String),
+    #[error("invalid specification: destination can't be '/'")]
+    Root,
+}
+
 /// The cleaned path of a destination in the container, or why it is invalid. It must be absolute and not the root.
-pub(super) fn destination(target: &str) -> std::result::Result<String, String> {
+pub(super) fn destination(target: &str) -> Result<String, DestinationError> {
     let path = Path::new(target);
     if !path.is_absolute() {
-        return Err(format!("invalid mount path: '{target}' mount path must be absolute"));
+        return Err(DestinationError::Relative(target.to_owned()));
     }
     let mut clean = PathBuf::from("/");
     for component in path.components() {
@@ -62,7 +71,7 @@ pub(super) fn destination(target: &str) -> std::result::Result<String, String> {
         }
     }
     if clean == Path::new("/") {
-        return Err("invalid specification: destination can't be '/'".to_owned());
+        return Err(DestinationError::Root);
     }
     Ok(clean.to_string_lossy().into_owned())
 }

@@ -41,6 +41,17 @@ pub(super) struct Found {
     pub(super) identity: (u64, i64, i64),
 }
 
+/// Why a spec file is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpecError {
+    #[error(transparent)]
+    Json(#[from] swarm_http::json::Error),
+    #[error("https needs a TLSConfig")]
+    NoTlsConfig,
+    #[error("Unknown protocol")]
+    UnknownProtocol,
+}
+
 /// The names of the files that may be plugins.
 pub(super) fn names(plugin_dir: &Path) -> BTreeSet<String> {
     let entries = directories(plugin_dir).flat_map(fs::read_dir).flatten().flatten();
@@ -85,7 +96,7 @@ pub(super) fn find(plugin_dir: &Path, name: &str) -> Result<Option<Found>> {
 }
 
 /// Parses a spec file.
-pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Address, String> {
+pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Address, SpecError> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Spec {
@@ -95,7 +106,7 @@ pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Addr
         tls: Option<Tls>,
     }
     let Spec { url, tls } = if is_json {
-        swarm_http::json::from_bytes(text).map_err(|error| error.to_string())?
+        swarm_http::json::from_bytes(text)?
     } else {
         Spec { url: String::from_utf8_lossy(text).trim().to_owned(), tls: None }
     };
@@ -106,8 +117,8 @@ pub(crate) fn parse_spec(text: &[u8], is_json: bool) -> std::result::Result<Addr
     match url.split_once("://") {
         Some(("unix", path)) if path.starts_with('/') => Ok(Address::Unix(path.into())),
         Some(("tcp" | "http", rest)) => Ok(tcp(rest, None)),
-        Some(("https", rest)) => Ok(tcp(rest, Some(tls.ok_or("https needs a TLSConfig")?))),
-        _ => Err("Unknown protocol".to_owned()),
+        Some(("https", rest)) => Ok(tcp(rest, Some(tls.ok_or(SpecError::NoTlsConfig)?))),
+        _ => Err(SpecError::UnknownProtocol),
     }
 }
 

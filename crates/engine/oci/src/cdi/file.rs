@@ -84,21 +84,37 @@ pub(super) enum Stage {
     Poststop,
 }
 
+/// Why a specification file can't be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpecFileError {
+    #[error(transparent)]
+    Read(std::io::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Yaml(#[from] serde_norway::Error),
+    #[error("unknown cdiVersion {0:?}")]
+    UnknownVersion(String),
+    #[error("invalid kind {0:?}: expected vendor/class")]
+    InvalidKind(String),
+    #[error("invalid device name {0:?}")]
+    InvalidDeviceName(String),
+    #[error("invalid environment variable {0:?}")]
+    InvalidVariable(String),
+}
+
 /// Reads and checks a file's text.
-pub(crate) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
-    let file: SpecFile = if is_json {
-        serde_json::from_str(text).map_err(|error| error.to_string())?
-    } else {
-        serde_norway::from_str(text).map_err(|error| error.to_string())?
-    };
+pub(crate) fn parse(text: &str, is_json: bool) -> Result<SpecFile, SpecFileError> {
+    let file: SpecFile =
+        if is_json { serde_json::from_str(text)? } else { serde_norway::from_str(text)? };
     if !["0.", "1."].iter().any(|major| file.cdi_version.starts_with(major)) {
-        return Err(format!("unknown cdiVersion {:?}", file.cdi_version));
+        return Err(SpecFileError::UnknownVersion(file.cdi_version));
     }
     if !file.kind.split_once('/').is_some_and(|(vendor, class)| is_name(vendor) && is_name(class)) {
-        return Err(format!("invalid kind {:?}: expected vendor/class", file.kind));
+        return Err(SpecFileError::InvalidKind(file.kind));
     }
     if let Some(device) = file.devices.iter().find(|device| !is_name(&device.name)) {
-        return Err(format!("invalid device name {:?}", device.name));
+        return Err(SpecFileError::InvalidDeviceName(device.name.clone()));
     }
     let edits =
         file.devices.iter().map(|device| &device.container_edits).chain([&file.container_edits]);
@@ -106,7 +122,7 @@ pub(crate) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
     if let Some(variable) =
         variables.iter().find(|variable| variable.find('=').is_none_or(|at| at == 0))
     {
-        return Err(format!("invalid environment variable {variable:?}"));
+        return Err(SpecFileError::InvalidVariable((*variable).clone()));
     }
     Ok(file)
 }
@@ -159,7 +175,7 @@ mod tests {
             ("A=1", "A", "invalid environment variable"),
             ("env:", "intelRdt:", "intelRdt"),
         ] {
-            let error = parse(&text.replace(right, wrong), false).expect_err(wrong);
+            let error = parse(&text.replace(right, wrong), false).expect_err(wrong).to_string();
             assert!(error.contains(expect), "{error}");
         }
     }

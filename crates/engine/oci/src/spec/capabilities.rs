@@ -92,8 +92,8 @@ pub fn is_privileged(host: &HostConfig) -> bool {
 /// The capabilities of a container.
 pub fn effective(privileged: bool, add: &[String], drop: &[String]) -> Result<CapabilitySet> {
     let all = (1u64 << NAMES.len()) - 1;
-    let added = parse(add).map_err(|name| unknown("CapAdd", &name))?;
-    let dropped = parse(drop).map_err(|name| unknown("CapDrop", &name))?;
+    let added = parse("CapAdd", add)?;
+    let dropped = parse("CapDrop", drop)?;
     let base = match (&added, &dropped) {
         _ if privileged => return Ok(CapabilitySet(all)),
         (Named::All, Named::All) => 0,
@@ -109,7 +109,8 @@ enum Named {
     Some(u64),
 }
 
-fn parse(names: &[String]) -> std::result::Result<Named, String> {
+/// Parses the names in one of the API's fields.
+fn parse(field: &str, names: &[String]) -> Result<Named> {
     let mut bits = 0;
     let mut all = false;
     for name in names {
@@ -121,7 +122,7 @@ fn parse(names: &[String]) -> std::result::Result<Named, String> {
         let full = if upper.starts_with("CAP_") { upper } else { format!("CAP_{upper}") };
         match bit(&full) {
             Some(bit) => bits |= bit,
-            None => return Err(full),
+            None => return Err(unknown(field, &full)),
         }
     }
     Ok(if all { Named::All } else { Named::Some(bits) })

@@ -1,5 +1,6 @@
 //! Finds out whether this machine can run overlay networks, by building the parts of a router in a scratch namespace.
 
+use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -46,32 +47,44 @@ impl Support {
         let path = directory.join("probe.netns");
         let made = netns::remove(&path).and_then(|()| netns::create(&path));
         let tried = made.and_then(|()| netns::run_in(&path, || try_parts(&path)));
-        let tun =
-            netns::run_in(&path, swarm_wireguard::check_support).map_err(|error| causes(&error));
+        let tun = netns::run_in(&path, swarm_wireguard::check_support);
         let _ = netns::remove(&path);
         let has_ipv6 = sysctl::exists("ipv6");
         let key = PrivateKey::load_or_create(key_path)
             .map_err(|error| format!("no key for WireGuard: {error}"));
         Self {
-            overlay_error: tried
-                .map_err(|error| causes(&error))
-                .flatten()
-                .err()
-                .unwrap_or_default(),
+            overlay_error: failure(tried).unwrap_or_default(),
             ipv6_error: if has_ipv6 { "" } else { "the kernel has no IPv6" }.to_owned(),
             wireguard_key: key.iter().flat_map(PrivateKey::public_key).collect(),
-            encryption_error: tun.flatten().and(key).err().unwrap_or_default(),
+            encryption_error: failure(tun).or(key.err()).unwrap_or_default(),
         }
     }
 }
 
-fn try_parts(path: &Path) -> Result<(), String> {
+/// The message of a check that ran in a namespace, if entering the namespace or the check itself failed.
+fn failure(outcome: Result<Result<(), impl Display>, swarm_network::Error>) -> Option<String> {
+    match outcome {
+        Ok(checked) => checked.err().map(|error| error.to_string()),
+        Err(error) => Some(causes(&error)),
+    }
+}
+
+/// What a router needs and this machine lacks.
+#[derive(Debug, thiserror::Error)]
+enum MissingPart {
+    #[error("the command nft is not installed")]
+    Nft,
+    #[error("the kernel has no {0}")]
+    KernelFeature(&'static str),
+}
+
+fn try_parts(path: &Path) -> Result<(), MissingPart> {
     let lacks = |what: &'static str| {
         move |error: swarm_network::Error| match error {
-            swarm_network::Error::NftMissing => "the command nft is not installed".to_owned(),
+            swarm_network::Error::NftMissing => MissingPart::Nft,
             error => {
                 tracing::warn!(error = causes(&error), "overlay networks need {what}");
-                format!("the kernel has no {what}")
+                MissingPart::KernelFeature(what)
             }
         }
     };

@@ -42,7 +42,7 @@ fn refuses_targets_that_can_not_be_files() {
         (&["a", "/run/secrets/a"], "conflicting target: '/run/secrets/a'"),
         (&["/a/b/c", "/a"], "conflicting target: '/a'"),
     ] {
-        let error = targets(&task(wanted)).expect_err(expect);
+        let error = targets(&task(wanted)).expect_err(expect).to_string();
         assert!(error.ends_with(expect), "{error}");
     }
 }

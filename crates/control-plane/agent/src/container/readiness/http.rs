@@ -13,6 +13,19 @@ use tokio::net::{TcpSocket, TcpStream};
 /// The size limit of a response's headers, which a container chooses. The body is never read.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
+/// Why a request did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HttpProbeError {
+    #[error("the container is not running")]
+    NotRunning,
+    #[error("status {status} from port {port}")]
+    Status { port: u16, status: u16 },
+    #[error("{cause} from port {port}")]
+    Request { port: u16, cause: io::Error },
+    #[error("no answer within {} from port {port}", swarm_base::shown(*timeout))]
+    TimedOut { port: u16, timeout: Duration },
+}
+
 /// Succeeds on a status from 200 to 399. Redirects are not followed.
 pub(super) async fn probe(
     engine: &Engine,
@@ -20,17 +33,16 @@ pub(super) async fn probe(
     port: u16,
     path: &str,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<(), HttpProbeError> {
     let state = engine.inspect(container).ok().and_then(|container| container.state);
     let pid = state.and_then(|state| state.pid).filter(|pid| *pid > 0);
-    let pid = pid.ok_or("the container is not running")?;
-    let outcome = match tokio::time::timeout(timeout, get(pid, port, path)).await {
-        Ok(Ok(200..400)) => return Ok(()),
-        Ok(Ok(status)) => format!("status {status}"),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {}", swarm_base::shown(timeout)),
-    };
-    Err(format!("{outcome} from port {port}"))
+    let pid = pid.ok_or(HttpProbeError::NotRunning)?;
+    match tokio::time::timeout(timeout, get(pid, port, path)).await {
+        Ok(Ok(200..400)) => Ok(()),
+        Ok(Ok(status)) => Err(HttpProbeError::Status { port, status }),
+        Ok(Err(cause)) => Err(HttpProbeError::Request { port, cause }),
+        Err(_) => Err(HttpProbeError::TimedOut { port, timeout }),
+    }
 }
 
 async fn get(pid: i64, port: u16, path: &str) -> io::Result<u16> {

@@ -90,17 +90,18 @@ fn ends_when_all_nodes_are_done() {
 
 #[test]
 fn lists_what_is_missing_and_does_not_wait_for_lost_nodes() {
-    let missing = |reasons: &str| Some(Err(format!("{WARNING}{reasons}")));
+    let missing = |reasons: &str| Some(format!("{WARNING}{reasons}"));
+    let warning = |registry: &Registry| Some(registry.outcome("sub")?.err()?.to_string());
     let mut registry = with_listeners(&["n2"]);
     registry.subscribe(message(service("s"), false), &tables());
     registry.lose("n2");
     let reasons = "node n1 is not available, node n2 disconnected unexpectedly";
-    assert_eq!(registry.outcome("sub"), missing(reasons));
+    assert_eq!(warning(&registry), missing(reasons));
 
     let mut registry = Registry::default();
     let selector = LogSelector { task_ids: vec!["t4".into()], ..LogSelector::default() };
     registry.subscribe(message(selector, false), &tables());
-    assert_eq!(registry.outcome("sub"), missing("task t4 has not been scheduled"));
+    assert_eq!(warning(&registry), missing("task t4 has not been scheduled"));
 }
 
 #[test]

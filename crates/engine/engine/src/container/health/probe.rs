@@ -3,6 +3,8 @@
 //! The applet writes its report to standard output, and the command's output to standard error. It enforces the timeout
 //! itself, so that no probe runs too long even if the daemon dies.
 
+use std::io;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -11,11 +13,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::{HealthCheck, ProbeResult};
-use crate::container::Container;
+use crate::container::{Container, ContainerId};
 use crate::engine::Engine;
-
-/// Docker's words for a command that took too long.
-const TIMED_OUT: &str = "Health check exceeded timeout";
 
 /// Bytes of output that a result keeps.
 const OUTPUT_BYTES_MAX: usize = 4096;
@@ -23,6 +22,69 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 const DRAIN: Duration = Duration::from_millis(100);
 /// How much longer than the check's timeout the applet may take, to enter the container and to kill the command.
 const APPLET_GRACE: Duration = Duration::from_secs(30);
+
+/// Why a probe did not succeed. The messages that a health check records are Docker's.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    /// The reference does not lead to a container.
+    #[error(transparent)]
+    Lookup(swarm_base::error::Error),
+    /// The container has no process.
+    #[error("the container is not running")]
+    NotRunning,
+    /// The check of this container is empty.
+    #[error("healthcheck for container {0} has no command")]
+    NoCommand(ContainerId),
+    /// The applet could not be started.
+    #[error("{}: {cause}", program.display())]
+    Spawn {
+        /// The applet's executable.
+        program: PathBuf,
+        /// The system's error.
+        cause: io::Error,
+    },
+    /// The applet could not run the command in the container.
+    #[error("{report}")]
+    Exec {
+        /// The reason in the applet's report.
+        report: String,
+    },
+    /// The applet for this container did not end in time.
+    #[error("timed out starting health check for container {0}")]
+    Stuck(ContainerId),
+    /// The applet ended without a report.
+    #[error("the probe of container {container} was lost: {output}")]
+    Lost {
+        /// The container that was probed.
+        container: ContainerId,
+        /// What was written until then.
+        output: String,
+    },
+    /// The command of a health check was killed after its timeout.
+    #[error(
+        "Health check exceeded timeout ({}){}{output}",
+        swarm_base::shown(*limit),
+        if output.is_empty() { "" } else { ": " }
+    )]
+    CheckTimedOut {
+        /// The timeout.
+        limit: Duration,
+        /// What the command wrote until then.
+        output: String,
+    },
+    /// The command of [`Engine::probe_command`] was killed after this time.
+    #[error("the command took longer than {}", swarm_base::shown(*.0))]
+    CommandTimedOut(Duration),
+    /// The command exited with this code, which is not zero.
+    #[error("the command exited with {0}")]
+    Exited(i64),
+    /// The applet's report has no valid exit code.
+    #[error("{output}")]
+    NoExitCode {
+        /// What was written until then.
+        output: String,
+    },
+}
 
 impl Engine {
     /// Runs a command in a container as a health check would, without any effect on the container's health.
@@ -34,20 +96,18 @@ impl Engine {
         reference: &str,
         command: &[String],
         timeout: Duration,
-    ) -> Result<(), String> {
-        let container = self.container(reference).map_err(|error| error.to_string())?;
+    ) -> Result<(), ProbeError> {
+        let container = self.container(reference).map_err(ProbeError::Lookup)?;
         let pid = container.read(|record| record.is_running().then_some(record.state.pid));
-        let pid = pid.ok_or("the container is not running")?;
+        let pid = pid.ok_or(ProbeError::NotRunning)?;
         let check = HealthCheck { command: command.to_vec(), timeout, ..HealthCheck::default() };
-        let result = probe(self, &container, pid, &check).await;
         // The output stays here: it may contain secrets, and the caller shows the error to others.
-        match result.exit_code {
-            0 => Ok(()),
-            -1 if result.output.starts_with(TIMED_OUT) => {
-                Err(format!("the command took longer than {}", swarm_base::shown(timeout)))
-            }
-            -1 => Err(result.output),
-            code => Err(format!("the command exited with {code}")),
+        match run_with_deadline(self, &container, pid, &check).await {
+            Ok((0, _)) => Ok(()),
+            Ok((-1, output)) => Err(ProbeError::NoExitCode { output }),
+            Ok((code, _)) => Err(ProbeError::Exited(code)),
+            Err(ProbeError::CheckTimedOut { limit, .. }) => Err(ProbeError::CommandTimedOut(limit)),
+            Err(error) => Err(error),
         }
     }
 }
@@ -60,13 +120,23 @@ pub(super) async fn probe(
     check: &HealthCheck,
 ) -> ProbeResult {
     let start = timestamp::now_nanos();
-    let run = run(engine, container, pid, check);
-    let outcome = match tokio::time::timeout(check.timeout + APPLET_GRACE, run).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(format!("timed out starting health check for container {}", container.id)),
-    };
-    let (exit_code, output) = outcome.unwrap_or_else(|error| (-1, error));
+    let outcome = run_with_deadline(engine, container, pid, check).await;
+    let (exit_code, output) = outcome.unwrap_or_else(|error| (-1, error.to_string()));
     ProbeResult { start, end: timestamp::now_nanos(), exit_code, output }
+}
+
+/// Returns the command's exit code and output, or gives up on an applet that hangs.
+async fn run_with_deadline(
+    engine: &Engine,
+    container: &Container,
+    pid: i32,
+    check: &HealthCheck,
+) -> Result<(i64, String), ProbeError> {
+    let run = run(engine, container, pid, check);
+    match tokio::time::timeout(check.timeout + APPLET_GRACE, run).await {
+        Ok(outcome) => outcome,
+        Err(_) => Err(ProbeError::Stuck(container.id.clone())),
+    }
 }
 
 async fn run(
@@ -74,9 +144,9 @@ async fn run(
     container: &Container,
     pid: i32,
     check: &HealthCheck,
-) -> Result<(i64, String), String> {
+) -> Result<(i64, String), ProbeError> {
     if check.command.is_empty() {
-        return Err(format!("healthcheck for container {} has no command", container.id));
+        return Err(ProbeError::NoCommand(container.id.clone()));
     }
     let config = engine.config();
     let mut child = Command::new(engine.inner.executable.path())
@@ -93,19 +163,16 @@ async fn run(
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| format!("{}: {error}", config.shim_exe.display()))?;
+        .map_err(|cause| ProbeError::Spawn { program: config.shim_exe.clone(), cause })?;
     let mut output = Output::default();
     let report = follow(&mut child, &mut output).await;
     match report.split_once(' ').unwrap_or((&report, "")) {
         ("exit", code) => Ok((code.parse().unwrap_or(-1), output.text())),
-        ("failed", why) => Err(why.to_owned()),
+        ("failed", why) => Err(ProbeError::Exec { report: why.to_owned() }),
         ("timeout", _) => {
-            let limit = swarm_base::shown(check.timeout);
-            let text = output.text();
-            let tail = if text.is_empty() { text } else { format!(": {text}") };
-            Err(format!("{TIMED_OUT} ({limit}){tail}"))
+            Err(ProbeError::CheckTimedOut { limit: check.timeout, output: output.text() })
         }
-        _ => Err(format!("the probe of container {} was lost: {}", container.id, output.text())),
+        _ => Err(ProbeError::Lost { container: container.id.clone(), output: output.text() }),
     }
 }
 

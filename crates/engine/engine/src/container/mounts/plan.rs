@@ -42,7 +42,7 @@ impl Engine {
             self.add(points, point)?;
         }
         for target in record.host.tmpfs.iter().flat_map(HashMap::keys) {
-            let target = destination(target).map_err(Error::invalid)?;
+            let target = destination(target).map_err(|why| Error::invalid(why.to_string()))?;
             self.add(points, point(TMPFS, "", &target, true))?;
         }
         Ok(())
@@ -89,7 +89,7 @@ impl Engine {
         }
         let kind = if source.starts_with('/') { BIND } else { VOLUME };
         let target = destination(target).map_err(|why| {
-            let why = invalid_mount(kind, &why);
+            let why = invalid_mount(kind, &why.to_string());
             Error::invalid(format!("invalid volume specification: '{text}': {why}"))
         })?;
         let bind_mode::BindMode { writable, propagation } = bind_mode::parse(mode)?;
@@ -128,7 +128,7 @@ impl Engine {
         if target.is_empty() {
             return Err(invalid(&name, "field Target must not be empty"));
         }
-        let target = destination(target).map_err(|why| invalid(&name, &why))?;
+        let target = destination(target).map_err(|why| invalid(&name, &why.to_string()))?;
         mount_options::check(mount)?;
 
         match kind {

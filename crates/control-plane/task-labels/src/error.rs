@@ -1,0 +1,55 @@
+//! Why a label is invalid. Users see these texts.
+
+use crate::access::DEVICES_MAX;
+use crate::readiness::{COMMAND, HTTP};
+
+/// A label has an invalid value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("label {name}: {problem}")]
+pub struct Invalid {
+    /// The label's name.
+    pub name: &'static str,
+    /// What is wrong, and which values are valid.
+    pub problem: LabelProblem,
+}
+
+/// What is wrong with a label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum LabelProblem {
+    /// The value is not a boolean.
+    #[error("expected \"true\" or \"false\"")]
+    NotBoolean,
+    /// The value is not a choice of GPUs.
+    #[error("expected \"all\" or \"reserved\"")]
+    UnknownGpus,
+    /// The label asks for the reserved GPUs, and the service reserves none.
+    #[error("the service reserves no GPUs; add --generic-resource gpu=1")]
+    NoReservedGpus,
+    /// The list of devices is too long.
+    #[error("expected at most {DEVICES_MAX} devices")]
+    TooManyDevices,
+    /// An entry in the list of devices is neither a path nor a CDI name.
+    #[error("expected /dev/NAME[:/dev/TARGET][:rwm] or vendor.com/class=name, separated by commas")]
+    InvalidDevice,
+    /// A command starts like a JSON array of strings, but is not one.
+    #[error("expected a JSON array of strings")]
+    InvalidArray,
+    /// A command is empty or contains a NUL character.
+    #[error("expected a command, such as test -e /ready or [\"/app\", \"ready\"]")]
+    InvalidCommand,
+    /// The port or the path of an HTTP probe is invalid.
+    #[error("expected a port and a percent-encoded path, such as 8080/ready")]
+    InvalidHttpTarget,
+    /// The value is not a duration, or is out of range.
+    #[error("expected a duration from 100ms to 1h, such as 5s")]
+    InvalidDuration,
+    /// The value is not a positive number.
+    #[error("expected a number of 1 or more")]
+    InvalidCount,
+    /// The service has both kinds of readiness probe.
+    #[error("can't be combined with {COMMAND}")]
+    TwoProbes,
+    /// The label adjusts a readiness probe, and the service has none.
+    #[error("needs {COMMAND} or {HTTP}")]
+    NoProbe,
+}
