@@ -7,31 +7,29 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::sys::socket::{Shutdown, shutdown};
+use bollard_stubs::models::MountPoint;
 
 use crate::container::shim_client::{fetch_socket, give_socket};
-use crate::container::{Container, Record};
-use crate::engine::Engine;
 
-const KEY_PREFIX: &str = "socket-";
+pub(crate) const KEY_PREFIX: &str = "socket-";
 
 /// A unix socket on which the daemon serves the API.
 #[derive(Debug, Clone)]
 pub struct ApiSocket {
     path: PathBuf,
-    inode: Inode,
+    pub(crate) inode: Inode,
     listener: Arc<OwnedFd>,
 }
 
 /// Identifies a file, whatever its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Inode {
+pub(crate) struct Inode {
     device: u64,
     number: u64,
 }
@@ -43,7 +41,7 @@ impl Inode {
     }
 
     /// The name under which a shim holds the listener. Its bundle has an empty file of this name.
-    fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         format!("{KEY_PREFIX}{}-{}", self.device, self.number)
     }
 }
@@ -89,13 +87,13 @@ impl ApiSocket {
         path.with_file_name(name)
     }
 
-    fn is_mounted_by(&self, record: &Record) -> bool {
-        let binds = record.mounts.iter().filter(|mount| mount.typ.as_deref() == Some("bind"));
+    pub(crate) fn is_among(&self, mounts: &[MountPoint]) -> bool {
+        let binds = mounts.iter().filter(|mount| mount.typ.as_deref() == Some("bind"));
         let mut sources = binds.filter_map(|mount| mount.source.as_deref());
         sources.any(|source| Inode::at(Path::new(source)).is_ok_and(|inode| inode == self.inode))
     }
 
-    fn give_to(&self, bundle: &Path) -> io::Result<()> {
+    pub(crate) fn give_to(&self, bundle: &Path) -> io::Result<()> {
         let link = Self::hidden_link(&self.path);
         if Inode::at(&link).ok() != Some(self.inode) {
             let _ = fs::remove_file(&link);
@@ -111,76 +109,8 @@ impl ApiSocket {
     }
 
     /// Whether a process has a mount of a deleted file with this socket's name.
-    fn has_deleted_namesake(&self, mountinfo: &str) -> bool {
+    pub(crate) fn has_deleted_namesake(&self, mountinfo: &str) -> bool {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         mountinfo.contains(&format!("/{name}//deleted "))
     }
-}
-
-impl Engine {
-    /// Gives the shim of a container that has just started the sockets that the container mounts.
-    pub(crate) async fn share_api_sockets(&self, container: &Container) {
-        let mut sockets = self.inner.config.api_sockets.clone();
-        sockets.retain(|socket| container.read(|record| socket.is_mounted_by(record)));
-        for socket in sockets {
-            let bundle = container.bundle.clone();
-            if let Ok(Err(error)) =
-                tokio::task::spawn_blocking(move || socket.give_to(&bundle)).await
-            {
-                // Usually the container has ended already. If not, the next daemon reports it.
-                tracing::debug!(container.id = %container.id, %error, "the shim does not hold the API socket");
-            }
-        }
-    }
-
-    /// Shuts down the sockets that an adopted container's shim holds and this daemon has not taken back. Connections to
-    /// them would wait for ever.
-    pub(crate) fn close_abandoned_sockets(&self, container: &Container) {
-        let served = &self.inner.config.api_sockets;
-        for entry in fs::read_dir(&container.bundle).into_iter().flatten().flatten() {
-            let key = entry.file_name().to_string_lossy().into_owned();
-            if !key.starts_with(KEY_PREFIX) || served.iter().any(|own| own.inode.key() == key) {
-                continue;
-            }
-            let _ = fs::remove_file(entry.path());
-            if let Ok(listener) = fetch_socket(&container.bundle, &key) {
-                let _ = shutdown(listener.as_raw_fd(), Shutdown::Both);
-            }
-        }
-    }
-
-    /// Whether an adopted container has mounted a socket of the API that has died with an earlier daemon.
-    pub(crate) fn finds_dead_socket(&self, container: &Container, pid: i32) -> bool {
-        let mountinfo = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-        // The sources of mounts are looked at last, since they may be on a file server that is away.
-        self.inner.config.api_sockets.iter().any(|socket| {
-            socket.has_deleted_namesake(&mountinfo)
-                && !container.bundle.join(socket.inode.key()).exists()
-                && container.read(|record| socket.is_mounted_by(record))
-        })
-    }
-
-    /// Whether the container runs with a mount of the API socket that no daemon serves any more.
-    pub fn has_dead_socket(&self, reference: &str) -> bool {
-        self.container(reference).is_ok_and(|container| container.read(has_dead_socket))
-    }
-
-    /// The warning for `docker info` that names such containers.
-    pub fn dead_socket_warning(&self) -> Option<String> {
-        let name = |record: &Record| has_dead_socket(record).then(|| record.name.clone());
-        let mut names: Vec<String> =
-            self.containers().iter().filter_map(|container| container.read(name)).collect();
-        if names.is_empty() {
-            return None;
-        }
-        names.sort();
-        Some(format!(
-            "WARNING: These containers have mounted the API socket of an earlier daemon, and can't use it until they are restarted: {}",
-            names.join(", ")
-        ))
-    }
-}
-
-fn has_dead_socket(record: &Record) -> bool {
-    record.is_running() && record.state.has_dead_socket
 }

@@ -8,6 +8,7 @@
 //! Stopping and killing only send signals and wait, so they work while others wait for the lock. Reading takes a copy
 //! of the record.
 
+mod api_sockets;
 pub(crate) mod attach;
 pub(crate) mod attacher;
 mod bundle;
@@ -28,6 +29,7 @@ mod record;
 mod registry;
 pub(crate) mod settings;
 pub(crate) mod shim_client;
+mod shim_launch;
 pub(crate) mod status;
 pub(crate) mod step;
 pub(crate) mod unlisted;
@@ -35,7 +37,5 @@ mod users;
 
 pub use id::ContainerId;
 pub(crate) use instance::Container;
-pub(crate) use network::lease::Leases;
-pub use network::lease::{Lease, LeaseRequest, Lessor};
 pub use record::{ContainerState, Record, Status};
 pub(crate) use registry::Registry;

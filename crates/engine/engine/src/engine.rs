@@ -18,7 +18,8 @@ use swarm_shim::ReadOnlyExecutable;
 
 use crate::config::EngineConfig;
 use crate::container::exec::exec_instance::Execs;
-use crate::container::{Container, ContainerId, Leases, Registry};
+use crate::container::{Container, ContainerId, Registry};
+use crate::lessor::Leases;
 use crate::network::Networks;
 use crate::plugin::Plugins;
 use crate::volume::Volumes;

@@ -20,13 +20,14 @@ mod privileges;
 mod process;
 mod sandbox;
 pub(crate) mod settings;
+mod socket_notes;
 mod store;
+mod supervisor;
 
 pub use client::Endpoint;
 pub(crate) use client::Failure;
 pub use config::Kind;
 pub use install::InstallRequest;
-pub use logs::log_plugin;
 pub use privileges::Privilege;
 pub use store::Plugins;
 pub(crate) use store::is_installed;

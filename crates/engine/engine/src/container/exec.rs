@@ -32,7 +32,8 @@ use super::attach::{Output, connect};
 use super::attacher::AttachOptions;
 use super::id::ContainerId;
 use super::record::{Record, Status};
-use super::shim_client::{ShimClient, ShimEnd, launch};
+use super::shim_client::{ShimClient, ShimEnd};
+use super::shim_launch::launch;
 use super::{Container, bundle};
 use crate::engine::Engine;
 

@@ -19,10 +19,9 @@ use super::attacher::Attacher;
 use super::copy::copies::Copies;
 use super::id::ContainerId;
 use super::progress::Progress;
-use super::record::{Record, Status};
+use super::record::{Record, Status, created};
 use super::shim_client::ShimClient;
-use super::status::list_json::ListedJson;
-use super::status::selection::created;
+use super::status::list_entry::ListedJson;
 use crate::config::EngineConfig;
 
 /// How long to wait before retrying to save a record that could not be written.

@@ -5,9 +5,11 @@
 
 mod log_archives;
 pub(crate) mod log_attributes;
+mod log_choice;
 pub(crate) mod log_config;
 pub(crate) mod log_entry;
 mod log_files;
+mod log_lines;
 
 use std::sync::Arc;
 use std::time::Duration;

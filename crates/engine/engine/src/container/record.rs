@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use bollard_stubs::models::{ContainerConfig, EndpointSettings, HostConfig, Mount, MountPoint};
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_docker_values::timestamp;
 use swarm_files::record_file;
 use swarm_network::Attachment;
 
@@ -251,4 +252,9 @@ impl Record {
     pub(crate) fn health_status(&self) -> Option<HealthStatus> {
         self.state.health.as_ref().map(|health| health.status)
     }
+}
+
+/// When a container was created, in nanoseconds since the epoch.
+pub(crate) fn created(record: &Record) -> u64 {
+    timestamp::parse(&record.created).unwrap_or(0)
 }

@@ -9,21 +9,14 @@
 use std::io::{self, BufRead as _, Write as _};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_base::error::{Error, Result, io as io_error};
-use swarm_shim::{
-    ExitRecord, LaunchReply, ReadOnlyExecutable, SOCKET_FILE, receive_file, send_file,
-};
+use swarm_shim::{ExitRecord, SOCKET_FILE, receive_file, send_file};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::process::Command;
 use tokio::sync::{Mutex, mpsc};
-
-use crate::config::EngineConfig;
 
 /// How many answers are buffered. Requests are made one at a time.
 const ANSWERS_MAX: usize = 4;
@@ -175,45 +168,4 @@ impl ShimEnd {
             let _ = self.answers.try_send(line.trim_end().to_owned());
         }
     }
-}
-
-/// Spawns the shim for a bundle and waits for its reply. The applet is `run` for a container, and `exec` for another
-/// process.
-pub(crate) async fn launch(
-    config: &EngineConfig,
-    executable: &ReadOnlyExecutable,
-    applet: &str,
-    bundle: &Path,
-) -> Result<LaunchReply> {
-    let messages = bundle.join("shim.log");
-    let messages = std::fs::File::create(&messages).map_err(io_error(messages.display()))?;
-    let mut child = Command::new(executable.path())
-        .arg0(&config.shim_exe)
-        .args(&config.shim_args)
-        .arg(applet)
-        .arg(bundle)
-        .env_clear()
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(messages)
-        .spawn()
-        .map_err(io_error(config.shim_exe.display()))?;
-    let mut text = String::new();
-    if let Some(mut stdout) = child.stdout.take() {
-        let read = BufReader::new(&mut stdout).read_line(&mut text).await;
-        read.map_err(io_error("reading the shim's reply"))?;
-        if text.is_empty() {
-            let _ = stdout.read_to_string(&mut text).await;
-        }
-    }
-    // Reap the shim when it exits, which may be much later.
-    tokio::spawn(async move { child.wait().await });
-    serde_json::from_str(&text).map_err(|e| {
-        let log = std::fs::read_to_string(bundle.join("shim.log")).unwrap_or_default();
-        let message = match log.trim() {
-            "" => "the shim ended without an answer".to_owned(),
-            log => format!("the shim did not answer: {log}"),
-        };
-        Error::system(message).with_source(e)
-    })
 }

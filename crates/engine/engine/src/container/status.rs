@@ -2,6 +2,7 @@
 
 pub(crate) mod inspect;
 pub(crate) mod list;
+pub(crate) mod list_entry;
 pub(crate) mod list_json;
 pub(crate) mod selection;
 mod stats;

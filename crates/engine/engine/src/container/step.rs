@@ -25,7 +25,8 @@ use super::attacher::AttachOptions;
 use super::bundle::Attachers;
 use super::logs::log_entry::LogSource;
 use super::settings::validate;
-use super::shim_client::{ShimClient, launch};
+use super::shim_client::ShimClient;
+use super::shim_launch::launch;
 use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
 

@@ -13,7 +13,8 @@ use swarm_oci::spec::NetworkNamespace;
 
 use super::bundle::Attachers;
 use super::network::files;
-use super::shim_client::{ShimClient, launch};
+use super::shim_client::ShimClient;
+use super::shim_launch::launch;
 use super::{Container, ContainerId, Record};
 use crate::engine::Engine;
 

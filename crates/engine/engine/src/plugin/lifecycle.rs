@@ -6,9 +6,9 @@ use bollard_stubs::models::EventMessageTypeEnum;
 use swarm_base::error::{Error, Result};
 use tokio::sync::MutexGuard;
 
-use super::process::Supervisor;
 use super::sandbox;
 use super::store::{Managed, not_found};
+use super::supervisor::Supervisor;
 use crate::engine::Engine;
 
 impl Engine {

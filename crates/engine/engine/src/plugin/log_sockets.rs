@@ -4,18 +4,18 @@
 //! works across a restart of the daemon.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::client::{Endpoint, Failure};
+use super::client::Failure;
 use super::config::Kind;
-use super::logs::{announce, log_plugin};
+use super::logs::announce;
 use crate::container::Record;
+use crate::container::logs::log_config::log_plugin;
 use crate::engine::Engine;
+use crate::plugin::socket_notes::{identity, note};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a plugin that hangs may delay the others.
@@ -66,28 +66,4 @@ impl Engine {
         }
         fs::write(note(&pipe), socket).ok()
     }
-}
-
-/// Records which socket is told about a pipe.
-pub(super) fn remember(plugin: &Endpoint, pipe: &Path) {
-    if let Some(socket) = identity(plugin)
-        && let Err(error) = fs::write(note(pipe), socket)
-    {
-        tracing::warn!(plugin = plugin.name(), %error, "a restart of the plugin will go unnoticed");
-    }
-}
-
-/// Reverts [`remember`].
-pub(super) fn forget(pipe: &Path) {
-    let _ = fs::remove_file(note(pipe));
-}
-
-/// What tells a socket from earlier ones at its path; none for a plugin that is managed or listens on TCP.
-fn identity(plugin: &Endpoint) -> Option<String> {
-    let status = fs::metadata(plugin.socket().filter(|_| plugin.directories.is_empty())?).ok()?;
-    Some(format!("{} {} {}", status.ino(), status.mtime(), status.mtime_nsec()))
-}
-
-fn note(pipe: &Path) -> PathBuf {
-    pipe.with_extension("told")
 }

@@ -13,13 +13,14 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io};
-use swarm_log_drivers::{LOG_DRIVERS, OPEN_FAILED, open_pipe};
+use swarm_log_drivers::{OPEN_FAILED, open_pipe};
 
 use super::client::{Endpoint, Failure};
 use super::config::Kind;
 use super::store::Plugins;
-use super::{log_sockets, sandbox};
+use super::{sandbox, socket_notes};
 use crate::container::Record;
+use crate::container::logs::log_config::log_plugin;
 use crate::engine::Engine;
 
 /// How long a plugin has to read a container's last lines. Plugins drop the rest once they are told to stop.
@@ -55,7 +56,7 @@ impl Engine {
         // Without a writer, the plugin would wait for one before it answers, or see the end at once.
         let pipe = create().map_err(io(path.display()))?;
         self.plugins().log_pipes.lock().insert(record.id.clone(), pipe);
-        log_sockets::remember(&plugin, &path);
+        socket_notes::remember(&plugin, &path);
         self.plugins().log_started.notify_one();
         let failed = |why| Error::system(format!("{OPEN_FAILED}: error creating logger: {why}"));
         announce(&plugin, record, &path).await.map_err(failed)
@@ -66,7 +67,7 @@ impl Engine {
         let Some(driver) = log_plugin(&record.host) else { return };
         let held = self.plugins().log_pipes.lock().remove(&record.id);
         let path = self.plugins().log_pipe(record);
-        log_sockets::forget(&path);
+        socket_notes::forget(&path);
         let Some(pipe) = held.or_else(|| open_pipe(&path).ok()) else { return };
         let drained = async {
             while rustix::io::ioctl_fionread(&pipe).is_ok_and(|bytes| bytes > 0) {
@@ -115,11 +116,6 @@ impl Plugins {
         };
         directory.join(record.id.as_str())
     }
-}
-
-/// The container's log driver, unless it is built in.
-pub fn log_plugin(host: &HostConfig) -> Option<&str> {
-    host.log_config.as_ref()?.typ.as_deref().filter(|driver| !LOG_DRIVERS.contains(driver))
 }
 
 /// Hands a pipe to a plugin.

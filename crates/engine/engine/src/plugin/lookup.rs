@@ -11,19 +11,14 @@ use tokio::sync::watch;
 use super::client::{CALL_MAX, Endpoint, Failure};
 use super::config::Kind;
 use super::discovery::{self, Found};
-use super::process::START_MAX;
 use super::store::{Managed, Plugins, not_found};
+use super::supervisor::START_MAX;
+use crate::plugin::store::Activation;
 
 /// How long a list waits for a plugin's first answer. `docker info` and the node's registration wait as long.
 const LIST_ACTIVATION_MAX: Duration = Duration::from_secs(1);
 /// How often a plugin that is expected is looked for.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// What a plugin provides. It holds until the plugin's file changes.
-pub(super) struct Activation {
-    file: Found,
-    kinds: Vec<Kind>,
-}
 
 impl Plugins {
     /// Finds a plugin. Waits for a managed one that is starting.

@@ -10,7 +10,6 @@ use swarm_base::Backoff;
 use swarm_base::error::{Error, Result, io};
 use swarm_files::root::{Root, through_proc};
 use tokio::net::UnixStream;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{CALL_MAX, Endpoint, open_socket};
@@ -19,21 +18,14 @@ use super::sandbox;
 use super::store::Managed;
 use crate::container::unlisted::{Run, Unlisted};
 use crate::engine::Engine;
+use crate::plugin::supervisor::{START_MAX, Supervisor};
 
-/// How long a plugin may take until it listens. Docker waits about as long.
-pub(super) const START_MAX: Duration = Duration::from_secs(15);
 /// How long a plugin has between SIGTERM and SIGKILL, as in Docker.
 const STOP_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The delay before a restart. It doubles, so a plugin that always fails costs little.
 const RESTART_DELAY_FIRST: Duration = Duration::from_millis(100);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
-
-/// The task that keeps a plugin running.
-pub(super) struct Supervisor {
-    stop: CancellationToken,
-    task: JoinHandle<()>,
-}
 
 impl Supervisor {
     /// Supervises a run. Without one, it adopts the run of an earlier daemon or starts the plugin.

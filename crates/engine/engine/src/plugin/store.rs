@@ -17,10 +17,10 @@ use swarm_files::{durable, record_file};
 use swarm_image::{Digest, Reference};
 use tokio::sync::watch;
 
-use super::config::Config;
-use super::lookup::Activation;
-use super::process::Supervisor;
+use super::config::{Config, Kind};
+use super::discovery::Found;
 use super::settings::Settings;
+use super::supervisor::Supervisor;
 use crate::config::EngineConfig;
 use crate::container::ContainerId;
 
@@ -243,4 +243,10 @@ pub(super) fn not_found(name: &str) -> Error {
 
 fn taken(name: &str) -> Error {
     Error::conflict(format!("plugin {name} already exists"))
+}
+
+/// What a plugin provides. It holds until the plugin's file changes.
+pub(super) struct Activation {
+    pub(super) file: Found,
+    pub(super) kinds: Vec<Kind>,
 }

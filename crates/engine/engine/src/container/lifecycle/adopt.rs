@@ -51,7 +51,9 @@ impl Engine {
         for container in ended {
             // The daemon does not wait for a plugin.
             if self.volumes().of_plugins.has_mounts(container.id.as_str())
-                || container.read(|record| crate::plugin::log_plugin(&record.host).is_some())
+                || container.read(|record| {
+                    crate::container::logs::log_config::log_plugin(&record.host).is_some()
+                })
             {
                 let engine = self.clone();
                 tokio::spawn(async move { engine.handle_ended(container).await });

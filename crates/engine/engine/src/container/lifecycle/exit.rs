@@ -124,7 +124,9 @@ impl Engine {
             tracing::warn!(container.id = %container.id, %error, "detaching the network failed");
         }
         self.unmount_files(container).await;
-        if container.read(|record| crate::plugin::log_plugin(&record.host).is_some()) {
+        if container
+            .read(|record| crate::container::logs::log_config::log_plugin(&record.host).is_some())
+        {
             self.stop_logging(&container.record()).await;
         }
         self.inner.cgroups.remove(&cgroup);

@@ -14,7 +14,8 @@ use crate::container::bundle::Attachers;
 use crate::container::health::{Health, HealthCheck};
 use crate::container::mounts::memory_files::MemoryFile;
 use crate::container::network::sandbox::Sandbox;
-use crate::container::shim_client::{ShimClient, launch};
+use crate::container::shim_client::ShimClient;
+use crate::container::shim_launch::launch;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use flate2::read::GzDecoder;
 
 use super::log_entry::LogEntry;
-use super::log_files::{BLOCK_BYTES, LINE_BYTES_MAX, parse_line};
+use super::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, parse_line};
 
 /// A rotated file. One that could not be compressed may lie between compressed ones.
 pub(super) struct Archive {

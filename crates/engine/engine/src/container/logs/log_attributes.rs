@@ -8,7 +8,7 @@ use regex::Regex;
 use swarm_base::error::{Error, Result};
 use swarm_log_drivers::{Options, Origin};
 
-use super::log_config::{self, JSON_FILE};
+use super::log_choice::{self, JSON_FILE};
 use crate::container::record::Record;
 
 /// Longer attributes are left out of a log file, since its readers limit the length of lines.
@@ -32,7 +32,7 @@ pub(super) fn check(options: &Options<'_>) -> Result<()> {
 
 /// What the receivers of a container's log learn about it.
 pub(super) fn origin(record: &Record) -> Result<Origin> {
-    let (_, options) = log_config::parts(record.host.log_config.as_ref());
+    let (_, options) = log_choice::parts(record.host.log_config.as_ref());
     let labels: Pairs = record.config.labels.clone().into_iter().flatten().collect();
     let env = record.config.env.iter().flatten().filter_map(|variable| variable.split_once('='));
     let env: Pairs = env.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -54,7 +54,7 @@ pub(super) fn origin(record: &Record) -> Result<Origin> {
 
 /// The attributes of every line of a container's log (`docker logs --details`), as pairs of key and value.
 pub(super) fn attributes(record: &Record) -> Vec<(String, String)> {
-    let (_, options) = log_config::parts(record.host.log_config.as_ref());
+    let (_, options) = log_choice::parts(record.host.log_config.as_ref());
     let keys = ["labels", "labels-regex", "env", "env-regex", "tag"];
     if keys.iter().all(|key| options.get(key).is_none()) {
         return Vec::new();
@@ -68,7 +68,7 @@ pub(super) fn attributes(record: &Record) -> Vec<(String, String)> {
 
 /// The attributes as `json-file` writes them into each line, for programs that read the file.
 pub(crate) fn written(record: &Record) -> Option<String> {
-    let is_public = log_config::parts(record.host.log_config.as_ref()).0 == JSON_FILE;
+    let is_public = log_choice::parts(record.host.log_config.as_ref()).0 == JSON_FILE;
     let all =
         is_public.then(|| Pairs::from_iter(attributes(record))).filter(|all| !all.is_empty())?;
     serde_json::to_string(&all).ok().filter(|text| text.len() <= WRITTEN_BYTES_MAX)

@@ -3,15 +3,15 @@
 //!
 //! All files have the format of `json-file`. A driver with a receiver also keeps a cache for `docker logs`.
 
-use bollard_stubs::models::HostConfigLogConfig;
+use bollard_stubs::models::{HostConfig, HostConfigLogConfig};
 use swarm_base::error::{Error, Result};
-use swarm_log_drivers::{Buffer, Destination, Forwarding, Options};
+use swarm_log_drivers::{Buffer, Destination, Forwarding, LOG_DRIVERS, Options};
 
 use super::log_attributes;
 use crate::container::Record;
-use crate::plugin::{Plugins, log_plugin};
+use crate::container::logs::log_choice::{JSON_FILE, parts};
+use crate::plugin::Plugins;
 
-pub(super) const JSON_FILE: &str = "json-file";
 /// Docker's default for `max-buffer-size`.
 const BUFFER_BYTES: u64 = 1_000_000;
 /// Docker's defaults for the driver `local` and for the cache.
@@ -49,12 +49,6 @@ pub(crate) fn check(log: &HostConfigLogConfig) -> Result<()> {
 pub(crate) fn check_common(log: &HostConfigLogConfig) -> Result<()> {
     buffer(&parts(Some(log)).1)?;
     rotation(Some(log)).map(drop)
-}
-
-/// The name of the driver, and its options.
-pub(super) fn parts(log: Option<&HostConfigLogConfig>) -> (&str, Options<'_>) {
-    let driver = log.and_then(|log| log.typ.as_deref()).unwrap_or(JSON_FILE);
-    (driver, Options(log.and_then(|log| log.config.as_ref())))
 }
 
 /// The name of the log in the container's directory.
@@ -122,6 +116,11 @@ fn buffer(options: &Options<'_>) -> Result<Option<Buffer>> {
         "blocking" => Ok(None),
         mode => Err(Error::invalid(format!("logger: logging mode not supported: {mode}"))),
     }
+}
+
+/// The container's log driver, unless it is built in.
+pub fn log_plugin(host: &HostConfig) -> Option<&str> {
+    host.log_config.as_ref()?.typ.as_deref().filter(|driver| !LOG_DRIVERS.contains(driver))
 }
 
 #[cfg(test)]

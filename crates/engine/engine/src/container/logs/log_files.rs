@@ -11,16 +11,11 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use swarm_docker_values::timestamp;
 
 use super::log_archives::{Archive, Archives};
-use super::log_entry::{LogEntry, LogSource};
-
-/// How much is read at once.
-pub(super) const BLOCK_BYTES: u64 = 64 * 1024;
-/// More than any line that the shim writes: 16 KiB, with at most six bytes for each byte. A longer line is damaged.
-pub(super) const LINE_BYTES_MAX: usize = 128 * 1024;
+use super::log_entry::LogEntry;
+use crate::container::logs::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, parse_line};
 
 /// How far the clock may be set back between two lines of a log without the search for a time missing any lines.
 pub(super) const SET_BACK_NANOS_MAX: u64 = 60_000_000_000;
@@ -339,22 +334,6 @@ fn time_of(line: &[u8]) -> Option<u64> {
     let quote = line.iter().rposition(|b| *b == b'"')?;
     let time = line[..quote].ends_with(b"\"time\":").then(|| &line[quote + 1..])?;
     timestamp::parse(std::str::from_utf8(time).ok()?)
-}
-
-/// Parses a line, which is one JSON object. Lines that a full disk cut short are skipped.
-pub(super) fn parse_line(line: &[u8]) -> Option<LogEntry> {
-    #[derive(Deserialize)]
-    struct Line {
-        log: String,
-        stream: String,
-        time: String,
-    }
-    let line: Line = serde_json::from_slice(line).ok()?;
-    Some(LogEntry {
-        source: if line.stream == "stderr" { LogSource::Stderr } else { LogSource::Stdout },
-        time_nanos: timestamp::parse(&line.time)?,
-        line: line.log.into(),
-    })
 }
 
 #[cfg(test)]

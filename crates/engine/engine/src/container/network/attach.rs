@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use swarm_base::error::{Error, Result};
-use swarm_network::{AttachRequest, netns};
+use swarm_network::{AttachRequest, netns, sysctl};
 use swarm_oci::spec::NetworkNamespace;
 
+use super::endpoint_sysctls::{self, Setting};
 use super::plan::{check_attachable, check_disjoint};
 use super::port_requests::port_requests;
 use super::{ipv6, settings};
@@ -186,5 +187,19 @@ impl Engine {
             Ok(network) => network.detach(id).await,
             Err(_) => Ok(()),
         }
+    }
+}
+
+impl Engine {
+    /// Applies the settings of the container's endpoint on a network, if it has one.
+    pub(super) fn apply_endpoint_sysctls(&self, record: &Record, network: &str) -> Result<()> {
+        let endpoint = record.networks.get(network).zip(record.sandbox.attachments.get(network));
+        let Some((settings, attachment)) = endpoint else { return Ok(()) };
+        for Setting { family, group, name, value } in endpoint_sysctls::parse(settings)? {
+            let path = format!("{family}/{group}/{}/{name}", attachment.interface);
+            let namespace = self.inner.config.netns_path(record.id.as_str());
+            netns::run_in(namespace, || sysctl::set(&path, value))??;
+        }
+        Ok(())
     }
 }

@@ -4,20 +4,16 @@
 
 use bollard_stubs::models::EndpointSettings;
 use swarm_base::error::{Error, Result};
-use swarm_network::{netns, sysctl};
-
-use crate::container::Record;
-use crate::engine::Engine;
 
 const OPTION: &str = "com.docker.network.endpoint.sysctls";
 
 /// `net.FAMILY.GROUP.IFNAME.NAME=VALUE`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Setting<'a> {
-    family: &'a str,
-    group: &'a str,
-    name: &'a str,
-    value: &'a str,
+    pub(super) family: &'a str,
+    pub(super) group: &'a str,
+    pub(super) name: &'a str,
+    pub(super) value: &'a str,
 }
 
 /// Reads the settings of an endpoint, which are separated by commas.
@@ -50,20 +46,6 @@ fn setting(text: &str) -> Option<Setting<'_>> {
     let is_word = |part: &str| !part.is_empty() && !part.contains('/');
     (interface.eq_ignore_ascii_case("IFNAME") && is_word(group) && is_word(name))
         .then_some(Setting { family, group, name, value })
-}
-
-impl Engine {
-    /// Applies the settings of the container's endpoint on a network, if it has one.
-    pub(super) fn apply_endpoint_sysctls(&self, record: &Record, network: &str) -> Result<()> {
-        let endpoint = record.networks.get(network).zip(record.sandbox.attachments.get(network));
-        let Some((settings, attachment)) = endpoint else { return Ok(()) };
-        for Setting { family, group, name, value } in parse(settings)? {
-            let path = format!("{family}/{group}/{}/{name}", attachment.interface);
-            let namespace = self.inner.config.netns_path(record.id.as_str());
-            netns::run_in(namespace, || sysctl::set(&path, value))??;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -3,12 +3,9 @@
 //! A task comes with its addresses. Any other container asks the [`Lessor`] at each start. The engine never returns an
 //! address: the lessor asks [`Engine::with_lease`] whether it is still in use, so that no crash and no partition leaks it.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use bollard_stubs::models::{EndpointSettings, NetworkCreateRequest};
-use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
+use bollard_stubs::models::EndpointSettings;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result};
 use tokio::sync::watch;
@@ -18,48 +15,8 @@ use super::resolver::dns_names;
 use super::settings;
 use crate::container::{Container, Record};
 use crate::engine::Engine;
+use crate::lessor::{Lease, LeaseRequest, Lessor};
 use crate::network::is_predefined;
-
-/// A container's address on an overlay network.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lease {
-    /// The network's ID.
-    pub network_id: String,
-    /// The address.
-    pub address: Ipv4Addr,
-}
-
-/// What a container asks of a [`Lessor`].
-#[derive(Debug, Clone)]
-pub struct LeaseRequest {
-    /// The network's name, its ID or a prefix of that.
-    pub network: String,
-    /// The container's ID.
-    pub container_id: String,
-    /// The container's names on the network. The first one is its own.
-    pub names: Vec<String>,
-    /// The address of `--ip`.
-    pub address: Option<Ipv4Addr>,
-}
-
-/// Gives out addresses on overlay networks.
-pub trait Lessor: Send + Sync {
-    /// Gets an address, and makes the network and the endpoint reach [`Overlays`](swarm_overlay::Overlays). The container is locked
-    /// meanwhile, so [`Engine::with_lease`] waits for it.
-    fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease>>;
-
-    /// The settings of a leased network, if each node creates it for itself. Such a lease has no address.
-    fn own_network(&self, _network_id: &str) -> Option<NetworkCreateRequest> {
-        None
-    }
-}
-
-/// The engine's side of leases.
-#[derive(Default)]
-pub(crate) struct Leases {
-    pub(super) lessor: watch::Sender<Option<Arc<dyn Lessor>>>,
-    changes: watch::Sender<()>,
-}
 
 impl Engine {
     /// Sets where containers get addresses on networks that this node does not have by itself.

@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::container::network::proxy;
-use crate::container::{Container, ContainerId, Lease, Record};
+use crate::container::{Container, ContainerId, Record};
 use crate::engine::Engine;
+use crate::lessor::Lease;
 use crate::network::{GATEWAY_BRIDGE, is_predefined};
 
 impl Engine {

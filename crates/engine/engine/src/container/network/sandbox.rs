@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use swarm_network::Attachment;
 
-use crate::container::Lease;
+use crate::lessor::Lease;
 
 /// Empty while the container does not run, or shares a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -41,7 +41,7 @@ pub fn check(
     check_isolation(host)?;
     check_modes(host)?;
     check_tmpfs(host)?;
-    match (&host.log_config, crate::plugin::log_plugin(host)) {
+    match (&host.log_config, crate::container::logs::log_config::log_plugin(host)) {
         (Some(log), None) => log_config::check(log)?,
         (Some(log), Some(_)) => log_config::check_common(log)?,
         (None, _) => {}

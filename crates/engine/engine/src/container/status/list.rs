@@ -14,21 +14,9 @@ use swarm_docker_values::{human_duration, timestamp};
 use super::selection::{ListOptions, Selection};
 use crate::container::mounts::shown_mounts;
 use crate::container::network::ports::ports;
+use crate::container::status::list_entry::Surroundings;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;
-
-/// Everything but the time that a container's summary depends on besides its record.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Surroundings {
-    /// Whether the name that the user gave still refers to the container's image.
-    has_image_name: bool,
-    /// The names that other containers' links give it.
-    link_names: Vec<String>,
-    /// The IDs of its networks, if they exist.
-    network_ids: Vec<Option<String>>,
-    /// Whether it has annotations, and the client wants them.
-    shows_annotations: bool,
-}
 
 impl Engine {
     /// Lists containers, newest first.

@@ -10,21 +10,14 @@ use bollard_stubs::models::ContainerSummary;
 use swarm_base::error::{Error, Result};
 use swarm_docker_values::timestamp;
 
-use super::list::{Surroundings, status_text};
+use super::list::status_text;
+use super::list_entry::Surroundings;
 use super::selection::ListOptions;
+use crate::container::status::list_entry::ListedJson;
 use crate::engine::Engine;
 
 /// How long an entry lasts, so that a daemon at rest holds none. Dashboards ask several times within this.
 const LIFETIME: Duration = Duration::from_secs(60);
-
-/// A container's summary as JSON.
-#[derive(Debug)]
-pub(crate) struct ListedJson {
-    surroundings: Surroundings,
-    /// The text before and after the characters of the status.
-    before: Box<str>,
-    after: Box<str>,
-}
 
 impl Engine {
     /// [`Engine::list`] as a JSON array.

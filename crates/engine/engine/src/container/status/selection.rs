@@ -10,9 +10,10 @@ use bollard_stubs::models::{MountPoint, PortSummary};
 use swarm_base::error::{Error, Result};
 use swarm_docker_values::expressions::Expressions;
 use swarm_docker_values::filter::Filters;
-use swarm_docker_values::{filter, filter_keys as filters, timestamp};
+use swarm_docker_values::{filter, filter_keys as filters};
 
 use crate::container::network::ports::ports;
+use crate::container::record::created;
 use crate::container::{Record, Status};
 use crate::engine::Engine;
 
@@ -152,11 +153,6 @@ impl Engine {
     fn creation_times(&self, containers: &[String]) -> Result<Vec<u64>> {
         containers.iter().map(|name| Ok(self.container(name)?.created)).collect()
     }
-}
-
-/// When a container was created, in nanoseconds since the epoch.
-pub(crate) fn created(record: &Record) -> u64 {
-    timestamp::parse(&record.created).unwrap_or(0)
 }
 
 fn sole_match<'a>(all: &'a [String], prefix: &str) -> Option<&'a String> {
