@@ -14,7 +14,7 @@
 //! `swarm shim logger` sends the output of a container to the receiver of its log driver, and `swarm shim compress`
 //! compresses a rotated log file.
 //!
-//! Everything else here is single-threaded and does without tokio, since libcontainer forks.
+//! Nothing here uses tokio, and only the logger starts a thread, since libcontainer forks.
 //!
 //! The executable calls [`main`]. A daemon launches it from a [`ReadOnlyExecutable`], and shares only a bundle with it:
 //! it writes a [`ShimConfig`] or an [`ExecCommand`] there, and gets a [`LaunchReply`] and later an [`ExitRecord`].
