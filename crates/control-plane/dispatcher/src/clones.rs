@@ -9,7 +9,7 @@
 //! | sends heartbeats, and its connection is up | has another address | is a clone |
 //! | sent a heartbeat just now, and its connection is up | has the same address | is a clone: a restart takes longer |
 //! | took over its session from a live machine | is that machine | both are alive: refuse the requester from now on |
-//! | lost its connection | was refused before | is a clone, and has to wait until the holder is declared dead |
+//! | lost its connection, or has sent no heartbeat yet | was refused before | is a clone, and has to wait until the holder is declared dead |
 //! | anything else | | is the node itself, restarted |
 
 use std::time::{Duration, Instant};
@@ -39,12 +39,14 @@ pub(crate) struct Holder {
 }
 
 impl Holder {
-    /// The holder of a new session that replaces this one. The flag tells whether the old session's connection had
-    /// broken.
-    pub(crate) fn after(replaced: Option<(SessionId, bool)>) -> Self {
-        let taken_over =
-            replaced.filter(|(_, is_suspect)| !is_suspect).map(|(session_id, _)| session_id);
-        Self { taken_over, ..Self::default() }
+    /// The holder of a new session that replaces this holder's. `is_suspect` tells whether the old session's connection
+    /// had broken. A known clone stays known, or it could take the session from a node that has just restarted.
+    pub(crate) fn successor(&self, session_id: &SessionId, is_suspect: bool) -> Self {
+        Self {
+            taken_over: (!is_suspect).then(|| session_id.clone()),
+            clone_addr: self.clone_addr.clone(),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn record_heartbeat(&mut self, now: Instant) {
@@ -61,15 +63,14 @@ impl Holder {
         is_suspect: bool,
         recent: Option<Duration>,
     ) -> Option<bool> {
-        // The session was never used: the response with its ID may have been lost.
-        let last_heartbeat = self.last_heartbeat?;
         let was_refused = self.clone_addr.as_deref() == Some(claim.addr);
-        let is_clone = if is_suspect {
-            claim.is_elsewhere && was_refused
-        } else {
+        // A session without a heartbeat proves no life: the response with its ID may have been lost.
+        let is_clone = if let Some(last_heartbeat) = self.last_heartbeat.filter(|_| !is_suspect) {
             self.is_contested |= self.taken_over.as_ref() == Some(claim.session_id);
             let is_recent = recent.is_some_and(|recent| now - last_heartbeat <= recent);
             claim.is_elsewhere || self.is_contested || is_recent
+        } else {
+            claim.is_elsewhere && was_refused
         };
         if !is_clone {
             return None;

@@ -338,6 +338,7 @@ impl Core {
         let suspect_grace = self.timing.suspect_grace();
         let mut attempts = 0;
         let mut replaced = None;
+        let mut holder = Holder::default();
         self.heard(now, &node_id);
         if self.alive.get(&node_id).is_some_and(|node| node.session.is_none()) {
             self.registered_at_last = Some(now);
@@ -367,7 +368,8 @@ impl Core {
                 return vec![Command::Refuse(SessionError::RateLimited { node_id })];
             }
             attempts = session.attempts;
-            replaced = Some((session.id.clone(), session.is_suspect));
+            replaced = Some(session.id.clone());
+            holder = session.holder.successor(&session.id, session.is_suspect);
         }
         self.down.remove(&node_id);
         let id = fresh_session_id;
@@ -381,7 +383,7 @@ impl Core {
             called_at: now,
             is_cut_off: false,
             attempts,
-            holder: Holder::after(replaced.clone()),
+            holder,
         };
         let registered = Liveness {
             session: Some(session),
@@ -392,7 +394,7 @@ impl Core {
         };
         self.alive.insert(node_id.clone(), registered);
         self.note_deadline(now + grace);
-        let close = replaced.map(|(session_id, _)| Command::CloseSession {
+        let close = replaced.map(|session_id| Command::CloseSession {
             node_id: node_id.clone(),
             session_id,
             reason: SessionError::Invalid,

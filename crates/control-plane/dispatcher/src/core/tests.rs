@@ -530,6 +530,27 @@ fn a_clone_is_refused_while_the_node_is_alive() {
 }
 
 #[test]
+fn a_clone_does_not_take_the_new_session_of_a_restarted_node() {
+    check(
+        "0 swift n @a
+         0.1 heartbeat n s1
+         0.2 swift n @b
+         0.3 broken n 1
+         0.6 swift n @a
+         0.61 swift n @b",
+        &[
+            "0 accept n s1",
+            "0.1 heartbeat 500ms",
+            "0.2 b copies n at a",
+            "0.2 refuse the copy",
+            "0.6 close n s1: session invalid",
+            "0.6 accept n s3",
+            "0.61 refuse the copy",
+        ],
+    );
+}
+
+#[test]
 fn a_restarted_node_gets_a_session_at_once() {
     // Its connection was closed, and it may have a new address.
     check(
