@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 17] = [
     "swarmkit/watch.proto",
     "swarm/absences.proto",
     "swarm/endpoints.proto",
+    "swarm/images.proto",
     "swarm/liveness.proto",
     "swarm/load.proto",
     "swarm/tunnels.proto",
@@ -42,9 +43,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.Task.moved")
         .boxed(".docker.swarmkit.v1.Task.move_failures")
         .boxed(".docker.swarmkit.v1.Task.restart_backoff")
+        .boxed(".docker.swarmkit.v1.Task.next_image")
+        .boxed(".docker.swarmkit.v1.TaskStatus.image")
+        .boxed(".docker.swarmkit.v1.TaskStatus.fetched_image")
         .boxed(".docker.swarmkit.v1.NodeDescription.data_path")
         .boxed(".docker.swarmkit.v1.NodeDescription.task_policy")
         .boxed(".docker.swarmkit.v1.Service.scale_status")
+        .boxed(".swarm.tunnels.v1.Chunk.peer")
         .bytes(".swarm.tunnels.v1.Chunk.data")
         .codec_path("crate::codec::LeanCodec")
         .compile_fds(descriptors)?;

@@ -27,7 +27,7 @@ pub(crate) async fn listen(channel: Channel, sink: &TunnelSink) -> Result<(), St
 }
 
 async fn accept(mut client: TunnelsClient<Channel>, offer: Offer, sink: TunnelSink) {
-    let Offer { tunnel_id, task_id } = offer;
+    let Offer { tunnel_id, task_id, .. } = offer;
     let (opening, outgoing) = Opening::new(Chunk { tunnel_id, ..Chunk::default() });
     match client.accept(outgoing).await {
         // The daemon may be shutting down.

@@ -230,8 +230,10 @@ fn is_same_but_for_status(one: &Task, other: &Task) -> bool {
         moved: _,
         move_failures: _,
         restart_backoff: _,
+        next_image,
     } = one;
     *id == other.id
+        && *next_image == other.next_image
         && *spec == other.spec
         && *spec_version == other.spec_version
         && *service_id == other.service_id

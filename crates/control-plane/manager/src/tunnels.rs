@@ -125,7 +125,7 @@ impl tunnels_server::Tunnels for Tunnels {
         let (from_node, accepted) = oneshot::channel();
         self.state().offered.insert(guard.1.clone(), Offered { from_manager, from_node });
         let accepted = tokio::time::timeout(ACCEPT_MAX, async {
-            self.offer(&node.id, Offer { tunnel_id, task_id }).await;
+            self.offer(&node.id, Offer { tunnel_id, task_id, peer: None }).await;
             accepted.await
         });
         match accepted.await {

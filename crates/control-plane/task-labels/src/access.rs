@@ -213,7 +213,8 @@ mod tests {
     fn a_node_allows_what_it_lists() {
         let allowed_devices =
             ["/dev/fuse", "/dev/ttyUSB*", "acme.com/fpga=*"].map(Into::into).into();
-        let some = TaskPolicy { allows_privileged: false, allowed_devices };
+        let some =
+            TaskPolicy { allows_privileged: false, allowed_devices, ..TaskPolicy::default() };
         let all = TaskPolicy { allows_privileged: true, ..TaskPolicy::default() };
         for (text, expect) in [
             ("privileged=false", None),

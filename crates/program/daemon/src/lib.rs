@@ -318,6 +318,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
         policy: TaskPolicy {
             allows_privileged: flags.allow_service_privileged,
             allowed_devices: flags.allow_service_devices.clone(),
+            ..TaskPolicy::default()
         },
         tunnels: None,
     })

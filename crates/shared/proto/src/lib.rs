@@ -49,6 +49,9 @@ mod swarm {
     pub mod absences {
         tonic::include_proto!("swarm.absences.v1");
     }
+    pub mod images {
+        tonic::include_proto!("swarm.images.v1");
+    }
     pub mod liveness {
         tonic::include_proto!("swarm.liveness.v1");
     }
@@ -72,6 +75,9 @@ pub use swarm::v1 as endpoints;
 
 /// Our own protocol for nodes that are about to go away, package `swarm.absences.v1`.
 pub use swarm::absences;
+
+/// Our own protocol for images that go from node to node, package `swarm.images.v1`.
+pub use swarm::images;
 
 /// What nodes tell each other of their tasks, package `swarm.liveness.v1`.
 pub use swarm::liveness;

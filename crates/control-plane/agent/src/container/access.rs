@@ -93,7 +93,11 @@ mod tests {
             assigned_generic_resources: parse_generic_resources(&resources).expect("valid"),
             ..Task::default()
         };
-        let policy = TaskPolicy { allows_privileged: false, allowed_devices: vec![allowed.into()] };
+        let policy = TaskPolicy {
+            allows_privileged: false,
+            allowed_devices: vec![allowed.into()],
+            ..TaskPolicy::default()
+        };
         let mut host = HostConfig::default();
         grant(&task, &policy, &mut host).map(|()| host).map_err(|error| error.to_string())
     }

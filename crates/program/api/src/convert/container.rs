@@ -40,6 +40,7 @@ pub(crate) fn container(json: &wire::ContainerSpec) -> Result<v1::ContainerSpec,
         capability_drop: json.capability_drop.clone(),
         ulimits: json.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: json.oom_score_adj,
+        local_image: None,
     })
 }
 
