@@ -44,6 +44,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.Task.move_failures")
         .boxed(".docker.swarmkit.v1.Task.restart_backoff")
         .boxed(".docker.swarmkit.v1.Task.next_image")
+        .boxed(".docker.swarmkit.v1.Task.local_volumes")
+        .boxed(".docker.swarmkit.v1.TaskStatus.local_volumes")
         .boxed(".docker.swarmkit.v1.TaskStatus.image")
         .boxed(".docker.swarmkit.v1.TaskStatus.fetched_image")
         .boxed(".docker.swarmkit.v1.NodeDescription.data_path")

@@ -231,9 +231,11 @@ fn is_same_but_for_status(one: &Task, other: &Task) -> bool {
         move_failures: _,
         restart_backoff: _,
         next_image,
+        local_volumes,
     } = one;
     *id == other.id
         && *next_image == other.next_image
+        && *local_volumes == other.local_volumes
         && *spec == other.spec
         && *spec_version == other.spec_version
         && *service_id == other.service_id
