@@ -66,7 +66,9 @@ mod swarm {
         pub const REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
     }
     pub mod tunnels {
-        tonic::include_proto!("swarm.tunnels.v1");
+        pub mod v1 {
+            tonic::include_proto!("swarm.tunnels.v1");
+        }
     }
 }
 
@@ -86,7 +88,7 @@ pub use swarm::liveness;
 pub use swarm::load;
 
 /// Our own protocol for connections to tasks on other nodes, package `swarm.tunnels.v1`.
-pub use swarm::tunnels;
+pub use swarm::tunnels::v1 as tunnels;
 
 /// The messages of etcd's Raft, package `raftpb`.
 #[allow(
