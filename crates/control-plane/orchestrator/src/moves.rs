@@ -239,7 +239,7 @@ fn advance(
     let is_wanted = match pair.reason() {
         Reason::Drain => drain::must_leave(&plan.tables, service, &pair.old),
         Reason::Rebalance => Rebalance::of(service).is_some() && phase == UpdatePhase::Settled,
-        Reason::Unspecified => false,
+        Reason::Unspecified | Reason::Handover => false,
     };
     if !is_wanted
         || phase == UpdatePhase::Updating

@@ -76,7 +76,7 @@ fn move_origin(moved: &v1::TaskMove) -> String {
     match moved.reason() {
         Reason::Rebalance => format!("moved from node {node} to rebalance the service"),
         Reason::Drain => format!("moved from node {node}, which is drained"),
-        Reason::Unspecified => format!("moved from node {node}"),
+        Reason::Unspecified | Reason::Handover => format!("moved from node {node}"),
     }
 }
 
