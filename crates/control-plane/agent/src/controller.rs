@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::Usage;
+use swarm_peer::Peers;
 use swarm_proto::Channel;
 use swarm_proto::v1::{
     ContainerStatus, LogMessage, LogSubscriptionOptions, Node, NodeDescription, PortStatus, Task,
@@ -15,6 +16,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::dependencies::Dependencies;
+use crate::remarks::Remarks;
 
 /// Why an operation on a task failed.
 #[derive(Debug, thiserror::Error)]
@@ -91,6 +93,11 @@ pub trait Controller: Send + Sync {
         false
     }
 
+    /// What the controller has to say about the task.
+    fn remarks(&self) -> Remarks {
+        Remarks::default()
+    }
+
     /// Why the task's readiness check fails; `None` if it does not.
     fn readiness_problem(&self) -> Option<String> {
         None
@@ -139,6 +146,11 @@ pub trait Executor: Send + Sync {
     /// Accepts the managers' tunnels to tasks, for the length of a session. Returning ends the session.
     async fn accept_tunnels(&self, _channel: Channel) -> Result<(), Status> {
         std::future::pending().await
+    }
+
+    /// The node's streams to other nodes, if it can have any.
+    fn peers(&self) -> Option<&Peers> {
+        None
     }
 
     /// The node's cluster volumes, if it can have any.

@@ -24,6 +24,7 @@ mod leader_query;
 mod load;
 mod logs;
 mod patience;
+mod remarks;
 mod reporter;
 mod search;
 mod search_order;
@@ -40,4 +41,5 @@ pub use container::{
 };
 pub use controller::{Controller, ControllerError, Executor, LogSink};
 pub use dependencies::Dependencies;
+pub use remarks::Remarks;
 pub use tunnels::TunnelSink;

@@ -1,6 +1,7 @@
 //! Runs one task. It asks `swarm_lifecycle` for the next step, lets the controller execute it, and records and reports
 //! the result.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,12 +16,17 @@ use tracing::{debug, info};
 
 use crate::controller::{Controller, ControllerError};
 use crate::database::Database;
+use crate::remarks::Remarks;
 use crate::reporter::Reporter;
 use swarm_lifecycle::{Operation, Step, failure, next};
 
 /// The first delay before a retry after a temporary failure. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
+/// Remarks are first reported when an operation has taken this long, so that quick ones cause no extra writes. The
+/// pause between reports doubles up to [`REMARKS_PAUSE_MAX`], since thousands of tasks may fetch an image at once.
+const REMARKS_PAUSE_FIRST: Duration = Duration::from_millis(250);
+const REMARKS_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A running task. Dropping it stops its management but leaves the container running.
 #[derive(Debug)]
@@ -53,6 +59,7 @@ impl TaskManager {
             id: task.id.clone(),
             status: task.status.clone().unwrap_or_default(),
             controller: controller.clone(),
+            remarks: controller.remarks(),
             updates,
             database,
             reporter,
@@ -108,6 +115,7 @@ struct Driver {
     id: String,
     status: TaskStatus,
     controller: Arc<dyn Controller>,
+    remarks: Remarks,
     updates: watch::Receiver<Task>,
     database: Database,
     reporter: Arc<Reporter>,
@@ -131,7 +139,9 @@ impl Driver {
                 }
                 Step::Run(operation, state, message) => {
                     let controller = self.controller.clone();
-                    match self.or_update(perform(controller, operation)).await {
+                    let outcome = self.or_update(perform(controller, operation)).await;
+                    self.remarks.progress("");
+                    match outcome {
                         Some(result) => self.finish(result, state, message).await,
                         // The desired state may have changed, so ask again.
                         None => continue,
@@ -145,6 +155,7 @@ impl Driver {
     async fn or_update<R>(&mut self, work: impl Future<Output = R>) -> Option<R> {
         tokio::select! {
             result = work => Some(result),
+            never = report_remarks(&self.remarks, &self.id, &mut self.status, &self.reporter) => match never {},
             changed = self.updates.changed() => match changed {
                 Ok(()) => None,
                 // The worker dropped the task. `remove` or a restart handles it.
@@ -204,6 +215,9 @@ impl Driver {
         let problem = self.controller.readiness_problem().filter(|_| is_live);
         self.status.is_unready = problem.is_some();
         let err = problem.filter(|_| err.is_empty()).unwrap_or(err);
+        self.remarks.subscribe().borrow().record(&mut self.status);
+        let has_notice = err.is_empty() && state <= TaskState::Running;
+        let err = if has_notice { self.status.notice.clone() } else { err };
         info!(task.id = self.id, ?from, to = ?state, err, "task state");
         self.status.set_state(state);
         self.status.message = message.to_owned();
@@ -220,6 +234,35 @@ impl Driver {
             TaskState::Running => self.controller.dns_names().await,
             _ => Vec::new(),
         };
+    }
+}
+
+/// Reports the remarks that a controller makes during an operation. They are not recorded on disk.
+async fn report_remarks(
+    remarks: &Remarks,
+    task_id: &str,
+    status: &mut TaskStatus,
+    reporter: &Reporter,
+) -> Infallible {
+    let mut changes = remarks.subscribe();
+    let mut pauses = Backoff::new(REMARKS_PAUSE_FIRST, REMARKS_PAUSE_MAX);
+    let mut shown = String::new();
+    loop {
+        tokio::time::sleep(pauses.next_delay()).await;
+        let said = changes.borrow_and_update().clone();
+        let before = status.clone();
+        said.record(status);
+        if !said.progress.is_empty() {
+            status.err.clone_from(&said.progress);
+        } else if status.err == shown {
+            status.err.clone_from(&status.notice);
+        }
+        shown = said.progress;
+        if *status != before {
+            reporter.report(task_id, status.clone());
+        }
+        // `remarks` keeps the channel open.
+        let _ = changes.changed().await;
     }
 }
 

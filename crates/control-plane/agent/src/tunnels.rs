@@ -1,9 +1,13 @@
-//! Accepts the tunnels that managers offer to this node's tasks, for the length of a session.
+//! Accepts the tunnels that the leader offers to this node, for the length of a session.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use swarm_grpc_stream::{Opening, Tunnel};
+use swarm_peer::{PeerStream, Peers};
 use swarm_proto::Channel;
 use swarm_proto::tunnels::tunnels_client::TunnelsClient;
-use swarm_proto::tunnels::{Chunk, ListenRequest, Offer};
+use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest};
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 use tracing::debug;
@@ -11,8 +15,31 @@ use tracing::debug;
 /// Receives each accepted tunnel with the ID of its task.
 pub type TunnelSink = mpsc::Sender<(String, Tunnel)>;
 
+/// Sends another node what the leader lets it read.
+pub(crate) type PeerService =
+    Arc<dyn Fn(PeerRequest, PeerStream) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Where accepted tunnels go.
+#[derive(Clone)]
+pub(crate) struct Receivers {
+    pub(crate) tasks: TunnelSink,
+    pub(crate) peers: Peers,
+    pub(crate) serve_peer: PeerService,
+}
+
+/// Ends the use of a session's connection for new streams.
+struct ChannelGuard<'a>(&'a Peers);
+
+impl Drop for ChannelGuard<'_> {
+    fn drop(&mut self) {
+        self.0.set_channel(None);
+    }
+}
+
 /// Returns when the stream of offers has ended. Open tunnels continue.
-pub(crate) async fn listen(channel: Channel, sink: &TunnelSink) -> Result<(), Status> {
+pub(crate) async fn listen(channel: Channel, receivers: &Receivers) -> Result<(), Status> {
+    receivers.peers.set_channel(Some(channel.clone()));
+    let _guard = ChannelGuard(&receivers.peers);
     let mut client = TunnelsClient::new(channel);
     let mut offers = match client.listen(ListenRequest {}).await {
         Ok(offers) => offers.into_inner(),
@@ -21,17 +48,24 @@ pub(crate) async fn listen(channel: Channel, sink: &TunnelSink) -> Result<(), St
         Err(status) => return Err(status),
     };
     while let Some(offer) = offers.message().await? {
-        tokio::spawn(accept(client.clone(), offer, sink.clone()));
+        tokio::spawn(accept(client.clone(), offer, receivers.clone()));
     }
     Ok(())
 }
 
-async fn accept(mut client: TunnelsClient<Channel>, offer: Offer, sink: TunnelSink) {
-    let Offer { tunnel_id, task_id, .. } = offer;
+async fn accept(mut client: TunnelsClient<Channel>, offer: Offer, receivers: Receivers) {
+    let Offer { tunnel_id, task_id, peer } = offer;
     let (opening, outgoing) = Opening::new(Chunk { tunnel_id, ..Chunk::default() });
-    match client.accept(outgoing).await {
+    let tunnel = match client.accept(outgoing).await {
+        Ok(incoming) => opening.connect(incoming.into_inner()),
+        Err(status) => return debug!(task.id = task_id, %status, "failed to accept a tunnel"),
+    };
+    let Some(request) = peer else {
         // The daemon may be shutting down.
-        Ok(incoming) => drop(sink.send((task_id, opening.connect(incoming.into_inner()))).await),
-        Err(status) => debug!(task.id = task_id, %status, "failed to accept a tunnel"),
+        return drop(receivers.tasks.send((task_id, tunnel)).await);
+    };
+    match receivers.peers.accept(&request.node_id, tunnel).await {
+        Ok(stream) => (receivers.serve_peer)(request, stream).await,
+        Err(error) => debug!(node.id = request.node_id, %error, "failed to accept a peer"),
     }
 }

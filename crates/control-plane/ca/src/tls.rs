@@ -39,7 +39,17 @@ pub fn for_raft(config: &ClientConfig) -> ClientConfig {
     config
 }
 
-/// A manager's server configuration. It verifies client certificates but does not require one, since joining nodes have
+/// A plain stream of bytes between two nodes, for images and volumes.
+pub const PEER_PROTOCOL: &[u8] = b"swarm-peer";
+
+/// The client configuration for such a stream.
+pub fn for_peer(config: &ClientConfig) -> ClientConfig {
+    let mut config = config.clone();
+    config.alpn_protocols = vec![PEER_PROTOCOL.to_vec()];
+    config
+}
+
+/// A node's server configuration. It verifies client certificates but does not require one, since joining nodes have
 /// none.
 pub(crate) fn server(root: &RootCa, node: &NodeCertificate) -> Result<ServerConfig, CaError> {
     let verifier =
@@ -56,6 +66,7 @@ pub(crate) fn server(root: &RootCa, node: &NodeCertificate) -> Result<ServerConf
         .map_err(CaError::Tls)?;
     config.alpn_protocols = alpn();
     config.alpn_protocols.insert(0, RAFT_PROTOCOL.to_vec());
+    config.alpn_protocols.push(PEER_PROTOCOL.to_vec());
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -34,6 +34,8 @@ pub struct ManagerConfig {
     pub raft_id: u64,
     /// Accepts connections from nodes.
     pub listener: TcpListener,
+    /// Gets the connections on which other nodes read images and volumes from this one.
+    pub peers: Option<swarm_transport::PeerSink>,
     /// The address that nodes dial, `ip:port`. The IP address is unspecified if this node does not know it.
     pub advertise_addr: String,
     /// This node's certificate and the root.

@@ -20,9 +20,8 @@ use swarm_proto::v1::raft_membership_server::RaftMembershipServer;
 use swarm_proto::v1::raft_server::RaftServer;
 use swarm_proto::v1::resource_allocator_server::ResourceAllocatorServer;
 use swarm_store::Store;
-use swarm_transport::serve;
+use swarm_transport::{Lanes, serve};
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tonic::service::{Routes, RoutesBuilder};
@@ -121,12 +120,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts the server. Connections from other managers use the runtime `raft_runtime`.
+    /// Starts the server.
     pub(crate) fn start(
         listener: TcpListener,
         materials: TlsMaterials,
         routes: Routes,
-        raft_runtime: Handle,
+        lanes: Lanes,
     ) -> Self {
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
@@ -134,8 +133,7 @@ impl Server {
                 // A dropped sender also stops the server.
                 let _ = stopped.await;
             };
-            if let Err(error) = serve(listener, materials, routes, Some(raft_runtime), until).await
-            {
+            if let Err(error) = serve(listener, materials, routes, lanes, until).await {
                 error!(%error, "the server for nodes failed");
             }
         });

@@ -23,6 +23,7 @@ use swarm_raft::{
     LogError, Members, RaftConfig, RaftError, RaftNode, RaftProposer, Seed, StoreMachine,
 };
 use swarm_store::Store;
+use swarm_transport::Lanes;
 use swarm_transport::{Renewer, local_from};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -144,7 +145,7 @@ impl Prepared {
             config.listener,
             config.materials.clone(),
             base.routes.clone(),
-            base.raft_runtime.handle(),
+            Lanes { express: Some(base.raft_runtime.handle()), peers: config.peers },
         );
         let config = Settings {
             raft_dir: config.raft_dir,

@@ -1,4 +1,5 @@
-//! The gRPC service `Tunnels`: connects a manager's stream to one that the node of a task opens. It runs on the leader.
+//! The gRPC service `Tunnels`: connects a manager's stream to one that the node of a task opens, or the streams of two
+//! nodes of which one may read from the other. It runs on the leader.
 //!
 //! ```text
 //!   manager ── Open ──> leader ── Offer on Listen ──> node
@@ -6,6 +7,8 @@
 //! ```
 //!
 //! The leader only passes chunks on. The ends, in the crate `grpc-stream`, interpret them.
+
+mod peers;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, Waiting, authorizer, channel, standing};
 use swarm_proto::id::new_id;
-use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, tunnels_server};
+use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest, tunnels_server};
 use swarm_proto::v1::{Node, Task, node_status};
 use swarm_store::{Store, Tables};
 use swarm_transport::Admission;
@@ -51,8 +54,24 @@ struct State {
 }
 
 struct Offered {
-    from_manager: Chunks,
+    from_opener: Chunks,
     from_node: oneshot::Sender<Chunks>,
+}
+
+/// Who has opened a tunnel, by the ID of its node.
+#[derive(Clone)]
+enum Opener {
+    Manager(String),
+    Peer(String),
+}
+
+impl Opener {
+    fn is_allowed(&self, tables: &Tables) -> bool {
+        match self {
+            Self::Manager(id) => standing(tables, id) == Admission::AsCertified,
+            Self::Peer(id) => standing(tables, id) != Admission::Removed,
+        }
+    }
 }
 
 /// Withdraws an offer when its call ends for any reason.
@@ -79,19 +98,41 @@ impl Tunnels {
         Ok(authorizer(&self.store.view())?.require_caller(request, roles)?.node_id)
     }
 
-    /// Ends a direction of a tunnel when its manager is demoted or its node is removed.
-    fn guarded(&self, chunks: Chunks, manager_id: &str, node_id: &str) -> Chunks {
+    /// Ends a direction of a tunnel when one of its nodes is removed, or the opener has lost the role that it needs.
+    fn guarded(&self, chunks: Chunks, opener: &Opener, node_id: &str) -> Chunks {
         let store = self.store.clone();
-        let manager_id = manager_id.to_owned();
+        let opener = opener.clone();
         let node_id = node_id.to_owned();
         let check = move |chunk: Chunk| {
             let tables = store.view();
-            let is_allowed = standing(&tables, &manager_id) == Admission::AsCertified
-                && standing(&tables, &node_id) != Admission::Removed;
+            let is_allowed =
+                opener.is_allowed(&tables) && standing(&tables, &node_id) != Admission::Removed;
             let denied = || Status::permission_denied("an end of the tunnel has lost its role");
             future::ready(is_allowed.then_some(chunk).ok_or_else(denied))
         };
         chunks.and_then(check).boxed()
+    }
+
+    /// Offers a tunnel to a node, and returns the node's side when it has accepted.
+    async fn connect(
+        &self,
+        opener: &Opener,
+        node: &Node,
+        offer: Offer,
+        chunks: Chunks,
+    ) -> Result<Chunks, Status> {
+        let guard = OfferGuard(self, (node.id.clone(), offer.tunnel_id.clone()));
+        let from_opener = self.guarded(chunks, opener, &node.id);
+        let (from_node, accepted) = oneshot::channel();
+        self.state().offered.insert(guard.1.clone(), Offered { from_opener, from_node });
+        let accepted = tokio::time::timeout(ACCEPT_MAX, async {
+            self.offer(&node.id, offer).await;
+            accepted.await
+        });
+        match accepted.await {
+            Ok(Ok(chunks)) => Ok(self.guarded(chunks, opener, &node.id)),
+            _ => Err(Status::unavailable(format!("node {} does not answer", name(node)))),
+        }
     }
 
     /// Sends an offer as soon as the node listens.
@@ -116,22 +157,23 @@ impl tunnels_server::Tunnels for Tunnels {
     type AcceptStream = Chunks;
 
     async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
-        let manager_id = self.caller(&request, &[Role::Manager])?;
-        let (Chunk { task_id, .. }, chunks) = split_first(request).await?;
-        let node = node_of(&self.store.view(), &task_id)?;
+        let caller_id = self.caller(&request, &[Role::Worker, Role::Manager])?;
+        let as_manager = self.caller(&request, &[Role::Manager]);
+        let (Chunk { task_id, peer, .. }, chunks) = split_first(request).await?;
         let tunnel_id = new_id();
-        let guard = OfferGuard(self, (node.id.clone(), tunnel_id.clone()));
-        let from_manager = self.guarded(chunks, &manager_id, &node.id);
-        let (from_node, accepted) = oneshot::channel();
-        self.state().offered.insert(guard.1.clone(), Offered { from_manager, from_node });
-        let accepted = tokio::time::timeout(ACCEPT_MAX, async {
-            self.offer(&node.id, Offer { tunnel_id, task_id, peer: None }).await;
-            accepted.await
-        });
-        match accepted.await {
-            Ok(Ok(chunks)) => Ok(Response::new(self.guarded(chunks, &manager_id, &node.id))),
-            _ => Err(Status::unavailable(format!("node {} does not answer", name(&node)))),
-        }
+        let Some(peer) = peer else {
+            let opener = Opener::Manager(as_manager?);
+            let node = node_of(&self.store.view(), &task_id)?;
+            let offer = Offer { tunnel_id, task_id, peer: None };
+            return self.connect(&opener, &node, offer, chunks).await.map(Response::new);
+        };
+        let holder = self.holder(&caller_id, &peer)?;
+        let request =
+            PeerRequest { node_id: caller_id.clone(), subject: peer.subject, volume_order: None };
+        let offer = Offer { tunnel_id, task_id: String::new(), peer: Some(request) };
+        let chunks = self.connect(&Opener::Peer(caller_id), &holder, offer, chunks).await?;
+        let first = Chunk { peer_address: peers::address(&holder), ..Chunk::default() };
+        Ok(Response::new(futures::stream::iter([Ok(first)]).chain(chunks).boxed()))
     }
 
     async fn listen(
@@ -156,7 +198,7 @@ impl tunnels_server::Tunnels for Tunnels {
         let unknown = || Status::not_found("no such tunnel is offered to this node");
         let offered = self.state().offered.remove(&(node_id, tunnel_id)).ok_or_else(unknown)?;
         offered.from_node.send(chunks).map_err(|_| unknown())?;
-        Ok(Response::new(offered.from_manager))
+        Ok(Response::new(offered.from_opener))
     }
 }
 
@@ -171,6 +213,12 @@ async fn split_first(request: Request<Streaming<Chunk>>) -> Result<(Chunk, Chunk
 fn node_of(tables: &Tables, task_id: &str) -> Result<Arc<Node>, Status> {
     let node = tables.get::<Task>(task_id).and_then(|task| tables.get::<Node>(&task.node_id));
     let node = node.ok_or_else(|| Status::not_found(format!("task {task_id} not found")))?;
+    check_reachable(node)?;
+    Ok(node.clone())
+}
+
+/// Fails unless the node can accept tunnels.
+fn check_reachable(node: &Node) -> Result<(), Status> {
     let name = name(node);
     if node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down) {
         return Err(Status::unavailable(format!("node {name} is down")));
@@ -180,7 +228,7 @@ fn node_of(tables: &Tables, task_id: &str) -> Result<Arc<Node>, Status> {
             "node {name} is a stock Docker Engine or an older version: run the command there"
         )));
     }
-    Ok(node.clone())
+    Ok(())
 }
 
 fn name(node: &Node) -> &str {

@@ -101,6 +101,7 @@ impl World {
             raft_dir: directory.to_owned(),
             raft_id: 0,
             listener,
+            peers: None,
             advertise_addr: addr,
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,
@@ -695,7 +696,13 @@ async fn a_stock_manager_at_a_dead_members_address_does_not_count_as_that_member
     let routes = Routes::default().add_service(RaftServer::new(AcceptsAll(counter)));
     let listener = TcpListener::bind(&reused).await.expect("the same port");
     let materials = world.materials("n4", Role::Manager);
-    let serving = tokio::spawn(serve(listener, materials, routes, None, std::future::pending()));
+    let serving = tokio::spawn(serve(
+        listener,
+        materials,
+        routes,
+        swarm_transport::Lanes::default(),
+        std::future::pending(),
+    ));
     within(count_changes.wait_for(|count| *count >= 20)).await.expect("it receives messages");
     counts((2, 1)).await;
     let leader = all.iter().find(|manager| manager.is_leading()).expect("one leads");

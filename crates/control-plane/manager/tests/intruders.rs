@@ -62,6 +62,7 @@ impl World {
             raft_dir: directory.path().join("raft"),
             raft_id: 7,
             listener,
+            peers: None,
             advertise_addr: addr.clone(),
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,

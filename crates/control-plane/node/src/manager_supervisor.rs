@@ -18,6 +18,7 @@ use swarm_base::Backoff;
 use swarm_ca::{CertificateFiles, Role, TlsMaterials};
 use swarm_csi::Plugins;
 use swarm_manager::{BackupSource, Bootstrap, Manager, ManagerConfig, MetricsView};
+use swarm_peer::Peers;
 use swarm_proto::v1::watch_message::Event;
 use swarm_raft::Seed;
 use swarm_transport::Renewer;
@@ -55,6 +56,7 @@ pub(crate) struct ManagerSupervisor {
     managers: Arc<Managers>,
     listener_of_changes: mpsc::Sender<Event>,
     csi_plugins: Plugins,
+    peers: Peers,
     address_change: Notify,
     running: tokio::sync::Mutex<Option<Manager>>,
     /// The first manager's Raft ID, used only for the first start. Later starts read it from the log's directory.
@@ -109,6 +111,7 @@ impl ManagerSupervisor {
             managers,
             listener_of_changes,
             csi_plugins: Plugins::default(),
+            peers: Peers::default(),
             address_change: Notify::new(),
             running: tokio::sync::Mutex::default(),
             initial_raft_id,
@@ -121,6 +124,11 @@ impl ManagerSupervisor {
     /// Lets the manager call these plugins for cluster volumes.
     pub(crate) fn with_csi_plugins(self, csi_plugins: Plugins) -> Self {
         Self { csi_plugins, ..self }
+    }
+
+    /// Lets other nodes reach these streams through the manager's port.
+    pub(crate) fn with_peers(self, peers: Peers) -> Self {
+        Self { peers, ..self }
     }
 
     /// Reports that the node's address in the record has changed.
@@ -201,6 +209,7 @@ impl ManagerSupervisor {
             raft_dir: self.directory.raft(),
             raft_id: self.initial_raft_id.load(Ordering::Relaxed),
             listener,
+            peers: Some(self.peers.sink()),
             advertise_addr: saved.advertise_addr.clone(),
             materials: self.materials.clone(),
             files: self.files.clone(),

@@ -73,7 +73,10 @@ impl Membership {
             listener_of_changes,
         );
         let csi_plugins = volumes.as_ref().map(NodeVolumes::plugins).unwrap_or_default();
-        let supervisor = Arc::new(supervisor.with_csi_plugins(csi_plugins));
+        let peers = executor.peers().cloned().unwrap_or_default();
+        let saved = record.clone();
+        peers.join(materials.clone(), move || saved.get().listen_addr.parse().ok());
+        let supervisor = Arc::new(supervisor.with_csi_plugins(csi_plugins).with_peers(peers));
         if materials.identity().role == Role::Manager {
             let finished = supervisor.finish_log_removal();
             finished.map_err(|error| NodeError::system(error.to_string()))?;

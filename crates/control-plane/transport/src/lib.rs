@@ -8,6 +8,7 @@ mod anonymous_peers;
 mod authorize;
 mod certificate_client;
 mod connect;
+mod peer;
 mod renew;
 mod serve;
 
@@ -19,5 +20,6 @@ pub use connect::{
     Answering, Credentials, OTHER_ROOT, claimed_at, connect, connect_raft, local_as, local_from,
     manager_at,
 };
+pub use peer::{ByteStream, PeerSink, connect_peer};
 pub use renew::{RenewalClock, Renewer};
-pub use serve::{ServeError, serve};
+pub use serve::{Lanes, ServeError, serve};

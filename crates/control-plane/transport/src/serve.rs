@@ -28,7 +28,8 @@ use tonic::transport::server::Connected;
 use tracing::debug;
 
 use crate::anonymous_peers::{AnonymousPeers, PeerSlot};
-use swarm_ca::tls::RAFT_PROTOCOL;
+use crate::peer::PeerSink;
+use swarm_ca::tls::{PEER_PROTOCOL, RAFT_PROTOCOL};
 use swarm_ca::{Identity, PeerIdentity, Role, TlsMaterials};
 use swarm_ca::{is_expired, remaining_time};
 
@@ -62,11 +63,18 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 #[error("gRPC server failed")]
 pub struct ServeError(#[source] tonic::transport::Error);
 
+/// Where special connections go.
+#[derive(Default)]
+pub struct Lanes {
+    /// Serves the connections that a manager opened with [`connect_raft`](crate::connect_raft).
+    pub express: Option<Handle>,
+    /// Gets the connections that a node opened with [`connect_peer`](crate::connect_peer). Without it they are closed.
+    pub peers: Option<PeerSink>,
+}
+
 /// Serves the routes over mutual TLS until `shutdown` resolves, then waits for pending requests.
 ///
-/// Every request has a [`PeerIdentity`] among its extensions. New connections use the latest materials. Connections
-/// that a manager opened with [`connect_raft`](crate::connect_raft) are served on the `express` runtime, if there is
-/// one.
+/// Every request has a [`PeerIdentity`] among its extensions. New connections use the latest materials.
 ///
 /// A connection ends when the certificate that it was made with expires. The peer then reconnects with its current one.
 /// Connections without a certificate are limited in number, resources and lifetime.
@@ -74,20 +82,20 @@ pub async fn serve(
     listener: TcpListener,
     materials: TlsMaterials,
     routes: Routes,
-    express: Option<Handle>,
+    lanes: Lanes,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
     let (members, member_connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (anonymous, anonymous_connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (stop, stopped) = watch::channel(());
-    let express = express.map(|runtime| {
+    let express = lanes.express.map(|runtime| {
         let (queue, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
         let serving = serve_all(member_server(), routes.clone(), connections, stopped.clone());
         let task = AbortOnDropHandle::new(runtime.spawn(serving));
         (Express { runtime, queue }, task)
     });
     let (express, express_task) = express.unzip();
-    let queues = Queues { members, anonymous, express };
+    let queues = Queues { members, anonymous, express, peers: lanes.peers };
     // In one future with the server, so that dropping it frees the port at once.
     let accepting = async move {
         tokio::select! {
@@ -143,6 +151,7 @@ struct Queues {
     /// For peers without a certificate.
     anonymous: mpsc::Sender<Connection>,
     express: Option<Express>,
+    peers: Option<PeerSink>,
 }
 
 #[derive(Clone)]
@@ -153,6 +162,12 @@ struct Express {
 
 impl Queues {
     async fn dispatch(&self, mut connection: Connection) {
+        if connection.stream.get_ref().1.alpn_protocol() == Some(PEER_PROTOCOL) {
+            if let Some((peers, identity)) = self.peers.as_ref().zip(connection.peer.identity) {
+                peers(identity.node_id, Box::new(connection.stream));
+            }
+            return;
+        }
         let express = self.express.as_ref().filter(|_| connection.is_express());
         let queue = match express {
             Some(express) => match connection.move_to(&express.runtime) {

@@ -111,7 +111,13 @@ async fn manager() -> (Authority, TlsMaterials, SocketAddr) {
     routes = routes
         .add_service(NodeCaServer::new(authority.clone()))
         .add_service(CaServer::new(authority.clone()));
-    tokio::spawn(serve(listener, materials.clone(), routes, None, std::future::pending()));
+    tokio::spawn(serve(
+        listener,
+        materials.clone(),
+        routes,
+        swarm_transport::Lanes::default(),
+        std::future::pending(),
+    ));
     (authority, materials, addr)
 }
 
@@ -291,9 +297,13 @@ async fn a_channel_reconnects_by_itself() {
         };
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let routes = Routes::new(CaServer::new(authority.clone()));
-        let server = tokio::spawn(serve(socket, materials.clone(), routes, None, async {
-            drop(stopped.await)
-        }));
+        let server = tokio::spawn(serve(
+            socket,
+            materials.clone(),
+            routes,
+            swarm_transport::Lanes::default(),
+            async { drop(stopped.await) },
+        ));
         // After a restart, the first call may still fail because the old connection ended.
         while client.get_unlock_key(GetUnlockKeyRequest {}).await.is_err() {
             tokio::task::yield_now().await;
@@ -350,7 +360,13 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
         let addr = listener.local_addr().unwrap().to_string();
         let routes = Routes::default().add_service(CaServer::new(ThreadName));
         let materials = member(Role::Manager);
-        tokio::spawn(serve(listener, materials, routes, runtime, std::future::pending()));
+        tokio::spawn(serve(
+            listener,
+            materials,
+            routes,
+            swarm_transport::Lanes { express: runtime, peers: None },
+            std::future::pending(),
+        ));
         addr
     };
     let with = listen(Some(express.handle().clone())).await;

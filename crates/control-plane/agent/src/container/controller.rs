@@ -34,6 +34,7 @@ use super::spec::{container_name, container_spec, create_body, published_ports};
 use super::{access, files, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink};
 use crate::dependencies::Dependencies;
+use crate::remarks::Remarks;
 
 /// How often to look for a state that no event announces.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -58,6 +59,7 @@ pub(crate) struct ContainerController {
     is_started: AtomicBool,
     readiness: Option<readiness::Monitor>,
     policy: TaskPolicy,
+    remarks: Remarks,
 }
 
 impl ContainerController {
@@ -81,6 +83,7 @@ impl ContainerController {
             dependencies,
             readiness: readiness::Monitor::new(&task),
             policy: TaskPolicy::default(),
+            remarks: Remarks::default(),
             is_started: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
             task: Arc::new(task),
@@ -264,6 +267,10 @@ impl Controller for ContainerController {
 
     fn is_withdrawn(&self) -> bool {
         self.is_withdrawn.load(Ordering::Relaxed)
+    }
+
+    fn remarks(&self) -> Remarks {
+        self.remarks.clone()
     }
 
     fn readiness_problem(&self) -> Option<String> {

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
 use swarm_overlay::Overlays;
+use swarm_peer::{Peers, Subject};
 use swarm_proto::Channel;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
@@ -28,7 +29,7 @@ use super::pull::Pulls;
 use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
 use crate::dependencies::Dependencies;
-use crate::tunnels::{self, TunnelSink};
+use crate::tunnels::{self, PeerService, Receivers, TunnelSink};
 
 /// The drivers that this engine always has, by kind. Our own managers add `overlay`.
 const DRIVERS: [(&str, &str); 12] = [
@@ -71,6 +72,7 @@ pub struct ContainerExecutor {
     plugins: DescribedPlugins,
     attachments: Arc<Attachments>,
     volumes: NodeVolumes,
+    peers: Peers,
     config: ExecutorConfig,
     labels: watch::Sender<HashMap<String, String>>,
 }
@@ -93,6 +95,7 @@ impl ContainerExecutor {
             plugins: DescribedPlugins::default(),
             attachments: Arc::default(),
             volumes,
+            peers: Peers::default(),
             config,
             labels,
         }
@@ -122,6 +125,14 @@ impl ContainerExecutor {
                 warn!(container.id = id, %error, "failed to remove a task's container");
             }
         }
+    }
+
+    fn peer_service(&self) -> PeerService {
+        Arc::new(move |request, _stream| match request.subject {
+            Some(Subject::ImageId(_)) => Box::pin(async {}),
+
+            Some(Subject::VolumesTaskId(_)) | None => Box::pin(async {}),
+        })
     }
 
     fn machine(&self) -> Machine {
@@ -211,10 +222,13 @@ impl Executor for ContainerExecutor {
     }
 
     async fn accept_tunnels(&self, channel: Channel) -> Result<(), Status> {
-        match &self.config.tunnels {
-            Some(sink) => tunnels::listen(channel, sink).await,
-            None => std::future::pending().await,
-        }
+        let Some(tasks) = self.config.tunnels.clone() else { return std::future::pending().await };
+        let peers = self.peers.clone();
+        tunnels::listen(channel, &Receivers { tasks, peers, serve_peer: self.peer_service() }).await
+    }
+
+    fn peers(&self) -> Option<&Peers> {
+        Some(&self.peers)
     }
 
     fn cluster_volumes(&self) -> Option<&NodeVolumes> {
@@ -222,6 +236,7 @@ impl Executor for ContainerExecutor {
     }
 
     async fn leave(&self) {
+        self.peers.leave();
         self.engine.set_lessor(None);
         self.attachments.detach_all().await;
         self.remove_tasks().await;

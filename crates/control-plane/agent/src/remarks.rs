@@ -1,0 +1,58 @@
+//! What a controller has to say about its task besides the results of its operations.
+//!
+//! `docker service ps` shows no other text of a task than its error, so progress and notices go there.
+
+use swarm_proto::v1::{ImageStatus, TaskStatus};
+use tokio::sync::watch;
+
+/// The remarks on one task. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct Remarks(watch::Sender<Said>);
+
+/// The remarks at one moment.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Said {
+    pub(crate) progress: String,
+    notices: Vec<String>,
+    image: Option<ImageStatus>,
+}
+
+impl Remarks {
+    /// Says how far the running operation is, or what it waits for. The text ends with the operation.
+    pub fn progress(&self, text: impl Into<String>) {
+        let text = text.into();
+        self.0
+            .send_if_modified(|said| std::mem::replace(&mut said.progress, text) != said.progress);
+    }
+
+    /// Says something that holds for the rest of the task's life.
+    pub fn notice(&self, text: impl Into<String>) {
+        let text = text.into();
+        self.0.send_modify(|said| {
+            if !said.notices.contains(&text) {
+                said.notices.push(text);
+            }
+        });
+    }
+
+    /// Says that the node has the task's image.
+    pub fn image(&self, image: ImageStatus) {
+        self.0.send_modify(|said| said.image = Some(image));
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Said> {
+        self.0.subscribe()
+    }
+}
+
+impl Said {
+    /// Writes the lasting remarks into a status. Those of an earlier daemon stay unless there are new ones.
+    pub(crate) fn record(&self, status: &mut TaskStatus) {
+        if !self.notices.is_empty() {
+            status.notice = self.notices.join("; ");
+        }
+        if let Some(image) = &self.image {
+            status.image = Some(Box::new(image.clone()));
+        }
+    }
+}

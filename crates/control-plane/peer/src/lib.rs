@@ -1,0 +1,21 @@
+//! Streams between any two nodes, on which one reads an image or volumes from the other.
+//!
+//! ```text
+//!   reader ── Open(holder, subject) ──> leader ── Offer(reader, subject) ──> holder
+//!   reader <═══════════ port and ticket, through the leader's tunnel ══════ holder
+//!   reader ═══════════════════ ticket, over mutual TLS ═══════════════════> holder
+//! ```
+//!
+//! The leader decides who may read what, so the holder serves whatever is offered. If the reader can't connect to the
+//! holder, the data goes through the tunnel. The holder's port is the managers' port; a worker listens on it only while
+//! it expects a reader.
+//!
+//! [`Peers`] is a node's handle. [`BlockingStream`] lets a thread use a stream.
+
+mod blocking;
+mod peers;
+mod port;
+
+pub use blocking::BlockingStream;
+pub use peers::{PeerError, PeerStream, Peers};
+pub use swarm_proto::tunnels::peer_request::Subject;

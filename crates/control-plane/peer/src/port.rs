@@ -1,0 +1,102 @@
+//! The holder's port: listens while readers are expected, and matches their connections with their tickets.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use swarm_ca::{Role, TlsMaterials};
+use swarm_transport::{Lanes, PeerSink, serve};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::service::Routes;
+use tracing::debug;
+
+use crate::PeerStream;
+
+/// A reader sends its ticket right after the handshake.
+const TICKET_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A worker's server. Dropping it frees the port.
+type Server = AbortOnDropHandle<()>;
+
+#[derive(Default)]
+pub(crate) struct Port {
+    /// The readers that may connect, by the ID of their node and their ticket.
+    expected: Mutex<HashMap<(String, u128), oneshot::Sender<PeerStream>>>,
+    server: Mutex<Weak<Server>>,
+}
+
+/// One expected reader. A worker listens for as long as there is one.
+pub(crate) struct Expectation {
+    port: Arc<Port>,
+    key: (String, u128),
+    _server: Option<Arc<Server>>,
+    pub(crate) arrival: oneshot::Receiver<PeerStream>,
+}
+
+impl Expectation {
+    pub(crate) fn ticket(&self) -> u128 {
+        self.key.1
+    }
+}
+
+impl Drop for Expectation {
+    fn drop(&mut self) {
+        self.port.expected.lock().remove(&self.key);
+    }
+}
+
+impl Port {
+    /// Takes the connections of a server.
+    pub(crate) fn sink(self: &Arc<Self>) -> PeerSink {
+        let port = self.clone();
+        Arc::new(move |node_id, stream| drop(tokio::spawn(port.clone().admit(node_id, stream))))
+    }
+
+    pub(crate) fn expect(
+        self: &Arc<Self>,
+        node_id: &str,
+        materials: &TlsMaterials,
+        addr: SocketAddr,
+    ) -> Expectation {
+        let key = (node_id.to_owned(), rand::random());
+        let (sender, arrival) = oneshot::channel();
+        self.expected.lock().insert(key.clone(), sender);
+        // A manager has the port open anyway.
+        let is_worker = materials.identity().role == Role::Worker;
+        let server = if is_worker { self.listen(materials, addr) } else { None };
+        Expectation { port: self.clone(), key, _server: server, arrival }
+    }
+
+    fn listen(self: &Arc<Self>, materials: &TlsMaterials, addr: SocketAddr) -> Option<Arc<Server>> {
+        let mut current = self.server.lock();
+        if let Some(server) = current.upgrade() {
+            return Some(server);
+        }
+        let listener = swarm_base::listen_tcp(addr).and_then(TcpListener::from_std);
+        let listener =
+            listener.inspect_err(|error| debug!(%addr, %error, "can't listen for peers"));
+        let lanes = Lanes { express: None, peers: Some(self.sink()) };
+        let forever = std::future::pending();
+        let serving = serve(listener.ok()?, materials.clone(), Routes::default(), lanes, forever);
+        // If the server fails, readers use the tunnel.
+        let server = Arc::new(AbortOnDropHandle::new(tokio::spawn(async { drop(serving.await) })));
+        *current = Arc::downgrade(&server);
+        Some(server)
+    }
+
+    async fn admit(self: Arc<Self>, node_id: String, mut stream: PeerStream) {
+        let Ok(Ok(ticket)) = tokio::time::timeout(TICKET_WAIT_MAX, stream.read_u128()).await else {
+            return;
+        };
+        let expected = self.expected.lock().remove(&(node_id, ticket));
+        if let Some(sender) = expected {
+            // The holder may have stopped waiting.
+            let _ = sender.send(stream);
+        }
+    }
+}
