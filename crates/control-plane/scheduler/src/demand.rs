@@ -13,8 +13,10 @@ use swarm_proto::v1::{Endpoint, Mount, Placement, Resources, Task, TaskSpec, mou
 use crate::affinity::Affinity;
 use crate::constraint::{self, Constraint, Label};
 use crate::failures::VersionedService;
+use crate::node::NodeInfo;
 use crate::overlay::OverlayNeeds;
 use crate::policy::PolicyNeeds;
+use crate::successor;
 use crate::volumes::{Request, cluster_mounts};
 
 /// The number of placement preferences that are used: each one adds a level to the tree of nodes.
@@ -45,6 +47,8 @@ pub(crate) struct Demand {
     /// Node IDs to use only as a last resort; the first one is tried first.
     pub(crate) avoided: Vec<String>,
     pub(crate) volumes: Vec<Request>,
+    /// For a successor whose service limits its tasks per node: the ID of its predecessor's node.
+    vacated: Option<String>,
 }
 
 /// The plugins that a task needs, by name.
@@ -86,6 +90,14 @@ impl Demand {
             && self.platforms == needs.platforms
     }
 
+    /// How many tasks of the same service count towards its limits on a node.
+    pub(crate) fn rivals_on(&self, node: &NodeInfo) -> u64 {
+        let is_vacated = self.vacated.as_ref() == Some(&node.node.id);
+        let active = node.active_of(&self.service.service_id);
+        let has_replaced = active > node.staying_of(&self.service.service_id);
+        active - u64::from(is_vacated && has_replaced)
+    }
+
     pub(crate) fn new(task: &Task, has_stock_manager: bool) -> Self {
         let default = TaskSpec::default();
         let spec = task.spec.as_deref().unwrap_or(&default);
@@ -97,6 +109,11 @@ impl Demand {
             .unwrap_or_default();
         let affinity = placement.map(|placement| Affinity::new(placement, &constraints));
         constraints.retain(|constraint| constraint.affinity_term().is_none());
+        let affinity = affinity.unwrap_or_default();
+        let max_replicas = placement.map_or(0, |placement| placement.max_replicas);
+        // Without limits, the successors of a service keep one demand, and are placed together.
+        let has_limits = max_replicas > 0 || !affinity.required.is_empty();
+        let vacated = successor::link(task).filter(|_| has_limits);
         Self {
             service: VersionedService {
                 service_id: task.service_id.clone().into(),
@@ -109,13 +126,14 @@ impl Demand {
             policy: PolicyNeeds::of(task),
             plugins: plugins(task, spec),
             constraints,
-            affinity: affinity.unwrap_or_default(),
+            affinity,
             platforms: placement.map(platforms).unwrap_or_default(),
             host_ports: task.endpoint.as_ref().map(host_ports).unwrap_or_default(),
-            max_replicas: placement.map_or(0, |placement| placement.max_replicas),
+            max_replicas,
             spread: placement.map(spread).unwrap_or_default(),
             avoided: avoided(task),
             volumes: cluster_mounts(spec).map(Request::from).collect(),
+            vacated: vacated.map(|link| link.node_id.clone()),
         }
     }
 }

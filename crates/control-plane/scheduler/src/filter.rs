@@ -47,8 +47,7 @@ pub(crate) fn check(
     if demand.host_ports.iter().any(|port| node.uses_port(*port)) {
         return Err(Refusal::HostPort);
     }
-    if demand.max_replicas > 0 && node.active_of(&demand.service.service_id) >= demand.max_replicas
-    {
+    if demand.max_replicas > 0 && demand.rivals_on(node) >= demand.max_replicas {
         return Err(Refusal::MaxReplicas);
     }
     affinity.refusal(demand, node).map_or(Ok(()), Err)
@@ -59,8 +58,7 @@ pub(crate) fn check(
 pub(crate) fn check_again(demand: &Demand, affinity: &ResolvedAffinity, node: &NodeInfo) -> bool {
     has_resources(demand, node)
         && !demand.host_ports.iter().any(|port| node.uses_port(*port))
-        && (demand.max_replicas == 0
-            || node.active_of(&demand.service.service_id) < demand.max_replicas)
+        && (demand.max_replicas == 0 || demand.rivals_on(node) < demand.max_replicas)
         && affinity.refusal(demand, node).is_none()
 }
 

@@ -13,6 +13,7 @@ pub mod balance;
 pub mod constraint;
 pub mod generic;
 pub mod reason;
+pub mod successor;
 pub mod volumes;
 
 mod decision;

@@ -219,7 +219,7 @@ impl ResolvedAffinity {
         let is_there = |id: &String| {
             if **id == *demand.service.service_id {
                 // A task of the same service that is about to stop is usually the one being replaced.
-                node.active_of(id) > 0
+                demand.rivals_on(node) > 0
             } else {
                 node.placed_of(id) > 0
             }
@@ -236,7 +236,7 @@ impl ResolvedAffinity {
     /// The number of preferences that a node doesn't meet.
     pub(crate) fn unmet(&self, node: &NodeInfo) -> usize {
         let is_unmet = |(wanted, services): &&(bool, BTreeSet<String>)| {
-            services.iter().any(|id| node.active_of(id) > 0) != *wanted
+            services.iter().any(|id| node.staying_of(id) > 0) != *wanted
         };
         self.preferred.iter().filter(is_unmet).count()
     }

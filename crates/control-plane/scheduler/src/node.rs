@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use swarm_proto::v1::{GenericResource, Node, Resources, Task};
 
 use crate::demand::{HostPort, host_ports, reservations};
@@ -21,13 +21,15 @@ pub(crate) struct NodeInfo {
     pub(crate) memory_bytes: i64,
     pub(crate) generic: Pool,
     pub(crate) failures: Failures,
-    /// Tasks of all services that should run here.
+    /// Tasks of all services that should run here, without those that have a successor.
     pub(crate) active: u64,
     by_service: HashMap<String, Count>,
     /// How many tasks use a port: briefly more than one while a task replaces another.
     ports: BTreeMap<HostPort, u32>,
     /// The tasks as they were counted, by ID.
     tasks: HashMap<String, Arc<Task>>,
+    /// The IDs of those that have a successor.
+    replaced: HashSet<String>,
 }
 
 /// Numbers of tasks of one service.
@@ -35,6 +37,8 @@ pub(crate) struct NodeInfo {
 struct Count {
     /// Tasks that should run.
     active: u64,
+    /// Those of them that have no successor.
+    staying: u64,
     /// All tasks, including those that should stop and haven't yet.
     placed: u64,
 }
@@ -63,12 +67,18 @@ impl NodeInfo {
         }
         let empty = Self::new(node, std::mem::take(&mut self.failures));
         let before = std::mem::replace(self, empty);
+        self.replaced = before.replaced;
         before.tasks.into_values().for_each(|task| self.put(task));
     }
 
     /// How many tasks of a service should run here.
     pub(crate) fn active_of(&self, service_id: &str) -> u64 {
         self.by_service.get(service_id).map_or(0, |count| count.active)
+    }
+
+    /// How many tasks of a service should run here, and have no successor.
+    pub(crate) fn staying_of(&self, service_id: &str) -> u64 {
+        self.by_service.get(service_id).map_or(0, |count| count.staying)
     }
 
     /// How many tasks of a service are here, including those that should stop and haven't yet.
@@ -107,7 +117,24 @@ impl NodeInfo {
     pub(crate) fn take(&mut self, id: &str) {
         if let Some(task) = self.tasks.remove(id) {
             self.unload(&task);
+            self.replaced.remove(id);
         }
+    }
+
+    /// Records whether a task on this node has a successor.
+    pub(crate) fn set_replaced(&mut self, id: &str, is_replaced: bool) {
+        let Some(task) = self.tasks.get(id).cloned() else { return };
+        self.unload(&task);
+        if is_replaced {
+            self.replaced.insert(id.to_owned());
+        } else {
+            self.replaced.remove(id);
+        }
+        self.load(&task);
+    }
+
+    fn is_staying(&self, task: &Task) -> bool {
+        is_active(task) && !self.replaced.contains(&task.id)
     }
 
     fn load(&mut self, task: &Task) {
@@ -120,14 +147,17 @@ impl NodeInfo {
             *self.ports.entry(port).or_default() += 1;
         }
         let active = u64::from(is_active(task));
-        self.active += active;
+        let staying = u64::from(self.is_staying(task));
+        self.active += staying;
         match self.by_service.get_mut(&task.service_id) {
             Some(count) => {
                 count.active += active;
+                count.staying += staying;
                 count.placed += 1;
             }
             None => {
-                self.by_service.insert(task.service_id.clone(), Count { active, placed: 1 });
+                let count = Count { active, staying, placed: 1 };
+                self.by_service.insert(task.service_id.clone(), count);
             }
         }
     }
@@ -149,9 +179,11 @@ impl NodeInfo {
             }
         }
         let active = u64::from(is_active(task));
-        self.active = self.active.saturating_sub(active);
+        let staying = u64::from(self.is_staying(task));
+        self.active = self.active.saturating_sub(staying);
         if let Some(count) = self.by_service.get_mut(&task.service_id) {
             count.active -= active;
+            count.staying -= staying;
             count.placed -= 1;
             if count.placed == 0 {
                 self.by_service.remove(&task.service_id);

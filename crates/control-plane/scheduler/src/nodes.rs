@@ -99,11 +99,6 @@ impl Nodes {
         class.by_load.range((start, Bound::Unbounded)).next().copied()
     }
 
-    /// Whether a node has active tasks of a service.
-    pub(crate) fn has_service(&self, service: &str, index: NodeIndex) -> bool {
-        self.of_service.get(service).is_some_and(|indexes| indexes.contains(&index))
-    }
-
     /// The nodes with active tasks of a service.
     pub(crate) fn with_service(&self, service: &str) -> impl Iterator<Item = NodeIndex> {
         self.of_service.get(service).into_iter().flatten().copied()
@@ -168,6 +163,13 @@ impl Nodes {
     /// Stops counting a task.
     pub(crate) fn uncount(&mut self, task: &Task) {
         self.change(&task.node_id, &task.service_id, |info| info.take(&task.id));
+    }
+
+    /// Records whether a task has a successor.
+    pub(crate) fn set_replaced(&mut self, task: &Task, is_replaced: bool) {
+        self.change(&task.node_id, &task.service_id, |info| {
+            info.set_replaced(&task.id, is_replaced)
+        });
     }
 
     /// Records that a task of a service failed on a node.

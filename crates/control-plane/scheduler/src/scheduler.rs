@@ -21,6 +21,7 @@ use crate::nodes::Nodes;
 use crate::overlay::has_stock_manager;
 use crate::ports::{Claim, claim};
 use crate::start::is_held;
+use crate::successor;
 use crate::task::{is_active, is_placed, observed};
 use crate::volumes::Uses;
 use crate::waiting::Waiting;
@@ -71,6 +72,7 @@ impl ControlLoop for Scheduler {
         self.neighbours = Neighbours::new(tables);
         self.uses = Uses::new(tables);
         for task in tables.iter::<Task>() {
+            self.recount_predecessor(tables, task);
             self.enqueue(tables, task);
         }
     }
@@ -170,6 +172,9 @@ impl Scheduler {
             return;
         }
         self.recount(delta);
+        for version in delta.old.iter().chain(&delta.new) {
+            self.recount_predecessor(tables, version);
+        }
         self.has_new_volumes |= self.uses.observe(delta);
         self.dequeue(delta);
         if let Some(new) = &delta.new {
@@ -240,6 +245,14 @@ impl Scheduler {
         self.retryable.extend(groups.into_iter().map(|demand| (claim(tables, &demand), demand)));
     }
 
+    /// Updates how the predecessor of a task is counted, if this version of the task is a successor.
+    fn recount_predecessor(&mut self, tables: &Tables, task: &Task) {
+        let Some(link) = successor::link(task) else { return };
+        if let Some(predecessor) = tables.get::<Task>(&link.task_id) {
+            self.nodes.set_replaced(predecessor, successor::is_replaced(tables, predecessor));
+        }
+    }
+
     /// Updates where a task is counted. If this loop placed the task, it is already counted there.
     fn recount(&mut self, delta: &Delta<Task>) {
         let now = delta.new.as_ref().filter(|new| is_placed(new));
@@ -280,6 +293,7 @@ fn is_reason_update(delta: &Delta<Task>) -> bool {
         && is_waiting(new)
         && old.node_id == new.node_id
         && old.spec_version == new.spec_version
+        && old.moved == new.moved
         && (&old.endpoint, &old.networks, &old.spec) == (&new.endpoint, &new.networks, &new.spec)
 }
 

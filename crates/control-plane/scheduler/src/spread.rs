@@ -88,8 +88,9 @@ impl<'a> Spread<'a> {
             }
         } else if demand.spread.is_empty() && !affinity.has_preferences() {
             nodes.sort_for(demand);
-            for index in nodes.with_service(&demand.service.service_id) {
-                if let Some(info) = nodes.at(index) {
+            let service = &demand.service.service_id;
+            for index in nodes.with_service(service) {
+                if let Some(info) = nodes.at(index).filter(|info| info.staying_of(service) > 0) {
                     spread.try_node(index, info);
                 }
             }
@@ -148,11 +149,11 @@ impl<'a> Spread<'a> {
             };
             self.untried = Untried::ByLoad(Some(next));
             let (_, index) = next;
+            let Some(info) = nodes.at(index) else { continue };
             // A node that got a task since then appears again later, with a higher load.
-            if nodes.has_service(&self.demand.service.service_id, index) {
+            if info.staying_of(&self.demand.service.service_id) > 0 {
                 continue;
             }
-            let Some(info) = nodes.at(index) else { continue };
             if info.failures.weight(self.now, &self.demand.service) > 0
                 || self.avoidance_rank(info).is_some()
             {
@@ -169,7 +170,7 @@ impl<'a> Spread<'a> {
 
     fn try_node(&mut self, index: NodeIndex, info: &NodeInfo) {
         self.checks += 1;
-        let tasks = info.active_of(&self.demand.service.service_id);
+        let tasks = info.staying_of(&self.demand.service.service_id);
         if filter::check(self.demand, self.affinity, info).is_ok() {
             self.offer(index, info, tasks);
         } else if !self.demand.spread.is_empty() {
@@ -209,7 +210,7 @@ impl<'a> Spread<'a> {
         Rank {
             failures: info.failures.weight(self.now, &self.demand.service),
             unmet: self.affinity.unmet(info),
-            active_of_service: info.active_of(&self.demand.service.service_id),
+            active_of_service: info.staying_of(&self.demand.service.service_id),
             active: info.active,
             index,
         }
