@@ -21,6 +21,7 @@ mod dirty;
 mod enforcer;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod handover;
 mod moves;
 pub mod options;
 mod orchestrator;

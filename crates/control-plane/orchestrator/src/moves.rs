@@ -29,6 +29,7 @@ use swarm_store::{Delta, PORTION, Tables};
 
 use crate::defaults::mode;
 use crate::dirty::is_dirty;
+use crate::handover;
 use crate::options::{Drain, Rebalance};
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -65,7 +66,7 @@ impl Moves {
         let enabled = tables.iter::<Service>().filter(|service| asks_for_moves(service));
         self.enabled = enabled.map(|service| service.id.clone()).collect();
         self.due = self.enabled.iter().map(|id| (id.clone(), now)).collect();
-        for task in tables.iter::<Task>().filter(|task| task.moved.is_some() && is_runnable(task)) {
+        for task in tables.iter::<Task>().filter(|task| pair::is_moved(task) && is_runnable(task)) {
             self.due.insert(task.service_id.clone(), now);
         }
         // Nodes are also written for other reasons, so a node may have been available for longer than this, but not for
@@ -93,7 +94,7 @@ impl Moves {
 
     pub(crate) fn observe_task(&mut self, now: SystemTime, delta: &Delta<Task>) {
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
-        let is_moving = task.moved.is_some() && delta.old.as_ref().is_none_or(|old| !is_up(old));
+        let is_moving = pair::is_moved(task) && delta.old.as_ref().is_none_or(|old| !is_up(old));
         if is_moving {
             self.due.insert(task.service_id.clone(), now);
         } else if self.enabled.contains(&task.service_id) && affects_spread(delta) {
@@ -203,14 +204,17 @@ impl Moves {
     }
 }
 
-/// Replaces a task that ended or lost its node, unless it is being moved and its successor can take over.
+/// Replaces a task that ended or lost its node, unless it is being moved and its successor can take over. A task on
+/// a drained node first waits for the image of its successor.
 pub(crate) fn replace(
     plan: &mut Plan,
     restarts: &mut Restarts,
     service: &Service,
     task: &Arc<Task>,
 ) {
-    if !pair::ended(plan, restarts, service, task) {
+    if !pair::ended(plan, restarts, service, task)
+        && !handover::begin_drain(plan, restarts, service, task)
+    {
         restarts.restart(plan, service, task);
     }
 }

@@ -19,6 +19,7 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
 use crate::defaults::mode;
+use crate::handover::{Handovers, next_image};
 use crate::moves::{self, Moves};
 use crate::options;
 use crate::options::Drain;
@@ -41,6 +42,7 @@ pub struct Orchestrator {
     restarts: Restarts,
     updates: Updates,
     moves: Moves,
+    handovers: Handovers,
     services: BTreeSet<String>,
     /// Empty slots of services. The tasks of a large service are created in portions; this avoids reading all of its
     /// tasks for each portion.
@@ -73,6 +75,7 @@ impl Orchestrator {
             restarts: Restarts::new(ids),
             updates: Updates::default(),
             moves: Moves::default(),
+            handovers: Handovers::default(),
             services: BTreeSet::new(),
             empty: BTreeMap::new(),
             deleted: BTreeSet::new(),
@@ -98,6 +101,7 @@ impl ControlLoop for Orchestrator {
         self.restarts.resync(now, tables);
         self.updates.clear();
         self.moves.resync(now, tables);
+        self.handovers.resync(now, tables);
         self.updating.clear();
         self.came_up.clear();
         self.empty.clear();
@@ -137,6 +141,7 @@ impl ControlLoop for Orchestrator {
         self.remove_deleted(&mut plan);
         self.restore_tasks(&mut plan);
         self.tasks.extend(self.held.expire(now));
+        self.tasks.extend(self.handovers.step(&mut plan, &mut self.restarts, &self.updates));
         self.restart_tasks(&mut plan);
         for original in self.back.expire(now) {
             duplicates::settle(&mut plan, &mut self.restarts, &original);
@@ -160,7 +165,8 @@ impl ControlLoop for Orchestrator {
         self.is_behind = !self.tasks.is_empty()
             || !self.services.is_empty()
             || self.updates.is_behind()
-            || self.moves.is_behind();
+            || self.moves.is_behind()
+            || self.handovers.is_behind();
         plan.into_writes()
     }
 
@@ -171,7 +177,7 @@ impl ControlLoop for Orchestrator {
     fn wakeup(&self) -> Option<SystemTime> {
         let own = [self.restarts.wakeup(), self.updates.wakeup(), self.moves.wakeup()];
         let waits = [self.held.wakeup(), self.back.wakeup(), self.deferred.wakeup()];
-        own.into_iter().chain(waits).flatten().min()
+        own.into_iter().chain(waits).chain([self.handovers.wakeup()]).flatten().min()
     }
 }
 
@@ -182,6 +188,7 @@ impl Orchestrator {
             options::log_invalid(new);
         }
         self.moves.observe_service(now, delta);
+        self.handovers.observe_other();
         let drain = |service: &Option<Arc<Service>>| service.as_ref().map(|it| Drain::of(it));
         if drain(&delta.old) == Some(Drain::StartFirst)
             && let Some(new) = delta.new.as_ref().filter(|new| Drain::of(new) != Drain::StartFirst)
@@ -212,6 +219,7 @@ impl Orchestrator {
 
     fn observe_task(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Task>) {
         self.moves.observe_task(now, delta);
+        self.handovers.observe_task(now, delta);
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         self.restarts.observe_task(&task.id);
         if self.updates.is_running(&task.service_id) {
@@ -255,6 +263,7 @@ impl Orchestrator {
             return;
         }
         self.moves.observe_node(now, delta);
+        self.handovers.observe_other();
         if delta.new.as_ref().is_some_and(|new| !is_invalid(new)) {
             self.nodes.insert(node.id.clone());
             if delta.old.as_ref().is_some_and(|old| is_down(old)) {
@@ -296,7 +305,7 @@ impl Orchestrator {
             let Some(task) = plan
                 .tables
                 .get::<Task>(&id)
-                .filter(|task| needs_restart(&plan.tables, task))
+                .filter(|task| needs_restart(&plan.tables, task) && !self.handovers.includes(task))
                 .cloned()
             else {
                 continue;
@@ -371,7 +380,9 @@ impl Orchestrator {
                 }
                 None => true,
             };
-            if !is_all {
+            if is_all {
+                next_image::fetch_ahead(plan, &service, self.updates.phase(&service));
+            } else {
                 self.services.insert(id);
             }
         }

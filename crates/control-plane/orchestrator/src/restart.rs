@@ -22,6 +22,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::id::IdSource;
 use swarm_proto::v1::{Node, Service, Task, TaskState, UpdateStatus, update_status};
+use swarm_scheduler::successor;
 use swarm_store::Tables;
 
 use crate::defaults::restart_delay;
@@ -78,7 +79,9 @@ impl Restarts {
         let known = std::mem::take(&mut self.delays);
         (self.due, self.waiting, self.check) = Default::default();
         let ready = |task: &&Arc<Task>| {
-            task.desired_state == TaskState::Ready as i32 && !task.service_id.is_empty()
+            task.desired_state == TaskState::Ready as i32
+                && !task.service_id.is_empty()
+                && successor::link(task).is_none()
         };
         for task in tables.iter::<Task>().filter(ready) {
             let delay = known
@@ -163,19 +166,36 @@ impl Restarts {
         if !self.history.should_restart(task, service) {
             return;
         }
-        let inherited = failures::inherited(plan.now, task).filter(|_| !is_outdated);
-        let slot = SlotKey::of(service, task);
         let replacement = Task {
-            desired_state: TaskState::Ready as i32,
-            job_iteration: task.job_iteration,
             restart_backoff: backoff::next_backoff(task, failures, plan.now + delay),
-            move_failures: inherited,
-            ..self.new_task(plan, service, &slot)
+            ..self.successor(plan, service, task)
         };
-        self.history.record(plan.now, &slot, &replacement);
+        self.count(plan, &replacement);
         let id = replacement.id.clone();
         plan.create_task(replacement);
         self.delay_start(plan, &id, predecessor.as_deref(), delay);
+    }
+
+    /// The next task of a slot, with desired state READY and what the slot remembers; not yet added to the plan.
+    pub(crate) fn successor(&mut self, plan: &Plan, service: &Service, task: &Task) -> Task {
+        let new = Task {
+            desired_state: TaskState::Ready as i32,
+            job_iteration: task.job_iteration,
+            ..self.new_task(plan, service, &SlotKey::of(service, task))
+        };
+        if is_outdated(service, task) {
+            return new;
+        }
+        Task {
+            restart_backoff: backoff::next_backoff(task, backoff::failures_before(task), plan.now),
+            move_failures: failures::inherited(plan.now, task),
+            ..new
+        }
+    }
+
+    /// Counts a replacement as a restart of its slot.
+    pub(crate) fn count(&mut self, plan: &Plan, replacement: &Task) {
+        self.history.record(plan.now, &SlotKey::find(&plan.tables, replacement), replacement);
     }
 
     /// Starts a task with desired state READY after `delay`, but not before `predecessor` has stopped.

@@ -50,6 +50,11 @@ pub(crate) fn is_invalid(node: &Node) -> bool {
     is_down(node) || availability(node) == Availability::Drain
 }
 
+/// Whether a node is drained, and still up.
+pub(crate) fn is_draining(node: &Node) -> bool {
+    availability(node) == Availability::Drain && !is_down(node)
+}
+
 pub(crate) fn is_down(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| status.state == node_status::State::Down as i32)
 }

@@ -5,6 +5,8 @@ mod capacity;
 mod cron;
 mod deploying;
 mod failover;
+mod handover;
+mod handover_properties;
 mod hold;
 mod interrupted;
 mod jobs;

@@ -26,8 +26,10 @@ use std::time::SystemTime;
 
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
+use swarm_scheduler::successor;
 use swarm_store::Tables;
 
+use crate::handover::Handover;
 use crate::moves::pair::Pair;
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -35,10 +37,10 @@ use crate::slot::SlotKey;
 use crate::task::{is_runnable, observed};
 
 pub(crate) use changed::Changed;
+pub(crate) use worker::{is_refused, is_slot_dirty};
 
 use phase::UpdatePhase;
 use rollout::{Inherited, Rollout, Verdict};
-use worker::{is_refused, is_slot_dirty};
 
 /// The updates in progress, by service.
 #[derive(Default)]
@@ -203,7 +205,7 @@ impl Updates {
 /// The slot of a task that finds no node because of what an outdated task of that slot occupies. This happens after the
 /// first new task has failed and the update has gone on, so no worker of the update may be watching the slot.
 pub(crate) fn blocked_slot(tables: &Tables, task: &Task) -> Option<SlotKey> {
-    if !is_runnable(task) || !is_refused(task) {
+    if !is_runnable(task) || !is_refused(task) || successor::link(task).is_some() {
         return None;
     }
     let service = tables.get::<Service>(&task.service_id)?;
@@ -249,7 +251,9 @@ fn dirty_slots(plan: &Plan, service: &Service, slots: &[Vec<Arc<Task>>]) -> VecD
     let is_dirty = |slot: &[Arc<Task>]| is_slot_dirty(&plan.tables, service, slot);
     // A task that is being moved doesn't need an update.
     let is_moving = |slot: &[Arc<Task>]| {
-        Pair::among(slot).is_some() && !slot.iter().any(|task| is_dirty(slice::from_ref(task)))
+        let has_successor =
+            Pair::among(slot).is_some() || Handover::among(&plan.tables, slot).is_some();
+        has_successor && !slot.iter().any(|task| is_dirty(slice::from_ref(task)))
     };
     let mut dirty: Vec<_> =
         slots.iter().filter(|slot| is_dirty(slot) && !is_moving(slot)).collect();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::to_duration;
-use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Node, Service, Task};
@@ -18,7 +17,7 @@ use crate::dirty::{has_cluster_volumes, is_dirty};
 use crate::options::Drain;
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::task::{availability, is_down};
+use crate::task::is_draining;
 use crate::update::phase::UpdatePhase;
 
 /// Whether a drained node keeps a task until its replacement runs.
@@ -81,8 +80,4 @@ fn is_enabled(service: &Service) -> bool {
     matches!(mode(service), Some(Mode::Replicated(_)))
         && Drain::of(service) == Drain::StartFirst
         && !has_cluster_volumes(service)
-}
-
-fn is_draining(node: &Node) -> bool {
-    availability(node) == Availability::Drain && !is_down(node)
 }

@@ -35,7 +35,7 @@ impl Pair {
         let one = runnable.next()?;
         let other = runnable.next()?;
         let takes_place_of = |new: &Task, old: &Task| {
-            new.moved.as_ref().is_some_and(|moved| moved.task_id == old.id)
+            is_moved(new) && new.moved.as_ref().is_some_and(|moved| moved.task_id == old.id)
         };
         if runnable.next().is_some() {
             return None;
@@ -91,6 +91,11 @@ impl Pair {
             old.move_failures = Some(failures::add_failure(failures, now, &self.new.node_id));
         });
     }
+}
+
+/// Whether a move created this task. The new task of a handover has the same field.
+pub(crate) fn is_moved(task: &Task) -> bool {
+    task.moved.as_ref().is_some_and(|moved| moved.reason != Reason::Handover as i32)
 }
 
 /// Begins to move a task: to the node `to`, or to one that the scheduler chooses, with the avoided nodes as a last

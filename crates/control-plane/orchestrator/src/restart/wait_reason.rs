@@ -52,7 +52,8 @@ fn cause(tables: &Tables, task: &Task) -> Option<String> {
     (!err.is_empty()).then(|| err.clone())
 }
 
-fn clock(now: SystemTime, at: SystemTime) -> String {
+/// A time in a status text.
+pub(crate) fn clock(now: SystemTime, at: SystemTime) -> String {
     let mut time = from_system_time(at);
     time.nanos = 0;
     if at.duration_since(now).is_ok_and(|away| away > CLOCK_MAX) {

@@ -8,12 +8,13 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::{ReplicatedJob, ReplicatedService, Service, Task, TaskState, UpdateConfig};
+use swarm_scheduler::successor::link;
 
 use super::world::{World, image, image_of, set_image, state};
 
 /// An event in a cluster of three nodes with a service "s".
 #[derive(Debug, Clone)]
-enum Event {
+pub(super) enum Event {
     /// Some agents advance some of their tasks by one step: those at the positions of the 1 bits in this pattern.
     Agents(u64),
     Update(u8),
@@ -29,10 +30,10 @@ enum Event {
     NewLeader,
 }
 
-const NODES: [&str; 3] = ["swarm1", "swarm2", "swarm3"];
+pub(super) const NODES: [&str; 3] = ["swarm1", "swarm2", "swarm3"];
 
 /// Events without failures: agents work, updates supersede each other, leaders change.
-fn gentle() -> impl Strategy<Value = Event> {
+pub(super) fn gentle() -> impl Strategy<Value = Event> {
     prop_oneof![
         8 => any::<u64>().prop_map(Event::Agents),
         1 => any::<u8>().prop_map(Event::Update),
@@ -43,7 +44,7 @@ fn gentle() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn rough() -> impl Strategy<Value = Event> {
+pub(super) fn rough() -> impl Strategy<Value = Event> {
     let availability = prop_oneof![
         Just(Availability::Active),
         Just(Availability::Drain),
@@ -59,7 +60,7 @@ fn rough() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn apply_event(world: &mut World, event: &Event) {
+pub(super) fn apply_event(world: &mut World, event: &Event) {
     match event {
         Event::Agents(pattern) => {
             let mut place = 0;
@@ -106,8 +107,9 @@ fn config(parallelism: u64, order: UpdateOrder) -> UpdateConfig {
     UpdateConfig { parallelism, order: order as i32, failure_action, ..Default::default() }
 }
 
-fn world(replicas: u64, config: UpdateConfig) -> World {
-    let mut world = World::new(NODES.len());
+fn world(replicas: u64, config: UpdateConfig, shares_images: bool) -> World {
+    let mut world =
+        if shares_images { World::sharing_images(NODES.len()) } else { World::new(NODES.len()) };
     world.replicated("s", replicas);
     world.change::<Service>("s", |service| {
         service.spec.get_or_insert_default().update = Some(config);
@@ -128,20 +130,24 @@ proptest! {
         replicas in 1..7_u64,
         parallelism in 1..4_u64,
         order in orders(),
+        shares_images in any::<bool>(),
         events in prop::collection::vec(gentle(), 1..120),
     ) {
-        let mut world = world(replicas, config(parallelism, order));
+        let mut world = world(replicas, config(parallelism, order), shares_images);
         for event in &events {
             apply_event(&mut world, event);
             let up = up(&world).count() as u64;
-let wanted = replicas;
+            let wanted = replicas;
             let runnable = world.tables.iter::<Task>();
             let runnable = runnable.filter(|task| task.desired_state <= TaskState::Running as i32);
             let runnable = runnable.count() as u64;
             match order {
                 UpdateOrder::StopFirst => {
                     prop_assert!(up + parallelism >= wanted, "{up} of {wanted} are up after {event:?}");
-                    prop_assert_eq!(runnable, wanted);
+                    let waiting = world.tables.iter::<Task>().filter(|task| link(task).is_some());
+                    let waiting = waiting.count() as u64;
+                    prop_assert!(up + parallelism >= wanted + waiting, "{waiting} wait, {up} are up");
+                    prop_assert_eq!(runnable, wanted + waiting);
                 }
                 UpdateOrder::StartFirst => {
                     prop_assert!(up >= wanted, "{up} of {wanted} are up after {event:?}");
@@ -155,10 +161,11 @@ let wanted = replicas;
     fn replicas_are_neither_lost_nor_added(
         replicas in 0..7_u64,
         order in orders(),
+        shares_images in any::<bool>(),
         parallelism in 0..3_u64,
         events in prop::collection::vec(rough(), 1..80),
     ) {
-        let mut world = world(replicas, config(parallelism, order));
+        let mut world = world(replicas, config(parallelism, order), shares_images);
         let mut wanted = replicas;
         for event in &events {
             apply_event(&mut world, event);

@@ -30,6 +30,10 @@ pub(crate) struct World {
     pub(crate) reports: Reports,
     /// Tasks whose image fails as soon as it starts.
     pub(crate) broken_image: Option<String>,
+    /// An image that nodes can't fetch.
+    pub(crate) absent_image: Option<String>,
+    /// An image whose fetch doesn't end.
+    pub(crate) stalled_image: Option<String>,
     /// A node on which tasks fail once they have run for this long.
     pub(crate) failing_node: Option<(String, Duration)>,
 }
@@ -44,10 +48,25 @@ impl World {
             loops: loops(0, &reports),
             reports,
             broken_image: None,
+            absent_image: None,
+            stalled_image: None,
             failing_node: None,
         };
         for number in 1..=nodes {
             world.create(node(&format!("swarm{number}")));
+        }
+        world
+    }
+
+    /// A cluster whose nodes report their images, and fetch a `next_image`.
+    pub(crate) fn sharing_images(nodes: usize) -> Self {
+        let mut world = Self::new(0);
+        for number in 1..=nodes {
+            let mut node = node(&format!("swarm{number}"));
+            let policy =
+                node.description.get_or_insert_default().task_policy.get_or_insert_default();
+            policy.shares_images = true;
+            world.create(node);
         }
         world
     }
@@ -147,12 +166,42 @@ impl World {
                 .is_some_and(|node| state_of(node) == node_status::State::Ready);
             let broken =
                 self.broken_image.is_some() && self.broken_image.as_deref() == image(&task);
-            if let Some(next) = up.then(|| next_state(&task, broken)).flatten() {
+            let next = next_state(&task, broken).and_then(|next| self.after_fetch(&task, next));
+            if let Some(next) = next.filter(|_| up) {
                 self.report(&task.id, next);
                 moved = true;
+            } else if up && is_running(&task) {
+                moved |= self.fetch_next_image(&task);
             }
         }
         moved
+    }
+
+    /// The state that a task reaches instead of `next` if its image can't be had.
+    fn after_fetch(&self, task: &Task, next: TaskState) -> Option<TaskState> {
+        let is_image = |name: &Option<String>| name.is_some() && name.as_deref() == image(task);
+        match next {
+            TaskState::Ready if is_image(&self.stalled_image) => None,
+            TaskState::Ready if is_image(&self.absent_image) => Some(TaskState::Rejected),
+            _ => Some(next),
+        }
+    }
+
+    /// Lets the agent of a running task answer its `next_image`; returns whether the answer is new.
+    fn fetch_next_image(&mut self, task: &Task) -> bool {
+        let reference = task.next_image.as_ref().map(|request| request.reference.clone());
+        let is_stalled = reference.is_some() && reference == self.stalled_image;
+        let fetched = task.next_image.clone().filter(|_| !is_stalled);
+        if task.status.as_ref().is_some_and(|status| status.fetched_image == fetched) {
+            return false;
+        }
+        let is_absent = fetched.is_some() && reference == self.absent_image;
+        self.change::<Task>(&task.id, |task| {
+            let status = task.status.get_or_insert_default();
+            status.fetched_image = fetched;
+            status.fetch_error = if is_absent { "No such image" } else { "" }.to_owned();
+        });
+        true
     }
 
     /// Lets tasks fail that have run for too long; returns whether any did.

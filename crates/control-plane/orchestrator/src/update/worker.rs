@@ -5,6 +5,8 @@
 //!      ─► new task (start-first) ─► Placing ─► it has a node ───────────────► Starting: runs, old one shut down
 //!                                      └─► refused for what the old one has: old one shut down ─► Starting
 //! ```
+//!
+//! An old task that runs is shut down through a `handover`, when the new task's node has the image.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -18,12 +20,13 @@ use swarm_store::{PORTION, Tables};
 use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
 use crate::dirty::{has_cluster_volumes, is_dirty, placement};
+use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::delay::stopping;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_runnable, observed};
+use crate::task::{availability, is_dead, is_runnable, observed};
 
 impl Rollout {
     /// Proceeds with one step of a worker. Returns its next state, and whether it has to wait there.
@@ -91,6 +94,15 @@ impl Rollout {
         if is_paused(&plan.tables, &slot) {
             return Worker::Idle;
         }
+        if let Some(Handover { new, .. }) = Handover::among(&plan.tables, &tasks) {
+            // A failure from before this update says nothing about it.
+            if is_dead(&new) || is_task_dirty(&plan.tables, service, &new) {
+                handover::cancel(plan, &new);
+                return self.begin(plan, restarts, service, slot);
+            }
+            self.failures.watch(new.id.clone());
+            return Worker::Starting { slot, task: new.id.clone() };
+        }
         if !is_slot_dirty(&plan.tables, service, &tasks) {
             // The task ended before its slot's turn: its replacement is already up to date, and needs no restart delay.
             let restarted = tasks.iter().find(|task| restarts.is_delayed(&task.id)).cloned();
@@ -118,10 +130,12 @@ impl Rollout {
                 return Worker::Placing { slot, task: id, refused_at: None };
             }
             None
+        } else if hand_over(plan, restarts, &tasks, &id) {
+            return Worker::Starting { slot, task: id };
         } else {
-            let last = shut_down(plan, &tasks);
+            shut_down(plan, &tasks);
             // A task that an earlier update has shut down may not have stopped yet.
-            last.or_else(|| stopping(&plan.tables, &slot, &id))
+            stopping(&plan.tables, &slot, &id)
         };
         restarts.delay_start(plan, &id, predecessor.as_deref(), Duration::ZERO);
         Worker::Starting { slot, task: id }
@@ -140,8 +154,8 @@ impl Rollout {
         if self.is_start_first() && !is_up(existing) && keep_one(plan, &others) {
             return Worker::Placing { slot, task: existing.id.clone(), refused_at: None };
         }
-        let predecessor =
-            shut_down(plan, &others).or_else(|| stopping(&plan.tables, &slot, &existing.id));
+        shut_down(plan, &others);
+        let predecessor = stopping(&plan.tables, &slot, &existing.id);
         if existing.desired_state < TaskState::Running as i32 {
             restarts.delay_start(plan, &existing.id, predecessor.as_deref(), Duration::ZERO);
         }
@@ -177,8 +191,12 @@ impl Rollout {
             return (Worker::Placing { slot, task, refused_at: Some(at) }, true);
         }
         self.stopped_first.insert(slot.clone(), conflict);
-        let predecessor = shut_down(plan, &others);
-        restarts.delay_start(plan, &task, predecessor.as_deref(), Duration::ZERO);
+        let is_ready = new.desired_state == TaskState::Ready as i32;
+        if !is_ready || !hand_over(plan, restarts, &others, &task) {
+            shut_down(plan, &others);
+            let predecessor = stopping(&plan.tables, &slot, &task);
+            restarts.delay_start(plan, &task, predecessor.as_deref(), Duration::ZERO);
+        }
         (Worker::Starting { slot, task }, false)
     }
 
@@ -197,7 +215,7 @@ impl Rollout {
     fn watch_start(
         &mut self,
         plan: &mut Plan,
-        restarts: &Restarts,
+        restarts: &mut Restarts,
         slot: SlotKey,
         task: String,
     ) -> (Worker, bool) {
@@ -209,6 +227,10 @@ impl Rollout {
         if state < TaskState::Running as i32 && new.desired_state > TaskState::Running as i32 {
             self.queue.push_back(slot);
             return (self.delay_next(plan.now), false);
+        }
+        if is_dead(&new) {
+            // If the task is a successor, the update has counted its failure and goes on, so the old task has to go.
+            handover::release(plan, restarts, &new);
         }
         if restarts.is_delayed(&task) || state < TaskState::Running as i32 {
             return (Worker::Starting { slot, task }, true);
@@ -224,7 +246,7 @@ impl Rollout {
 }
 
 /// Whether the task waits for a reason: no node can take it, it has no address, or its service waits for others.
-pub(super) fn is_refused(task: &Task) -> bool {
+pub(crate) fn is_refused(task: &Task) -> bool {
     observed(task) <= TaskState::Pending as i32
         && task.status.as_ref().is_some_and(|status| !status.err.is_empty())
 }
@@ -247,14 +269,23 @@ fn may_conflict(service: &Service) -> bool {
             .is_some_and(|placement| placement.max_replicas > 0 || affinity::is_required(placement))
 }
 
-/// Shuts down those of `tasks` that should run, and returns the last of them.
-fn shut_down(plan: &mut Plan, tasks: &[Arc<Task>]) -> Option<Arc<Task>> {
-    let mut last = None;
+/// Lets a new task wait for its image, if only one of the `others` in its slot should run, and that one is worth keeping.
+fn hand_over(plan: &mut Plan, restarts: &mut Restarts, others: &[Arc<Task>], new_id: &str) -> bool {
+    let runnable: Vec<_> = others.iter().filter(|task| is_runnable(task)).collect();
+    match runnable[..] {
+        [old] if handover::may_keep(&plan.tables, old) => {
+            handover::begin(plan, restarts, old, new_id);
+            true
+        }
+        _ => false,
+    }
+}
+
+/// Shuts down those of `tasks` that should run.
+fn shut_down(plan: &mut Plan, tasks: &[Arc<Task>]) {
     for task in tasks.iter().filter(|task| is_runnable(task)) {
         plan.desire(&task.id, TaskState::Shutdown);
-        last = plan.tables.get::<Task>(&task.id).cloned();
     }
-    last
 }
 
 /// Shuts down all of `tasks` except one that is running; returns whether there is one.
@@ -271,7 +302,7 @@ fn is_up(task: &Task) -> bool {
 
 /// Whether a slot needs an update: it has several tasks or an outdated one. If the service prefers returning tasks, it
 /// may have several up-to-date tasks for a while.
-pub(super) fn is_slot_dirty(tables: &Tables, service: &Service, slot: &[Arc<Task>]) -> bool {
+pub(crate) fn is_slot_dirty(tables: &Tables, service: &Service, slot: &[Arc<Task>]) -> bool {
     (slot.len() > 1 && !prefers_original(service))
         || slot.iter().any(|task| is_task_dirty(tables, service, task))
 }

@@ -60,8 +60,8 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
     wire::TaskStatus {
         timestamp: time_json(status.timestamp.as_ref()),
         state: state_json(status.state),
-        message: match moved {
-            Some(moved) => format!("{}; {}", status.message, move_origin(moved)),
+        message: match moved.and_then(move_origin) {
+            Some(origin) => format!("{}; {origin}", status.message),
             None => status.message.clone(),
         },
         err: status.err.clone(),
@@ -70,13 +70,14 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
     }
 }
 
-/// Where a task was moved from, and why.
-fn move_origin(moved: &v1::TaskMove) -> String {
+/// Where a task was moved from, and why. A handover is no move: the task only waits for its image.
+fn move_origin(moved: &v1::TaskMove) -> Option<String> {
     let node = if moved.hostname.is_empty() { &moved.node_id } else { &moved.hostname };
     match moved.reason() {
-        Reason::Rebalance => format!("moved from node {node} to rebalance the service"),
-        Reason::Drain => format!("moved from node {node}, which is drained"),
-        Reason::Unspecified | Reason::Handover => format!("moved from node {node}"),
+        Reason::Rebalance => Some(format!("moved from node {node} to rebalance the service")),
+        Reason::Drain => Some(format!("moved from node {node}, which is drained")),
+        Reason::Unspecified => Some(format!("moved from node {node}")),
+        Reason::Handover => None,
     }
 }
 
@@ -118,6 +119,7 @@ mod tests {
     fn status_names_the_node_that_a_task_was_moved_from() {
         for (reason, hostname, expect) in [
             (None, "", "started"),
+            (Some(Reason::Handover), "", "started"),
             (
                 Some(Reason::Rebalance),
                 "worker2",

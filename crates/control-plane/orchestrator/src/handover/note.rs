@@ -1,0 +1,44 @@
+//! The status text of a task that keeps running for the image of its successor.
+
+use std::time::SystemTime;
+
+use swarm_proto::v1::{Node, Task, TaskState};
+
+use super::Handover;
+use crate::plan::Plan;
+use crate::restart::wait_reason::clock;
+use crate::task::observed;
+
+/// How the text begins.
+const PREFIX: &str = "runs until ";
+
+/// Says on the old task which node it waits for. What its own node reports is more important, and stays.
+pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTime>) {
+    let Handover { old, new } = handover;
+    let is_placed = observed(new) >= TaskState::Assigned as i32;
+    let node_id = if is_placed { &new.node_id } else { &old.node_id };
+    let description = plan.tables.get::<Node>(node_id).and_then(|node| node.description.as_ref());
+    let name = description.map_or(node_id, |description| &description.hostname);
+    let limit = until.map(|at| format!(", or until {}", clock(plan.now, at))).unwrap_or_default();
+    let text = format!("{PREFIX}{name} has the image of the next task{limit}");
+    let current = err(old);
+    if current != text && (current.is_empty() || current.starts_with(PREFIX)) {
+        plan.update_task(&old.id, |old| old.status.get_or_insert_default().err = text);
+    }
+}
+
+/// Removes the text from a task that has it.
+pub(super) fn remove(plan: &mut Plan, task_id: &str) {
+    if plan.tables.get::<Task>(task_id).is_some_and(|task| is_on(task)) {
+        plan.update_task(task_id, |task| task.status.get_or_insert_default().err.clear());
+    }
+}
+
+/// Whether a task has the text.
+pub(super) fn is_on(task: &Task) -> bool {
+    err(task).starts_with(PREFIX)
+}
+
+fn err(task: &Task) -> &str {
+    task.status.as_ref().map_or("", |status| &status.err)
+}

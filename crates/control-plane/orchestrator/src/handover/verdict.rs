@@ -1,0 +1,107 @@
+//! Decides whether the old task of a handover keeps running.
+
+use std::slice;
+use std::time::{Duration, SystemTime};
+
+use swarm_proto::v1::node_spec::Availability;
+use swarm_proto::v1::{Node, Service, Task, TaskState};
+use swarm_store::Tables;
+
+use super::next_image::{self, Fetch};
+use super::{Handover, may_keep, shares_images};
+use crate::task::{availability, is_dead, is_draining, is_invalid, is_orphaned, observed};
+use crate::update::phase::UpdatePhase;
+use crate::update::{is_refused, is_slot_dirty};
+
+/// How long a task stays on a drained node for the image of its successor. This is enough for 1 GB at 100 Mbit/s, and
+/// somebody who waits for the drain is still there.
+pub(crate) const DRAIN_WAIT_MAX: Duration = Duration::from_secs(2 * 60);
+
+/// What to do about a handover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The old task keeps running; on a drained node, at most until the given time.
+    Wait(Option<SystemTime>),
+    /// The old task keeps running, and its node fetches the image.
+    FetchOnOldNode,
+    /// The new task fails with this error, since the old task's node could not fetch the image.
+    Reject(String),
+    /// The old task stops.
+    Release,
+    /// The old task stays, and the new one is given up.
+    Cancel,
+}
+
+/// Decides about a handover that began at `since`.
+pub(super) fn verdict(
+    now: SystemTime,
+    tables: &Tables,
+    (service, phase): (&Service, UpdatePhase),
+    handover: &Handover,
+    since: SystemTime,
+) -> Verdict {
+    let Handover { old, new } = handover;
+    if has_lost_its_node(tables, new) {
+        return Verdict::Cancel;
+    }
+    if !may_keep(tables, old) {
+        return Verdict::Release;
+    }
+    let is_drain = tables.get::<Node>(&old.node_id).is_some_and(|node| is_draining(node));
+    let is_update =
+        phase == UpdatePhase::Updating && is_slot_dirty(tables, service, slice::from_ref(old));
+    if !(is_drain || is_update) || is_slot_dirty(tables, service, slice::from_ref(new)) {
+        return Verdict::Cancel;
+    }
+    if has_image(tables, new) || !will_report_image(tables, new) {
+        return Verdict::Release;
+    }
+    if is_drain {
+        let until = since + DRAIN_WAIT_MAX;
+        let is_over = is_dead(new) || is_refused(new) || now >= until;
+        return if is_over { Verdict::Release } else { Verdict::Wait(Some(until)) };
+    }
+    // If the new task has failed, the update counts that, and then either ends or releases the task.
+    if !is_refused(new) {
+        return Verdict::Wait(None);
+    }
+    // The new task probably needs what the old one occupies, and will then run on the same node.
+    if !next_image::may_run_successor(tables, service, old) {
+        return Verdict::Release;
+    }
+    match next_image::fetch(tables, old, new) {
+        Fetch::NotAsked => Verdict::FetchOnOldNode,
+        Fetch::Running => Verdict::Wait(None),
+        Fetch::Done => Verdict::Release,
+        Fetch::Failed(error) => Verdict::Reject(error),
+    }
+}
+
+/// Whether a task's node is down, drained or removed, or was paused before it took the task of a global service.
+fn has_lost_its_node(tables: &Tables, task: &Task) -> bool {
+    if task.node_id.is_empty() {
+        return false;
+    }
+    let Some(node) = tables.get::<Node>(&task.node_id) else { return true };
+    let is_taken = observed(task) >= TaskState::Assigned as i32;
+    is_invalid(node)
+        || is_orphaned(task)
+        || (availability(node) == Availability::Pause && !is_taken)
+}
+
+/// Whether the node of a task has its image: the task says so, or another one on the node shows it.
+fn has_image(tables: &Tables, task: &Task) -> bool {
+    let is_reported = task.status.as_ref().is_some_and(|status| status.image.is_some());
+    is_reported
+        || observed(task) == TaskState::Ready as i32
+        || (observed(task) >= TaskState::Assigned as i32
+            && !is_dead(task)
+            && next_image::is_on_node(tables, &task.node_id, task))
+}
+
+/// Whether the image can be awaited. Other engines only report the state READY, which a task doesn't reach before it
+/// has its cluster volumes, and the old task may hold those.
+fn will_report_image(tables: &Tables, task: &Task) -> bool {
+    task.volumes.is_empty()
+        || tables.get::<Node>(&task.node_id).is_some_and(|node| shares_images(node))
+}

@@ -1,0 +1,180 @@
+//! Knows the handovers in progress, and applies a new verdict whenever something has changed for one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use swarm_proto::timestamp::from_system_time;
+use swarm_proto::v1::{Service, Task, TaskState, TaskStatus};
+use swarm_scheduler::successor::link;
+use swarm_store::{Delta, PORTION, Tables};
+
+use super::verdict::{Verdict, verdict};
+use super::{Handover, cancel, next_image, note, release};
+use crate::plan::{Plan, first};
+use crate::restart::Restarts;
+use crate::restart::wait_reason::REPORT_AFTER;
+use crate::task::{created_at, is_dead};
+use crate::timers::Timers;
+use crate::update::Updates;
+
+/// How many handovers one plan checks. Each may write both of its tasks.
+const CHECKS_MAX: usize = PORTION / 2;
+
+/// The handovers in progress, by the ID of their old task. All of this is derived from the tables.
+#[derive(Debug, Default)]
+pub(crate) struct Handovers {
+    open: BTreeMap<String, Successor>,
+    /// Those to check in the next plan.
+    changed: BTreeSet<String>,
+    timers: Timers,
+}
+
+/// The new task of a handover.
+#[derive(Debug)]
+struct Successor {
+    id: String,
+    /// When it began to wait.
+    since: SystemTime,
+}
+
+impl Handovers {
+    /// Discards all state and rebuilds it from the tables.
+    pub(crate) fn resync(&mut self, now: SystemTime, tables: &Tables) {
+        *self = Self::default();
+        for task in tables.iter::<Task>() {
+            self.add(now, task);
+            // The last leader may have ended a handover without removing the text.
+            if note::is_on(task) {
+                self.changed.insert(task.id.clone());
+            }
+        }
+    }
+
+    pub(crate) fn observe_task(&mut self, now: SystemTime, delta: &Delta<Task>) {
+        if let Some(task) = &delta.new {
+            self.add(now, task);
+        }
+        if let Some(before) = &delta.old {
+            self.changed.extend(link(before).map(|link| link.task_id.clone()));
+            if self.open.contains_key(&before.id) {
+                self.changed.insert(before.id.clone());
+            }
+        }
+    }
+
+    /// Records that a node or a service has changed, which is rare enough to check all handovers.
+    pub(crate) fn observe_other(&mut self) {
+        self.changed.extend(self.open.keys().cloned());
+    }
+
+    /// Whether a task is a part of a handover, which then decides what becomes of it.
+    pub(crate) fn includes(&self, task: &Task) -> bool {
+        self.open.contains_key(&task.id) || link(task).is_some()
+    }
+
+    pub(crate) fn wakeup(&self) -> Option<SystemTime> {
+        self.timers.wakeup()
+    }
+
+    /// Whether more handovers have changed than fit into the last plan.
+    pub(crate) fn is_behind(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Checks the handovers that have changed. Returns the tasks of those that are over, which may need a replacement.
+    pub(crate) fn step(
+        &mut self,
+        plan: &mut Plan,
+        restarts: &mut Restarts,
+        updates: &Updates,
+    ) -> Vec<String> {
+        self.changed.extend(self.timers.expire(plan.now));
+        let mut ended = Vec::new();
+        for old_id in first(&mut self.changed, CHECKS_MAX) {
+            if !self.check(plan, restarts, updates, &old_id) {
+                note::remove(plan, &old_id);
+                ended.extend(self.open.remove(&old_id).map(|successor| successor.id));
+                ended.push(old_id);
+            }
+        }
+        ended
+    }
+
+    fn add(&mut self, now: SystemTime, task: &Task) {
+        let Some(link) = link(task) else { return };
+        if self.open.get(&link.task_id).is_none_or(|known| known.id != task.id) {
+            // The clock of the leader that created the task may have been ahead of this one's.
+            let since = created_at(task).min(now);
+            self.open.insert(link.task_id.clone(), Successor { id: task.id.clone(), since });
+        }
+        self.changed.insert(link.task_id.clone());
+    }
+
+    /// Applies the verdict on a handover. Returns whether the handover goes on.
+    fn check(
+        &mut self,
+        plan: &mut Plan,
+        restarts: &mut Restarts,
+        updates: &Updates,
+        old_id: &str,
+    ) -> bool {
+        let Some(&Successor { ref id, since }) = self.open.get(old_id) else { return false };
+        let Some(new) = plan.tables.get::<Task>(id).cloned() else { return false };
+        let Some(service) = plan.tables.get::<Service>(&new.service_id).cloned() else {
+            return false;
+        };
+        let Some(handover) = Handover::to(&plan.tables, &new) else {
+            // The new task may still wait for an old one that was deleted.
+            release(plan, restarts, &new);
+            return false;
+        };
+        let update = (&*service, updates.phase(&service));
+        match verdict(plan.now, &plan.tables, update, &handover, since) {
+            Verdict::Wait(until) => self.wait(plan, &handover, since, until),
+            Verdict::FetchOnOldNode => next_image::ask(plan, &handover.old, &new),
+            Verdict::Reject(error) => reject(plan, &new, error),
+            Verdict::Release => {
+                release(plan, restarts, &new);
+                return false;
+            }
+            Verdict::Cancel => {
+                cancel(plan, &new);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Sets the timers of a handover that waits. Most are over so soon that a text on the old task is not worth a write.
+    fn wait(
+        &mut self,
+        plan: &mut Plan,
+        handover: &Handover,
+        since: SystemTime,
+        until: Option<SystemTime>,
+    ) {
+        let report_at = since + REPORT_AFTER;
+        if plan.now < report_at {
+            self.timers.add(report_at, &handover.old.id);
+            return;
+        }
+        if let Some(until) = until {
+            self.timers.add(until, &handover.old.id);
+        }
+        if !is_dead(&handover.new) {
+            note::write(plan, handover, until);
+        }
+    }
+}
+
+/// Fails a task that has no node yet, as a node would if it could not get the image.
+fn reject(plan: &mut Plan, task: &Task, err: String) {
+    let status = TaskStatus {
+        state: TaskState::Rejected as i32,
+        message: "preparing".to_owned(),
+        err,
+        timestamp: Some(from_system_time(plan.now)),
+        ..TaskStatus::default()
+    };
+    plan.update_task(&task.id, |task| task.status = Some(status));
+}
