@@ -23,6 +23,7 @@ impl Worker {
         // The manager may have missed the last report.
         agent.reports.report(&id, status.clone());
         agent.driven.insert(id.clone(), Driven { task, status, work: None });
+        self.begin_fetch(env, &id);
         self.drive(env, &id);
     }
 
@@ -51,13 +52,21 @@ impl Worker {
     }
 
     fn assign_task(&mut self, env: &mut Env, task: Task) {
+        let id = task.id.clone();
+        self.store_task(env, task);
+        self.begin_fetch(env, &id);
+    }
+
+    fn store_task(&mut self, env: &mut Env, task: Task) {
         let Some(agent) = &mut self.agent else { return };
         let id = task.id.clone();
         match agent.driven.get_mut(&id) {
             Some(driven) => {
                 // The managers may have been restored from a backup.
-                let is_known =
-                    task.status.as_ref().is_some_and(|known| known.state == driven.status.state);
+                let is_known = task.status.as_ref().is_some_and(|known| {
+                    known.state == driven.status.state
+                        && known.fetched_image == driven.status.fetched_image
+                });
                 if !is_known && env.options.bug != Some(Bug::KeepStatuses) {
                     agent.reports.report(&id, driven.status.clone());
                 }
@@ -136,6 +145,9 @@ impl Worker {
     /// An operation has finished: applies its effect.
     pub(crate) fn finish_work(&mut self, env: &mut Env, work: u64) {
         let Some(agent) = &mut self.agent else { return };
+        if let Some(id) = agent.fetches.remove(&work) {
+            return self.finish_fetch(env, &id);
+        }
         if let Some(id) = agent.removals.remove(&work) {
             if !agent.driven.contains_key(&id) {
                 agent.reports.forget(&id);

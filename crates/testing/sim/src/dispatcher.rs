@@ -12,7 +12,7 @@ use swarm_proto::network::OVERLAY;
 use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 use swarm_proto::v1::{
-    DataPath, EngineDescription, Node, NodeDescription, PluginDescription, Task,
+    DataPath, EngineDescription, Node, NodeDescription, PluginDescription, Task, TaskPolicy,
 };
 use swarm_store::{Commit, Error, Store};
 use tokio::sync::oneshot;
@@ -373,7 +373,11 @@ fn describe(env: &Env, node_id: &str) -> NodeDescription {
         ..DataPath::default()
     };
     let plugins = vec![PluginDescription { r#type: "Network".into(), name: OVERLAY.into() }];
+    // The second worker stands for a node of an earlier version.
+    let policy =
+        TaskPolicy { shares_images: machine_of_node(node_id) != 2, ..TaskPolicy::default() };
     NodeDescription {
+        task_policy: Some(policy.into()),
         hostname: node_id.to_owned(),
         engine: Some(EngineDescription { plugins, ..EngineDescription::default() }),
         data_path: Some(data_path.into()),

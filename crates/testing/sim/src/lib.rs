@@ -31,6 +31,7 @@ mod maintenance;
 mod manager;
 mod membership;
 mod net;
+mod next_image;
 mod night;
 mod operator;
 mod operator_plan;

@@ -53,6 +53,8 @@ pub(crate) struct Agent {
     pub(crate) driven: BTreeMap<String, Driven>,
     /// Tasks that are no longer assigned and whose containers are being removed, by operation number.
     pub(crate) removals: BTreeMap<u64, String>,
+    /// Tasks whose `next_image` is being fetched, by operation number.
+    pub(crate) fetches: BTreeMap<u64, String>,
     pub(crate) reports: Reports,
     pub(crate) work_last: u64,
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::v1::{Service, Task, TaskState};
+use swarm_scheduler::successor::link;
 use swarm_store::{Change, Commit, Tables};
 
 pub(crate) fn check(commit: &Commit) -> Result<(), String> {
@@ -44,6 +45,8 @@ fn check_service(tables: &Tables, service: &str) -> Result<(), String> {
 
 fn is_to_run(task: &Task) -> bool {
     let on_node = TaskState::Assigned as i32..=TaskState::Running as i32;
-    task.desired_state <= TaskState::Running as i32
+    // A successor may wait on the node of its predecessor.
+    link(task).is_none_or(|link| link.node_id != task.node_id)
+        && task.desired_state <= TaskState::Running as i32
         && task.status.as_ref().is_some_and(|status| on_node.contains(&status.state))
 }

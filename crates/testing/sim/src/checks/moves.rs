@@ -1,8 +1,9 @@
 //! Checks that rebalancing and draining leave no gap in a service, and respect its limit on concurrent moves.
 
 use swarm_proto::v1::node_spec::Availability;
+use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Node, Service, Task, TaskState, UpdateStatus, node_status};
+use swarm_proto::v1::{Node, Service, Task, TaskMove, TaskState, UpdateStatus, node_status};
 use swarm_store::{Change, Commit, Delta, Tables};
 
 /// The label with which clients request rebalancing, one move at a time.
@@ -10,7 +11,7 @@ pub(crate) const REBALANCE_LABEL: &str = "swarm.rebalance";
 
 pub(crate) fn check(commit: &Commit) -> Result<(), String> {
     commit.changes.iter().try_for_each(|change| match change {
-        Change::Task(Delta { old: None, new: Some(new) }) if new.moved.is_some() => {
+        Change::Task(Delta { old: None, new: Some(new) }) if moved(new).is_some() => {
             within_budget(&commit.tables, new)
         }
         Change::Task(Delta { old: Some(old), new: Some(new) })
@@ -27,7 +28,7 @@ fn within_budget(tables: &Tables, started: &Task) -> Result<(), String> {
     let update = service.spec.as_ref().and_then(|spec| spec.update.as_ref());
     let drained = update.map_or(1, |update| update.parallelism);
     let in_progress = tables.tasks_by_service(&service.id).filter(|task| {
-        let old = task.moved.as_ref().and_then(|moved| tables.get::<Task>(&moved.task_id));
+        let old = moved(task).and_then(|moved| tables.get::<Task>(&moved.task_id));
         is_runnable(task) && old.is_some_and(|old| is_runnable(old))
     });
     let in_progress = in_progress.count() as u64;
@@ -54,7 +55,7 @@ fn is_replaced(tables: &Tables, old: &Task) -> Result<(), String> {
         return Ok(());
     }
     let early = tables.tasks_by_slot(&old.service_id, old.slot).find(|new| {
-        let replaces_old = new.moved.as_ref().is_some_and(|moved| moved.task_id == old.id);
+        let replaces_old = moved(new).is_some_and(|moved| moved.task_id == old.id);
         replaces_old && is_runnable(new) && !is_up(new)
     });
     match early {
@@ -83,6 +84,11 @@ pub(crate) fn unevenness(tables: &Tables, service: &Service) -> Option<usize> {
     };
     let counts: Vec<usize> = tables.iter::<Node>().filter(is_open).map(count).collect();
     Some(counts.iter().max()? - counts.iter().min()?)
+}
+
+/// The move that created a task. A handover is none.
+fn moved(task: &Task) -> Option<&TaskMove> {
+    task.moved.as_deref().filter(|moved| moved.reason() != Reason::Handover)
 }
 
 fn is_runnable(task: &Task) -> bool {
