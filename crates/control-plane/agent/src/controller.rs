@@ -10,7 +10,8 @@ use swarm_engine::Usage;
 use swarm_peer::Peers;
 use swarm_proto::Channel;
 use swarm_proto::v1::{
-    ContainerStatus, LogMessage, LogSubscriptionOptions, Node, NodeDescription, PortStatus, Task,
+    ContainerStatus, ImageRequest, LogMessage, LogSubscriptionOptions, Node, NodeDescription,
+    PortStatus, Task,
 };
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -68,6 +69,11 @@ pub trait Controller: Send + Sync {
 
     /// Removes everything that belongs to the task from the node.
     async fn remove(&self) -> Result<(), ControllerError>;
+
+    /// Gets the image of the task's successor onto the node. It runs beside the other operations, and doesn't affect them.
+    async fn fetch_next_image(&self, _request: &ImageRequest) -> Result<(), ControllerError> {
+        Ok(())
+    }
 
     /// Called when the task has ended, and its container no longer needs its cluster volumes.
     fn release(&self) {}

@@ -23,6 +23,7 @@ mod last_error;
 mod leader_query;
 mod load;
 mod logs;
+mod next_image;
 mod patience;
 mod remarks;
 mod reporter;

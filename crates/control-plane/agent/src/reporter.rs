@@ -36,7 +36,8 @@ impl Reporter {
     /// Sends a task's status again if the manager has another one. It may have been restored from a backup, or have lost
     /// the end of its log to `--force-new-cluster`.
     pub(crate) fn correct(&self, task: &str, known: Option<&TaskStatus>) {
-        let version = |status: &TaskStatus| (status.state, status.timestamp);
+        let version =
+            |status: &TaskStatus| (status.state, status.timestamp, status.fetched_image.clone());
         let mut statuses = self.statuses();
         if statuses.newest.get(task).is_some_and(|own| Some(version(own)) != known.map(version)) {
             statuses.waiting.insert(task.to_owned());

@@ -16,6 +16,7 @@ use tracing::{debug, info};
 
 use crate::controller::{Controller, ControllerError};
 use crate::database::Database;
+use crate::next_image::{NextImage, Outcome};
 use crate::remarks::Remarks;
 use crate::reporter::Reporter;
 use swarm_lifecycle::{Operation, Step, failure, next};
@@ -34,6 +35,7 @@ pub(crate) struct TaskManager {
     assigned: watch::Sender<Task>,
     driver: JoinHandle<()>,
     remover: Arc<RemoveOnce>,
+    next_image: NextImage,
 }
 
 struct RemoveOnce {
@@ -55,22 +57,26 @@ impl TaskManager {
         reporter: Arc<Reporter>,
     ) -> Self {
         let (assigned, updates) = watch::channel(task.clone());
+        let mut next_image = NextImage::default();
         let driver = Driver {
             id: task.id.clone(),
             status: task.status.clone().unwrap_or_default(),
             controller: controller.clone(),
             remarks: controller.remarks(),
             updates,
+            fetches: next_image.outcomes(),
             database,
             reporter,
             retry: Backoff::new(RETRY_FIRST, RETRY_MAX),
         };
+        next_image.follow(&task, &controller);
         let remover = Arc::new(RemoveOnce { controller });
-        Self { assigned, driver: tokio::spawn(driver.run()), remover }
+        Self { assigned, driver: tokio::spawn(driver.run()), remover, next_image }
     }
 
     /// Applies the manager's new version of the task. The node keeps its own status of it.
-    pub(crate) fn update(&self, task: Task) {
+    pub(crate) fn update(&mut self, task: Task) {
+        self.next_image.follow(&task, &self.remover.controller);
         self.assigned.send_if_modified(|held| {
             let changed = held.desired_state != task.desired_state || held.spec != task.spec;
             *held = task;
@@ -92,7 +98,8 @@ impl TaskManager {
     }
 
     /// Stops managing the task, then stops and removes its container.
-    pub(crate) async fn remove(self) {
+    pub(crate) async fn remove(mut self) {
+        self.next_image.stop();
         self.driver.abort();
         // The driver was cancelled or had already ended. Both are fine.
         let _ = self.driver.await;
@@ -117,6 +124,8 @@ struct Driver {
     controller: Arc<dyn Controller>,
     remarks: Remarks,
     updates: watch::Receiver<Task>,
+    /// How fetches of the task's `next_image` end.
+    fetches: watch::Receiver<Outcome>,
     database: Database,
     reporter: Arc<Reporter>,
     retry: Backoff,
@@ -153,14 +162,22 @@ impl Driver {
 
     /// Runs `work` to its end. Cancels it if the assignment changes.
     async fn or_update<R>(&mut self, work: impl Future<Output = R>) -> Option<R> {
-        tokio::select! {
-            result = work => Some(result),
-            never = report_remarks(&self.remarks, &self.id, &mut self.status, &self.reporter) => match never {},
-            changed = self.updates.changed() => match changed {
-                Ok(()) => None,
-                // The worker dropped the task. `remove` or a restart handles it.
-                Err(_) => std::future::pending().await,
-            },
+        let mut work = std::pin::pin!(work);
+        loop {
+            tokio::select! {
+                result = &mut work => return Some(result),
+                never = report_remarks(&self.remarks, &self.id, &mut self.status, &self.reporter) => match never {},
+                Ok(()) = self.fetches.changed() => {
+                    if self.fetches.borrow_and_update().record(&mut self.status) {
+                        self.reporter.report(&self.id, self.status.clone());
+                    }
+                }
+                changed = self.updates.changed() => match changed {
+                    Ok(()) => return None,
+                    // The worker dropped the task. `remove` or a restart handles it.
+                    Err(_) => std::future::pending().await,
+                },
+            }
         }
     }
 

@@ -137,7 +137,7 @@ impl Worker {
 
     /// Starts a task, or applies its new version if it is already running.
     fn start_or_update(&self, managers: &mut BTreeMap<String, TaskManager>, task: Task) {
-        if let Some(manager) = managers.get(&task.id) {
+        if let Some(manager) = managers.get_mut(&task.id) {
             self.reporter.correct(&task.id, task.status.as_ref());
             self.measured.update(&task, manager.controller());
             return manager.update(task);

@@ -21,8 +21,8 @@ use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::{
-    ContainerStatus, LogAttr, LogMessage, LogStream, LogSubscriptionOptions, PortConfig,
-    PortStatus, Task, TaskPolicy,
+    ContainerStatus, ImageRequest, LogAttr, LogMessage, LogStream, LogSubscriptionOptions,
+    PortConfig, PortStatus, Task, TaskPolicy,
 };
 use tokio::sync::Mutex;
 use tracing::{debug, info};
@@ -220,6 +220,15 @@ impl Controller for ContainerController {
             }
         })
         .await
+    }
+
+    async fn fetch_next_image(&self, request: &ImageRequest) -> Result<(), ControllerError> {
+        let ImageRequest { reference, registry_auth, .. } = request;
+        if self.engine.images().resolve(reference).is_ok() {
+            self.pulls.update(reference, registry_auth).await;
+            return Ok(());
+        }
+        self.pulls.pull(reference, registry_auth).await
     }
 
     fn release(&self) {
