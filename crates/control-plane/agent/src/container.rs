@@ -13,12 +13,12 @@ mod executor;
 mod expand;
 mod files;
 mod generic;
+mod images;
 mod mounts;
 mod networks;
 mod optional;
 mod plugins;
 mod privileges;
-mod pull;
 mod readiness;
 mod spec;
 

@@ -154,6 +154,11 @@ pub trait Executor: Send + Sync {
         std::future::pending().await
     }
 
+    /// Tells the leader which images the node has, and keeps those that it asks for, for the length of a session.
+    async fn share_images(&self, _channel: Channel) -> std::convert::Infallible {
+        std::future::pending().await
+    }
+
     /// The node's streams to other nodes, if it can have any.
     fn peers(&self) -> Option<&Peers> {
         None

@@ -131,6 +131,7 @@ impl Session<'_> {
             ended = self.report_volumes(&id) => ended,
             ended = description_change(csi_infos, "list of CSI plugins") => ended,
             never = self.worker.measured.report(self.channel.clone(), &id) => match never {},
+            never = self.config.executor.share_images(self.channel.clone()) => match never {},
             ended = self.subscriptions() => ended,
             ended = self.config.executor.accept_tunnels(self.channel.clone()) => ended,
             ended = self.config.executor.follow_networks(self.channel.clone(), &id) => ended,

@@ -10,6 +10,7 @@ mod config;
 mod container_spec;
 mod defaults;
 mod endpoint_spec;
+mod local_image;
 mod membership;
 mod methods;
 mod names;

@@ -47,6 +47,7 @@ const LEADER_SERVICES: &[&str] = &[
     "docker.swarmkit.v1.ResourceAllocator",
     "docker.swarmkit.v1.RaftMembership",
     "swarm.v1.Endpoints",
+    "swarm.images.v1.Images",
     "swarm.load.v1.Load",
     "swarm.absences.v1.Absences",
 ];
@@ -72,8 +73,9 @@ const ROOT_CERTIFICATE: &str = "/docker.swarmkit.v1.CA/GetRootCACertificate";
 /// Without a leader, any manager can still confirm to an existing member that it is one.
 const JOIN: &str = "/docker.swarmkit.v1.RaftMembership/Join";
 /// Calls with a streaming request, which cannot be retried.
-const REQUEST_STREAMS: [&str; 3] = [
+const REQUEST_STREAMS: [&str; 4] = [
     "/docker.swarmkit.v1.LogBroker/PublishLogs",
+    "/swarm.images.v1.Images/Follow",
     "/swarm.tunnels.v1.Tunnels/Open",
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];

@@ -21,6 +21,7 @@ mod forward;
 mod gate;
 mod group;
 mod health;
+mod images;
 mod ingress;
 mod load;
 mod log_broker;

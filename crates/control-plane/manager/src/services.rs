@@ -6,6 +6,7 @@ use swarm_ca::{Identity, TlsMaterials};
 use swarm_dispatcher::{Config as DispatcherConfig, Dispatcher, EndpointsService};
 use swarm_orchestrator::Reports;
 use swarm_proto::absences::absences_server::AbsencesServer;
+use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::v1::WeightedPeer;
@@ -33,6 +34,7 @@ use crate::forward::{Leaders, forward_to_leader};
 use crate::gate::{Gate, admit};
 use crate::group::{Group, MembershipService, RaftService};
 use crate::health::Health;
+use crate::images::Images;
 use crate::load::LoadService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::NodeCaService;
@@ -47,6 +49,7 @@ pub(crate) struct Services {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) log_broker: LogBroker,
     pub(crate) load: LoadService,
+    pub(crate) images: Images,
     node_ca: NodeCaService,
     raft: RaftService,
     membership: MembershipService,
@@ -68,6 +71,7 @@ impl Services {
         };
         let organization = &identity.organization;
         let dispatcher = Dispatcher::new(store.clone(), dispatcher_config, peers);
+        let images = Images::new(store.clone());
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone()),
@@ -82,7 +86,8 @@ impl Services {
             raft: RaftService::new(group.clone(), organization),
             membership: MembershipService::new(group.clone(), organization),
             health: Health::new(store.clone(), organization),
-            tunnels: Tunnels::new(store.clone()),
+            tunnels: Tunnels::new(store.clone(), images.clone()),
+            images,
             attachments: Attachments::new(store.clone(), organization),
         }
     }
@@ -97,6 +102,7 @@ impl Services {
             .add_service(DispatcherServer::new(self.dispatcher.clone()))
             .add_service(AbsencesServer::new(self.dispatcher.clone()))
             .add_service(EndpointsService::new(self.dispatcher.clone()))
+            .add_service(ImagesServer::new(self.images.clone()))
             .add_service(LoadServer::new(self.load.clone()))
             .add_service(LogsServer::new(self.log_broker.clone()))
             .add_service(LogBrokerServer::new(self.log_broker.clone()))

@@ -21,6 +21,7 @@ use tracing::{error, info};
 use crate::bootstrap::{Bootstrap, create_initial_objects};
 use crate::control_driver;
 use crate::group::Group;
+use crate::images::Images;
 use crate::log_broker::LogBroker;
 use crate::node_ca::{Rotator, Signer};
 use crate::reform::reform;
@@ -40,6 +41,7 @@ pub(crate) struct Duties {
     pub(crate) reports: Reports,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) log_broker: LogBroker,
+    pub(crate) images: Images,
     pub(crate) group: Group,
     pub(crate) csi_plugins: swarm_csi::Plugins,
     /// The organization in the certificates.
@@ -109,6 +111,7 @@ impl Duties {
             self.run_loops(loops),
             self.dispatcher.run(pending()),
             self.log_broker.run(pending()),
+            self.images.run(),
             Signer::new(self.store.clone(), &self.cluster_id, self.group.materials.clone()).run(),
             Rotator::new(self.store.clone()).run(),
             role_manager::run(self.store.clone(), self.group.clone()),

@@ -27,6 +27,8 @@ use swarm_transport::Admission;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::images::Images;
+
 /// How long a node may take to accept a tunnel. It includes the time to find a new leader.
 const ACCEPT_MAX: Duration = Duration::from_secs(5);
 
@@ -36,6 +38,7 @@ type Chunks = BoxStream<'static, Result<Chunk, Status>>;
 #[derive(Clone)]
 pub(crate) struct Tunnels {
     store: Store,
+    images: Images,
     shared: Arc<Shared>,
 }
 
@@ -84,8 +87,8 @@ impl Drop for OfferGuard<'_> {
 }
 
 impl Tunnels {
-    pub(crate) fn new(store: Store) -> Self {
-        Self { store, shared: Arc::default() }
+    pub(crate) fn new(store: Store, images: Images) -> Self {
+        Self { store, images, shared: Arc::default() }
     }
 
     // Both maps are consistent even after a panic.

@@ -53,7 +53,10 @@ impl ImageStore {
         }
         self.update(state, |index| {
             for (image, (_, names)) in images.iter().zip(new) {
+                let is_users =
+                    index.images.get(&image.id).is_some_and(|it| !it.is_fetched && !it.is_removed);
                 let record = index.images.entry(image.id.clone()).or_default();
+                record.is_fetched = self.is_for_swarm && !is_users;
                 record.is_removed = false;
                 if !names.is_empty() {
                     record.last_tagged = Some(timestamp::now());

@@ -43,6 +43,15 @@ pub(crate) struct Record {
     /// Whether it was removed while containers still need its layers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_removed: bool,
+    /// Whether the node got it for its swarm, and no user has asked for it here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_fetched: bool,
+    /// Whether the swarm counts on this copy, since no registry has the image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_kept: bool,
+    /// Fingerprints of the credentials with which registries gave it out, latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) grants: Vec<String>,
 }
 
 /// A manifest that led to an image.
@@ -94,6 +103,11 @@ impl Index {
     pub(crate) fn names(&self, image: &Digest) -> Vec<Reference> {
         let names = self.references.iter().filter(|(_, id)| *id == image);
         names.filter_map(|(key, _)| Reference::parse(key).ok()).collect()
+    }
+
+    /// All names as text, each with its image.
+    pub(crate) fn references(&self) -> impl Iterator<Item = (&String, &Digest)> {
+        self.references.iter()
     }
 
     /// The tags of the repository that `name` belongs to, in order, with their images.

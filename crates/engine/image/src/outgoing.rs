@@ -19,8 +19,10 @@ use super::store::ImageStore;
 
 /// An image whose layers stay, even if it is removed.
 pub struct HeldImage {
+    /// The image.
     pub image: Arc<Image>,
-    pub(crate) config: Vec<u8>,
+    /// Its config, whose digest is the image's ID.
+    pub config: Vec<u8>,
     pub(crate) lease: Lease,
 }
 
@@ -60,6 +62,14 @@ impl ImageStore {
             _ => io_error("read image config")(error),
         })?;
         Ok(HeldImage { image, config, lease })
+    }
+
+    /// The layer at this position, if it can become the very archive that it came from.
+    pub fn original_layer(&self, held: &HeldImage, number: usize) -> Option<OutgoingLayer> {
+        let directory = self.layer_directory(held.image.chain_ids().get(number)?);
+        let diff_id = held.image.file.rootfs.diff_ids.get(number)?.clone();
+        let has_split = directory.join(split::FILE).exists();
+        has_split.then_some(OutgoingLayer { diff_id, directory, repacked_bytes: None })
     }
 
     /// Prepares an image to leave. This reads the layers without split data, to learn their digests.
@@ -139,12 +149,7 @@ impl OutgoingLayer {
     /// Writes the archive. After an error, what was written must not be used.
     pub fn write(&self, output: impl Write) -> Result<()> {
         let mut output = Hashing::new(output);
-        if self.repacked_bytes.is_some() {
-            repack(&self.directory, &mut output)?;
-        } else {
-            let join = |split| split::join(split, &self.directory.join("diff"), &mut output);
-            self.split().and_then(join).map_err(unreadable(&self.diff_id))?;
-        }
+        self.write_unchecked(&mut output)?;
         match output.finish() {
             (digest, _) if digest == self.diff_id => Ok(()),
             _ => Err(Error::system(format!(
@@ -153,6 +158,15 @@ impl OutgoingLayer {
                 self.directory.display()
             ))),
         }
+    }
+
+    /// Writes the archive for a reader that checks its digest.
+    pub fn write_unchecked(&self, mut output: impl Write) -> Result<()> {
+        if self.repacked_bytes.is_some() {
+            return repack(&self.directory, output);
+        }
+        let join = |split| split::join(split, &self.directory.join("diff"), &mut output);
+        self.split().and_then(join).map_err(unreadable(&self.diff_id))
     }
 
     fn split(&self) -> io::Result<File> {

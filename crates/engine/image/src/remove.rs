@@ -57,6 +57,12 @@ impl ImageStore {
             let names = state.index.names(&image.id);
             let allowed = Conflicts { names: !is_single(&names), soft: !options.force };
             refuse_conflict(&image, &names, &users, allowed)?;
+            if !options.force && is_kept(&state, &image) {
+                return Err(Error::conflict(format!(
+                    "conflict: unable to delete {} (must be forced) - image is being used by a service, and is in no registry",
+                    image.id.short()
+                )));
+            }
             self.delete(&image, &names, &users, &mut state, &mut records)?;
             drop(state);
             self.publish_removed(&image, &records);
@@ -66,8 +72,8 @@ impl ImageStore {
         let stays = |name: &Reference| removed.iter().all(|removed| removed.key() != name.key());
         let is_last = !state.index.names(&image.id).iter().any(stays);
         // The image is removed with its last name. If it is in use, only the name is removed, without an error.
-        let is_used =
-            users.iter().any(|user| user.running) || (!options.force && !users.is_empty());
+        let is_needed = !users.is_empty() || is_kept(&state, &image);
+        let is_used = users.iter().any(|user| user.running) || (!options.force && is_needed);
         if is_last && !is_used {
             self.delete(&image, &removed, &users, &mut state, &mut records)?;
         } else {
@@ -91,6 +97,24 @@ impl ImageStore {
             }
         }
         Ok(())
+    }
+
+    /// Removes an image if it is a fetched one that neither the swarm nor a container needs; returns whether it did.
+    pub fn remove_fetched(&self, id: &Digest, users: ImageUsers<'_>) -> Result<bool> {
+        if !users(id).is_empty() {
+            return Ok(false);
+        }
+        let mut state = self.state();
+        let is_spare = state.record(id).is_some_and(|record| record.is_fetched && !record.is_kept);
+        let Some(image) = state.images.get(id).filter(|_| is_spare).cloned() else {
+            return Ok(false);
+        };
+        let mut records = Records::new();
+        let names = state.index.names(id);
+        self.delete(&image, &names, &[], &mut state, &mut records)?;
+        drop(state);
+        self.publish_removed(&image, &records);
+        Ok(true)
     }
 
     fn publish_removed(&self, image: &Image, records: &[ImageDeleteResponseItem]) {
@@ -122,7 +146,8 @@ impl ImageStore {
 
             // `users` must be called without the lock, so the image may have been tagged or removed in the meantime.
             let mut state = self.state();
-            if (!only_dangling || is_dangling(&state)) && state.images.contains_key(&image.id) {
+            let is_unused = state.images.contains_key(&image.id) && !is_kept(&state, &image);
+            if (!only_dangling || is_dangling(&state)) && is_unused {
                 let names = state.index.names(&image.id);
                 let before = records.len();
                 reclaimed += self.delete(&image, &names, &[], &mut state, &mut records)?;
@@ -237,6 +262,10 @@ fn refuse_conflict(
         ),
         _ => Ok(()),
     }
+}
+
+fn is_kept(state: &StoreState, image: &Image) -> bool {
+    state.record(&image.id).is_some_and(|record| record.is_kept)
 }
 
 fn is_id_prefix(id: &Digest, text: &str) -> bool {

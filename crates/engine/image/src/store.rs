@@ -1,7 +1,7 @@
 //! The image store: opens its directory, names images, and finds them by the names that users give.
 //!
 //! On disk, in the store's directory: `blobs/sha256/<hex>` (configs), `layers/<chain ID>/{diff,layer.json}` with the
-//! layer's split data and known blobs, `index.json` and `tmp`.
+//! layer's split data and known blobs, `manifests/<image ID>/<hex>`, `index.json` and `tmp`.
 //! All methods block on the disk; callers on an async runtime use `spawn_blocking` where that matters.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,21 +18,25 @@ use swarm_docker_values::reference::{AnyReference, Reference};
 use swarm_docker_values::timestamp;
 use swarm_events::{EventBus, Listener};
 use swarm_files::durable;
+use tokio::sync::watch;
 
 use super::config::Image;
-use super::index::Index;
+use super::index::{Index, Record};
 use super::layer_record::LayerRecord;
 
 /// The images of one engine; clones share it.
 #[derive(Clone)]
 pub struct ImageStore {
     inner: Arc<Inner>,
+    /// Whether the images that this handle adds count as fetched for a swarm.
+    pub(crate) is_for_swarm: bool,
 }
 
 struct Inner {
     root: PathBuf,
     state: Mutex<StoreState>,
     events: Listener,
+    changes: watch::Sender<()>,
 }
 
 /// The store's state in memory, which matches its files.
@@ -68,10 +72,15 @@ impl ImageStore {
             leases: HashMap::new(),
             pinned: BTreeSet::new(),
         };
-        let store = Self {
-            inner: Arc::new(Inner { root, state: Mutex::new(state), events: Listener::new() }),
+        let inner = Inner {
+            root,
+            state: Mutex::new(state),
+            events: Listener::new(),
+            changes: watch::Sender::default(),
         };
+        let store = Self { inner: Arc::new(inner), is_for_swarm: false };
         store.scan()?;
+        store.clean_manifests();
         Ok(store)
     }
 
@@ -80,6 +89,15 @@ impl ImageStore {
     pub fn with_events(self, events: &EventBus) -> Self {
         let _ = self.inner.events.set(events.clone());
         self
+    }
+
+    /// Wakes after images or their names have changed.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.inner.changes.subscribe()
+    }
+
+    pub(crate) fn note_change(&self) {
+        self.inner.changes.send_replace(());
     }
 
     /// Publishes an event of an image, with Docker's attributes.
@@ -153,6 +171,7 @@ impl ImageStore {
             index.set(target, &image.id);
             if let Some(record) = index.images.get_mut(&image.id) {
                 record.last_tagged = Some(timestamp::now());
+                record.is_fetched = false;
             }
         })?;
         drop(state);
@@ -163,7 +182,10 @@ impl ImageStore {
     /// Gives names to an image that a pull found in the store; returns whether it lacked one of them.
     pub fn name_all(&self, image: &Image, names: &[Reference]) -> Result<bool> {
         let mut state = self.state();
-        if names.iter().all(|name| state.index.get(name) == Some(&image.id)) {
+        let is_named = names.iter().all(|name| state.index.get(name) == Some(&image.id));
+        let is_taken_over =
+            !self.is_for_swarm && state.record(&image.id).is_some_and(|it| it.is_fetched);
+        if is_named && !is_taken_over {
             return Ok(false);
         }
         // The image may have been removed since the pull found it. Fail the pull rather than name a missing image.
@@ -174,9 +196,10 @@ impl ImageStore {
             }
             if let Some(record) = index.images.get_mut(&image.id) {
                 record.last_tagged = Some(timestamp::now());
+                record.is_fetched &= self.is_for_swarm;
             }
         })?;
-        Ok(true)
+        Ok(!is_named)
     }
 
     /// A directory for work in progress, on the store's file system.
@@ -209,6 +232,7 @@ impl ImageStore {
         change(&mut index);
         index.write(&self.index_path())?;
         state.index = index;
+        self.note_change();
         Ok(())
     }
 
@@ -216,6 +240,8 @@ impl ImageStore {
     /// updated later.
     pub(crate) fn forget(&self, state: &mut StoreState, images: &[Digest]) {
         images.iter().for_each(|image| state.index.forget(image));
+        images.iter().for_each(|image| self.remove_manifests(image));
+        self.note_change();
         if let Err(error) = self.update(state, |_| {}) {
             tracing::warn!(%error, "the image index on disk is outdated until the next change");
         }
@@ -266,6 +292,10 @@ impl StoreState {
             AnyReference::Id(id) => no_such_image(id.as_str()),
             AnyReference::Named(named) => no_such_image(&named.or_latest().familiar()),
         })
+    }
+
+    pub(crate) fn record(&self, image: &Digest) -> Option<&Record> {
+        self.index.images.get(image)
     }
 
     /// The only image whose ID starts with `prefix`. Docker treats several matches like none.

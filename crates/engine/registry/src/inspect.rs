@@ -44,7 +44,7 @@ async fn describe(session: Session) -> std::result::Result<DistributionInspect, 
     let descriptor = OciDescriptor {
         media_type: Some(fetched.media_type),
         digest: Some(fetched.digest.to_string()),
-        size: Some(i64::try_from(fetched.size).unwrap_or(i64::MAX)),
+        size: Some(i64::try_from(fetched.bytes.len()).unwrap_or(i64::MAX)),
         ..OciDescriptor::default()
     };
     Ok(DistributionInspect { descriptor, platforms })

@@ -84,6 +84,9 @@ impl RegistryClient {
         let pull = |session| self.pull_from(session, request, progress);
         let (digest, image, is_new) =
             with_session(&self.config(), reference, &request.auth, pull).await?;
+        if request.auth == RegistryAuth::Anonymous {
+            self.images.note_grant(&image.id, "");
+        }
         progress.send(Message::status(format!("Digest: {digest}"))).await;
         self.images.publish_as("pull", &reference.familiar(), &image, &reference.familiar_name());
         Ok((image, is_new))
@@ -126,12 +129,13 @@ impl RegistryClient {
     ) -> Result<(Arc<Image>, bool)> {
         let digest = fetched.digest.clone();
         let is_index = matches!(fetched.manifest, Manifest::Index(_));
-        let Selected { manifest, is_named } = select(session, fetched, &platform).await?;
+        let Selected { manifest, is_named, path } = select(session, fetched, &platform).await?;
         let names = names(session.reference(), &digest);
         let (image, is_new) = self.install(session, &manifest, &names, progress).await?;
         if is_named {
             self.images.note_platform(&image, &platform)?;
         }
+        self.images.note_manifests(&image.id, &digest, &path);
         let origin = Origin { manifest: digest, platform: is_index.then_some(platform) };
         self.images.note_origin(&image, origin);
         Ok((image, is_new))
@@ -196,6 +200,8 @@ pub(super) struct Selected {
     pub(super) manifest: ImageManifest,
     /// Whether an index named the image's platform.
     is_named: bool,
+    /// The first manifest and the selected one, as the registry sent them.
+    path: Vec<Vec<u8>>,
 }
 
 /// Returns the image's manifest. If an index was fetched, looks for the manifest there and in nested indexes.
@@ -204,8 +210,9 @@ pub(super) async fn select(
     fetched: Fetched,
     platform: &Platform,
 ) -> Result<Selected> {
+    let mut path = vec![fetched.bytes];
     let entries = match fetched.manifest {
-        Manifest::Image(manifest) => return Ok(Selected { manifest, is_named: false }),
+        Manifest::Image(manifest) => return Ok(Selected { manifest, is_named: false, path }),
         Manifest::Index(entries) => entries,
     };
     // The last entry is tried first. Entries beyond the limit of manifests to read need not be kept.
@@ -217,12 +224,13 @@ pub(super) async fn select(
     let mut left: Vec<_> = next(entries).collect();
     for _ in 0..MANIFESTS_MAX {
         let Some((is_named, digest)) = left.pop() else { return Err(no_match(platform)) };
-        let fetched = session.manifest(Some(&digest)).await;
-        match fetched.map_err(|failure| failure.error)?.manifest {
+        let fetched = session.manifest(Some(&digest)).await.map_err(|failure| failure.error)?;
+        match fetched.manifest {
             Manifest::Index(entries) => left.extend(next(entries)),
             Manifest::Image(manifest) => {
                 if is_named || is_for(session, &manifest, platform).await? {
-                    return Ok(Selected { manifest, is_named });
+                    path.push(fetched.bytes);
+                    return Ok(Selected { manifest, is_named, path });
                 }
             }
         }

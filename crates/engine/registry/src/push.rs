@@ -160,6 +160,7 @@ impl RegistryClient {
         publisher.manifest(tag, &manifest).await?;
         let digest = Digest::of(&manifest);
         let size = manifest.len();
+        self.images.note_manifests(&held.image.id, &digest, &[manifest]);
         if let Err(error) = self.images.name_all(&held.image, &[name.with_digest(digest.clone())]) {
             tracing::warn!(image = %name, %digest, %error, "the image was pushed, but its digest was not recorded");
         }

@@ -39,7 +39,7 @@ pub(super) struct Session {
 /// A manifest with the digest of its content.
 pub(super) struct Fetched {
     pub(super) digest: Digest,
-    pub(super) size: u64,
+    pub(super) bytes: Vec<u8>,
     pub(super) media_type: String,
     pub(super) manifest: Manifest,
 }
@@ -205,7 +205,7 @@ impl Session {
             return Err(Failure::answer(Error::system(message)));
         }
         let (media_type, manifest) = manifest::parse(&bytes).map_err(Failure::answer)?;
-        Ok(Fetched { digest: got, size: bytes.len() as u64, media_type, manifest })
+        Ok(Fetched { digest: got, bytes, media_type, manifest })
     }
 
     /// Fetches a page of a list; returns it with the link to the next one.

@@ -1,9 +1,10 @@
-//! Pulls for tasks: with the node's credential helpers, and without much delay if the node has an image already.
+//! Pulls for tasks, with the node's credential helpers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_base::error::{Error, Result};
-use swarm_image::{Digest, Progress};
+use swarm_image::{Digest, Image, Progress};
 
 use super::failure::Failure;
 use super::session::{Session, with_session};
@@ -17,32 +18,39 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(4);
 
 impl RegistryClient {
     /// Pulls the image of a task.
-    pub async fn pull_for_task(&self, request: PullRequest) -> Result<()> {
-        let pull = |request| async { self.pull(request, &Progress::discard()).await.map(drop) };
-        self.with_task_credentials(&request, pull).await
+    pub async fn pull_for_task(
+        &self,
+        request: &PullRequest,
+        progress: &Progress,
+    ) -> Result<Arc<Image>> {
+        self.with_task_credentials(request, |request| self.pull(request, progress)).await
     }
 
-    /// Pulls the image of a task if its tag has moved since the node's image came from the registry. It does nothing for
-    /// a digest, or for an image that was only built or loaded here. After an error the node's image is still there.
-    pub async fn update_for_task(&self, request: PullRequest) -> Result<()> {
-        let request = PullRequest { reference: request.reference.or_latest(), ..request };
-        let own = self.images.registry_digests(&request.reference);
-        if own.is_empty() || request.reference.digest().is_some() {
-            return Ok(());
+    /// Returns the digest that the tag of a task's image has now, and the request with the credentials that have worked.
+    pub async fn look_up_for_task(&self, request: &PullRequest) -> Result<(Digest, PullRequest)> {
+        self.with_task_credentials(request, |request| self.look_up(request)).await
+    }
+
+    /// Like [`look_up_for_task`](Self::look_up_for_task), for a node that has an image under the name, and so must not
+    /// wait long. It asks nothing for a digest, or for an image that was only built or loaded here.
+    pub async fn check_for_task(
+        &self,
+        request: &PullRequest,
+    ) -> Result<Option<(Digest, PullRequest)>> {
+        if request.reference.digest().is_some()
+            || self.images.registry_digests(&request.reference).is_empty()
+        {
+            return Ok(None);
         }
-        let check = self.with_task_credentials(&request, |request| self.look_up(request));
-        let Ok(checked) = tokio::time::timeout(CHECK_TIME_MAX, check).await else {
+        let Ok(checked) =
+            tokio::time::timeout(CHECK_TIME_MAX, self.look_up_for_task(request)).await
+        else {
             let seconds = CHECK_TIME_MAX.as_secs();
             return Err(Error::system(format!("the registry did not answer in {seconds} seconds")));
         };
-        let (digest, accepted) = checked?;
-        if !own.contains(&digest) {
-            self.pull(accepted, &Progress::discard()).await?;
-        }
-        Ok(())
+        checked.map(Some)
     }
 
-    /// Returns the digest that a tag has now, and the request, whose credentials have worked.
     async fn look_up(&self, request: PullRequest) -> Result<(Digest, PullRequest)> {
         let config = self.config();
         let digest = with_session(&config, &request.reference, &request.auth, digest).await?;

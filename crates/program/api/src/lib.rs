@@ -31,6 +31,7 @@ mod containers;
 mod distribution;
 mod exec;
 mod images;
+mod local_image;
 mod networks;
 mod nodes;
 mod plugins;

@@ -58,6 +58,9 @@ pub struct Flags {
     /// Devices that services may ask for by label: paths, CDI names or "gpus"
     #[arg(long, value_name = "list", value_delimiter = ',', value_parser = device_pattern)]
     pub(crate) allow_service_devices: Vec<String>,
+    /// Remove images that were fetched for tasks and that no service names, while this percentage of the disk is in use
+    #[arg(long, value_name = "int", default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub(crate) image_gc_threshold: u8,
     /// Enable debug mode
     #[arg(short = 'D', long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     pub(crate) debug: bool,

@@ -318,8 +318,10 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
         policy: TaskPolicy {
             allows_privileged: flags.allow_service_privileged,
             allowed_devices: flags.allow_service_devices.clone(),
+            shares_images: true,
             ..TaskPolicy::default()
         },
+        image_gc_threshold: flags.image_gc_threshold,
         tunnels: None,
     })
 }

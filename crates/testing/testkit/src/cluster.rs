@@ -14,9 +14,13 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `count` daemons that do not form a swarm yet.
     pub fn start(count: usize) -> Self {
+        Self::start_with(count, &[])
+    }
+
+    fn start_with(count: usize, flags: &[&str]) -> Self {
         let lab = Lab::new();
         let daemons = (1..=count)
-            .map(|number| Daemon::start(lab.host(&format!("node{number}")), &[]))
+            .map(|number| Daemon::start(lab.host(&format!("node{number}")), flags))
             .collect();
         Self { daemons, lab }
     }
@@ -28,7 +32,12 @@ impl Cluster {
 
     /// Starts daemons as one swarm: first the managers, of which the first initialises it, then the workers.
     pub fn swarm_of(managers: usize, workers: usize) -> Self {
-        let cluster = Self::start(managers + workers);
+        Self::swarm_with(managers, workers, &[])
+    }
+
+    /// Like [`Cluster::swarm_of`], with these flags for each daemon.
+    pub fn swarm_with(managers: usize, workers: usize, flags: &[&str]) -> Self {
+        let cluster = Self::start_with(managers + workers, flags);
         let manager = cluster[0].host().address().to_string();
         cluster[0].docker(&["swarm", "init", "--advertise-addr", &manager]).ok();
         let token = |role: &str| cluster[0].docker(&["swarm", "join-token", "--quiet", role]).ok();

@@ -16,6 +16,7 @@ use swarm_csi::NodeVolumes;
 use swarm_engine::{
     Engine, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
 };
+use swarm_image_tracker::image_request;
 use swarm_overlay::Overlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
@@ -29,8 +30,8 @@ use tracing::{debug, info};
 
 use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, context, expand};
-use super::pull::Pulls;
-use super::spec::{container_name, container_spec, create_body, published_ports};
+use super::images::{Purpose, TaskImages};
+use super::spec::{container_name, create_body, published_ports};
 use super::{access, files, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink};
 use crate::dependencies::Dependencies;
@@ -43,7 +44,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ContainerController {
     engine: Engine,
     overlays: Overlays,
-    pulls: Pulls,
+    images: TaskImages,
     task: Arc<Task>,
     name: String,
     machine: Machine,
@@ -66,7 +67,7 @@ impl ContainerController {
     pub(crate) fn new(
         engine: Engine,
         overlays: Overlays,
-        pulls: Pulls,
+        images: TaskImages,
         mut task: Task,
         machine: &Machine,
         dependencies: Arc<Dependencies>,
@@ -77,7 +78,7 @@ impl ContainerController {
         Self {
             engine,
             overlays,
-            pulls,
+            images,
             name,
             machine: machine.clone(),
             dependencies,
@@ -111,13 +112,14 @@ async fn create(
     engine: Engine,
     task_id: TaskId,
     name: String,
+    image_id: String,
     mut body: ContainerCreateBody,
 ) -> Result<(), ControllerError> {
     if body.stop_timeout.is_none() {
         // Docker's default of 10 s for tasks without a grace period.
         body.stop_timeout = Some(10);
     }
-    match engine.create(Some(name.clone()), body).await {
+    match engine.create_from(Some(&image_id), None, Some(name.clone()), body).await {
         Ok(created) => {
             debug!(task.id = &*task_id, container.id = created.id, "container created");
             Ok(())
@@ -157,12 +159,13 @@ impl Controller for ContainerController {
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
-        self.fetch(body.image.as_deref().unwrap_or_default()).await?;
+        let image_id = self.fetch().await?;
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
         let engine = self.engine.clone();
         let task_id = self.task.id.clone();
-        self.run_to_completion(create(engine, task_id.into(), self.name.clone(), body)).await?;
+        self.run_to_completion(create(engine, task_id.into(), self.name.clone(), image_id, body))
+            .await?;
         self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
     }
 
@@ -406,15 +409,13 @@ impl ContainerController {
         Ok(())
     }
 
-    /// Pulls the image if the node lacks it or its tag has moved. The pull stops with its caller.
-    async fn fetch(&self, reference: &str) -> Result<(), ControllerError> {
-        let options = container_spec(&self.task).and_then(|spec| spec.pull_options.as_ref());
-        let auth = options.map_or("", |options| &options.registry_auth);
-        if self.engine.images().resolve(reference).is_ok() {
-            self.pulls.update(reference, auth).await;
-            return Ok(());
-        }
-        self.pulls.pull(reference, auth).await
+    /// Gets the task's image, and returns its ID. The fetch stops with its caller.
+    async fn fetch(&self) -> Result<String, ControllerError> {
+        let request = self.task.spec.as_deref().and_then(image_request).unwrap_or_default();
+        let purpose = Purpose::TaskId(self.task.id.clone());
+        let image = self.images.fetch(purpose, &request, &self.remarks).await?;
+        self.remarks.image(image.clone());
+        Ok(image.id)
     }
 
     /// The secrets and configs for a start. A container that an earlier daemon started has them already.

@@ -1,6 +1,7 @@
 //! Describes the machine to the cluster and creates the task controllers.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fs;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use swarm_proto::v1::{
     DataPath, EngineDescription, GenericResource, Node, NodeDescription, Platform,
     PluginDescription, Resources, Task, TaskPolicy,
 };
-use swarm_registry::{RegistryClient, RegistryConfig};
+use swarm_registry::RegistryConfig;
 use tokio::sync::watch;
 use tonic::Status;
 use tracing::warn;
@@ -24,8 +25,8 @@ use super::attachment::{AttachmentController, Attachments};
 use super::controller::ContainerController;
 use super::endpoints;
 use super::expand::Machine;
+use super::images::TaskImages;
 use super::plugins::DescribedPlugins;
-use super::pull::Pulls;
 use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
 use crate::dependencies::Dependencies;
@@ -60,6 +61,8 @@ pub struct ExecutorConfig {
     pub generic_resources: Vec<GenericResource>,
     /// The privileges and devices that tasks may have.
     pub policy: TaskPolicy,
+    /// The percentage of the disk from which fetched images that no service names are removed.
+    pub image_gc_threshold: u8,
     /// Serves the tunnels of managers; without it, the node accepts none.
     pub tunnels: Option<TunnelSink>,
 }
@@ -68,7 +71,7 @@ pub struct ExecutorConfig {
 pub struct ContainerExecutor {
     engine: Engine,
     overlays: Overlays,
-    pulls: Pulls,
+    images: TaskImages,
     plugins: DescribedPlugins,
     attachments: Arc<Attachments>,
     volumes: NodeVolumes,
@@ -78,7 +81,7 @@ pub struct ContainerExecutor {
 }
 
 impl ContainerExecutor {
-    /// An executor for an engine and its overlay networks. It pulls missing images from registries.
+    /// An executor for an engine and its overlay networks. It fetches missing images from other nodes and from registries.
     pub fn new(
         engine: Engine,
         overlays: Overlays,
@@ -86,16 +89,18 @@ impl ContainerExecutor {
         volumes: NodeVolumes,
         config: ExecutorConfig,
     ) -> Self {
-        let pulls = Pulls::new(RegistryClient::new(engine.images().clone(), registries));
+        let peers = Peers::default();
+        let images =
+            TaskImages::new(engine.clone(), registries, peers.clone(), config.image_gc_threshold);
         let labels = watch::Sender::new(config.labels.clone());
         Self {
             engine,
             overlays,
-            pulls,
+            images,
             plugins: DescribedPlugins::default(),
             attachments: Arc::default(),
             volumes,
-            peers: Peers::default(),
+            peers,
             config,
             labels,
         }
@@ -103,7 +108,7 @@ impl ContainerExecutor {
 
     /// Takes over the settings that SIGHUP reloads.
     pub fn reload(&self, labels: HashMap<String, String>, registries: RegistryConfig) {
-        self.pulls.registries.reload(registries);
+        self.images.reload(registries);
         if *self.labels.borrow() != labels {
             self.labels.send_replace(labels);
         }
@@ -128,8 +133,11 @@ impl ContainerExecutor {
     }
 
     fn peer_service(&self) -> PeerService {
-        Arc::new(move |request, _stream| match request.subject {
-            Some(Subject::ImageId(_)) => Box::pin(async {}),
+        let images = self.images.clone();
+        Arc::new(move |request, stream| match request.subject {
+            Some(Subject::ImageId(id)) => {
+                Box::pin(images.clone().send(request.node_id, id, stream))
+            }
 
             Some(Subject::VolumesTaskId(_)) | None => Box::pin(async {}),
         })
@@ -227,6 +235,10 @@ impl Executor for ContainerExecutor {
         tunnels::listen(channel, &Receivers { tasks, peers, serve_peer: self.peer_service() }).await
     }
 
+    async fn share_images(&self, channel: Channel) -> Infallible {
+        self.images.follow(channel).await
+    }
+
     fn peers(&self) -> Option<&Peers> {
         Some(&self.peers)
     }
@@ -240,6 +252,7 @@ impl Executor for ContainerExecutor {
         self.engine.set_lessor(None);
         self.attachments.detach_all().await;
         self.remove_tasks().await;
+        self.images.release().await;
         self.volumes.leave().await;
         self.engine.end_leases().await;
         if let Err(error) = self.overlays.clear().await {
@@ -258,7 +271,7 @@ impl Executor for ContainerExecutor {
         let controller = ContainerController::new(
             self.engine.clone(),
             self.overlays.clone(),
-            self.pulls.clone(),
+            self.images.clone(),
             task.clone(),
             &self.machine(),
             dependencies,

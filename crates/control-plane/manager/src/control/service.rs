@@ -17,7 +17,7 @@ use super::endpoint_spec::{check_ingress, check_own_ports, check_port_conflicts}
 use super::references::check_references;
 use super::selection::selection;
 use super::service_spec::{check_networks, check_service_spec, is_job};
-use super::{Control, defaults, invalid_argument, not_found, required, task};
+use super::{Control, defaults, invalid_argument, local_image, not_found, required, task};
 use crate::failure::Failure;
 
 pub(super) fn get(
@@ -69,6 +69,7 @@ pub(super) async fn create(
             });
             let mut spec = spec.clone();
             versions::renew(transaction, &mut spec, None);
+            local_image::settle(&mut spec, None);
             let service = Service {
                 id: id.clone(),
                 spec: Some(spec),
@@ -98,7 +99,7 @@ pub(super) async fn update(
     let id = required(&request.service_id)?;
     let version = request.service_version.ok_or_else(invalid_argument)?;
     let rollback = request.rollback() == Rollback::Previous;
-    let spec = request.spec.clone().ok_or_else(invalid_argument)?;
+    let mut spec = request.spec.clone().ok_or_else(invalid_argument)?;
     let before = control.store.view().get::<Service>(id).cloned();
     let present = before.as_ref().and_then(|service| service.spec.as_ref());
     check_service_spec(&spec, present)?;
@@ -112,6 +113,7 @@ pub(super) async fn update(
                 transaction.get::<Service>(id).ok_or_else(|| not_found("service", id))?.clone();
             check_change(transaction, &current, &spec)?;
             check_version(&current, version.index)?;
+            local_image::settle(&mut spec, current.spec.as_ref());
             let mut service = Service::clone(&current);
             if cron::runs_job(current.spec.as_ref(), &spec, rollback) {
                 begin_next_job(&mut service, transaction);

@@ -19,7 +19,7 @@ impl Tunnels {
     ) -> Result<Arc<Node>, Status> {
         let tables = self.store.view();
         let may_read = match &request.subject {
-            Some(Subject::ImageId(_)) => false,
+            Some(Subject::ImageId(id)) => self.images.may_read(reader_id, &request.node_id, id),
 
             Some(Subject::VolumesTaskId(_)) | None => false,
         };

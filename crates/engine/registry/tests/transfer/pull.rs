@@ -283,12 +283,14 @@ async fn a_task_asks_only_about_a_pulled_tag_and_not_for_long() {
     let before = registry.requests("").len();
     let digest = Digest::of(&Served::new(b"one").index);
     for name in [loaded, format!("{pulled}@{digest}")] {
-        host.client.update_for_task(request(&name)).await.expect("nothing to do");
+        assert!(
+            host.client.check_for_task(&request(&name)).await.expect("nothing to do").is_none()
+        );
     }
     assert_eq!(registry.requests("").len(), before);
 
     is_silent.store(true, Ordering::Relaxed);
-    let error = host.client.update_for_task(request(&pulled)).await.expect_err("no answer");
+    let error = host.client.check_for_task(&request(&pulled)).await.expect_err("no answer");
     assert_eq!(error.to_string(), "the registry did not answer in 4 seconds");
     host.id(&pulled);
 }

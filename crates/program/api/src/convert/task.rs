@@ -57,6 +57,7 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
             exit_code: c.exit_code,
         });
     let ports = status.port_status.as_ref().map(|p| p.ports.iter().map(port_json).collect());
+    let fetched = status.image.as_ref().filter(|image| !image.source.is_empty());
     wire::TaskStatus {
         timestamp: time_json(status.timestamp.as_ref()),
         state: state_json(status.state),
@@ -67,6 +68,8 @@ fn task_status_json(status: &v1::TaskStatus, moved: Option<&v1::TaskMove>) -> wi
         err: status.err.clone(),
         container_status,
         port_status: wire::PortStatus { ports: ports.unwrap_or_default() },
+        image: fetched
+            .map(|image| wire::ImageStatus { id: image.id.clone(), source: image.source.clone() }),
     }
 }
 

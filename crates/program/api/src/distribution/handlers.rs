@@ -9,6 +9,7 @@ use http::HeaderMap;
 use crate::error::ApiError;
 use crate::http::json::Json;
 use crate::http::registry_auth;
+use crate::local_image;
 use crate::state::ApiState;
 
 /// `docker service create` waits for this response, so a network that drops packets must not delay it for longer.
@@ -23,8 +24,11 @@ pub(super) async fn inspect(
         return Err(ApiError::not_found("page not found"));
     };
     let auth = registry_auth::encoded(&headers);
-    match tokio::time::timeout(LOOKUP_TIMEOUT, state.engine.distribution(name, &auth)).await {
-        Ok(found) => found.map(Json),
-        Err(_) => Err(ApiError::unavailable(format!("the registry of {name} does not answer"))),
-    }
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, state.engine.distribution(name, &auth)).await;
+    let failure = match found {
+        Ok(Ok(found)) => return Ok(Json(found)),
+        Ok(Err(error)) => error,
+        Err(_) => ApiError::unavailable(format!("the registry of {name} does not answer")),
+    };
+    local_image::describe(&state, name, &headers).await.map(Json).ok_or(failure)
 }

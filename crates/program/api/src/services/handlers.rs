@@ -22,6 +22,7 @@ use crate::http::logs::{Layout, respond};
 use crate::http::params::Params;
 use crate::http::registry_auth;
 use crate::http::version::ApiVersion;
+use crate::local_image;
 use crate::state::ApiState;
 use crate::stock_leader;
 use crate::wire;
@@ -115,6 +116,7 @@ pub(super) async fn create(
         if version < CLIENT_PINS_SINCE {
             warnings = pin_image(&state, container, &encoded_auth).await;
         }
+        local_image::offer(&state, container).await;
     }
     let answer = control.create_service(v1::CreateServiceRequest { spec: Some(spec) }).await?;
     let id = expected(answer.service, "service")?.id;
@@ -173,6 +175,7 @@ pub(super) async fn update(
             let encoded_auth = container.pull_options.as_ref().map(|o| o.registry_auth.clone());
             warnings = pin_image(&state, container, &encoded_auth.unwrap_or_default()).await;
         }
+        local_image::offer(&state, container).await;
     }
     let wanted = replicas(Some(&spec)).filter(|_| rollback == Rollback::None);
     let request = v1::UpdateServiceRequest {

@@ -9,6 +9,7 @@ wire! {
         "ExitCode" "keep" exit_code: i32,
     }
     struct PortStatus { "Ports" "omit" ports: Vec<Port>, }
+    struct ImageStatus { "ID" "keep" id: String, "Source" "keep" source: String, }
     struct TaskStatus {
         "Timestamp" "keep" timestamp: String,
         "State" "omit" state: String,
@@ -16,6 +17,7 @@ wire! {
         "Err" "omit" err: String,
         "ContainerStatus" "omit" container_status: Option<ContainerStatus>,
         "PortStatus" "keep" port_status: PortStatus,
+        "Image" "omit" image: Option<ImageStatus>,
     }
     struct IpamConfig {
         "Subnet" "omit" subnet: String,

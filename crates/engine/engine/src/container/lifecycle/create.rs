@@ -38,6 +38,18 @@ impl Engine {
         name: Option<String>,
         body: ContainerCreateBody,
     ) -> Result<ContainerCreateResponse> {
+        self.create_from(None, platform, name, body).await
+    }
+
+    /// Like [`create_for`](Self::create_for). With `image_id`, the container gets that image, whatever image has the
+    /// name in `body`.
+    pub async fn create_from(
+        &self,
+        image_id: Option<&str>,
+        platform: Option<&Platform>,
+        name: Option<String>,
+        body: ContainerCreateBody,
+    ) -> Result<ContainerCreateResponse> {
         let name = name.filter(|name| !name.is_empty());
         let name = name.as_deref().map(names::validate).transpose()?.map(str::to_owned);
         let (mut config, mut host, networks) = split(body);
@@ -45,7 +57,7 @@ impl Engine {
         normalize(&mut config, &mut host);
 
         let reference = config.image.clone().unwrap_or_default();
-        let image = self.inner.images.find(&reference, platform)?;
+        let image = self.inner.images.find(image_id.unwrap_or(&reference), platform)?;
         merge(&mut config, image.config());
 
         self.fill_defaults(&mut host);

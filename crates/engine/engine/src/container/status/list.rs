@@ -10,6 +10,7 @@ use bollard_stubs::models::{
 };
 use swarm_base::error::Result;
 use swarm_docker_values::{human_duration, timestamp};
+use swarm_image::Digest;
 
 use super::selection::{ListOptions, Selection};
 use crate::container::mounts::shown_mounts;
@@ -44,6 +45,9 @@ impl Engine {
         let limit = options.limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         // Many containers share an image, so each name is resolved once.
         let mut image_ids: BTreeMap<String, Option<String>> = BTreeMap::new();
+        // An image that came from another node has no name here, but users know it by the one in its service.
+        let fetched = self.inner.images.fetched();
+        let is_fetched = |id: &str| Digest::parse(id).is_ok_and(|id| fetched.contains(&id));
         let mut link_names = self.link_names();
         let visit = |container: &Arc<Container>| loop {
             let described = container.read(|record| {
@@ -52,7 +56,9 @@ impl Engine {
                 }
                 let image_id = image_ids.get(&record.image).ok_or_else(|| record.image.clone())?;
                 let surroundings = Surroundings {
-                    has_image_name: image_id.as_ref() == Some(&record.image_id),
+                    has_image_name: image_id
+                        .as_ref()
+                        .map_or_else(|| is_fetched(&record.image_id), |id| *id == record.image_id),
                     link_names: link_names.remove(&container.id).unwrap_or_default(),
                     network_ids: record.networks.keys().map(|name| self.network_id(name)).collect(),
                     shows_annotations: options.annotations

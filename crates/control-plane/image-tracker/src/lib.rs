@@ -1,0 +1,21 @@
+//! Which node has which image, who may fetch it, and from where. This is the leader's pure core of the service `Images`.
+//!
+//! ```text
+//!   Inventory ──────> Tracker ──> Duties   which images to keep, to copy, and to remove if space is short
+//!   LocateRequest ──>         ──> Source   a node, or the registry
+//! ```
+//!
+//! Nothing of this is stored: nodes send their inventories to every new leader. `want` decides what a node may ask for,
+//! `holdings` who may serve it, `claims` who fetches from where and when, and `duties` where spare copies go.
+
+mod claims;
+mod duties;
+mod holdings;
+#[cfg(test)]
+mod tests;
+mod tracker;
+mod want;
+
+pub use claims::Ticket;
+pub use tracker::Tracker;
+pub use want::{Refusal, grant, image_request};

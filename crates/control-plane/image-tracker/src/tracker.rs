@@ -1,0 +1,140 @@
+//! [`Tracker`]: all that the leader knows about the images of its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use swarm_proto::images::{Duties, Inventory, LocateRequest, Source};
+use swarm_store::Tables;
+
+use crate::claims::{Claim, ClaimState, Claims, Sends, Ticket};
+use crate::duties::Spares;
+use crate::holdings::{Holdings, live_node};
+use crate::want::{Refusal, Wanted, wanted};
+
+/// Nodes find a new leader within this time. Until then, it may not know the holders of an image.
+const GATHERING: Duration = Duration::from_secs(3);
+/// How long a node waits for an image that no registry has and no node reports. Its holder may be restarting.
+const LOCAL_WAIT: Duration = Duration::from_secs(10);
+/// The requests that a node may have open: one for each different image of its tasks.
+const CLAIMS_PER_NODE_MAX: usize = 1000;
+/// The holders that a request may exclude. A node gives up before it has tried as many.
+const EXCLUDED_MAX: usize = 32;
+
+/// The inventories of the nodes, and their requests for sources.
+#[derive(Debug, Default)]
+pub struct Tracker {
+    holdings: Holdings,
+    claims: BTreeMap<Wanted, Claims>,
+    /// The open requests of each node.
+    tickets: BTreeMap<String, BTreeMap<Ticket, Wanted>>,
+    last_ticket: u64,
+    sends: Sends,
+    spares: Spares,
+    /// When this manager last began to lead.
+    leads_since: Option<Instant>,
+}
+
+impl Tracker {
+    /// Notes that this manager has begun to lead.
+    pub fn lead(&mut self, now: Instant) {
+        self.leads_since = Some(now);
+    }
+
+    /// Replaces the inventory of a node.
+    pub fn report(&mut self, node_id: &str, inventory: Inventory) {
+        self.holdings.replace(node_id, inventory);
+    }
+
+    /// Forgets the inventory of a node that no longer follows.
+    pub fn forget(&mut self, node_id: &str) {
+        self.holdings.remove(node_id);
+    }
+
+    /// Adds a request for a source. It stays open until [`end`](Self::end).
+    pub fn ask(
+        &mut self,
+        tables: &Tables,
+        node_id: &str,
+        mut request: LocateRequest,
+        now: Instant,
+    ) -> Result<Ticket, Refusal> {
+        let wanted = wanted(tables, node_id, &request, |id| self.spares.is_assigned(node_id, id))?;
+        let open = self.tickets.entry(node_id.to_owned()).or_default();
+        if open.len() >= CLAIMS_PER_NODE_MAX {
+            return Err(Refusal::TooMany);
+        }
+        self.last_ticket += 1;
+        let ticket = Ticket(self.last_ticket);
+        open.insert(ticket, wanted.clone());
+        request.excluded_node_ids.truncate(EXCLUDED_MAX);
+        let is_local = matches!(wanted, Wanted::Local(_));
+        let hopes_until = if is_local && request.excluded_node_ids.is_empty() {
+            now + LOCAL_WAIT
+        } else {
+            self.leads_since.map_or(now, |since| since + GATHERING)
+        };
+        let claim = Claim {
+            node_id: node_id.to_owned(),
+            excluded_node_ids: request.excluded_node_ids,
+            may_use_registry: !is_local && !request.is_registry_excluded,
+            hopes_until,
+            state: ClaimState::Waiting,
+        };
+        self.claims.entry(wanted).or_default().all.insert(ticket, claim);
+        Ok(ticket)
+    }
+
+    /// Ends a request, which frees its source.
+    pub fn end(&mut self, node_id: &str, ticket: Ticket) {
+        let Some(open) = self.tickets.get_mut(node_id) else { return };
+        let Some(wanted) = open.remove(&ticket) else { return };
+        if open.is_empty() {
+            self.tickets.remove(node_id);
+        }
+        let Some(claims) = self.claims.get_mut(&wanted) else { return };
+        claims.remove(ticket);
+        if claims.all.is_empty() {
+            self.claims.remove(&wanted);
+        }
+    }
+
+    /// The answers to the requests whose turn it is. Each request gets one.
+    pub fn answers(&mut self, tables: &Tables, now: Instant) -> Vec<(Ticket, Source)> {
+        let mut answers = Vec::new();
+        for (wanted, claims) in self.claims.iter_mut().filter(|(_, claims)| claims.has_waiting()) {
+            let holders = self.holdings.holders(tables, wanted);
+            let is_up = |node_id: &str| live_node(tables, node_id).is_some();
+            answers.extend(claims.answer(&holders, &mut self.sends, is_up, now));
+        }
+        answers
+    }
+
+    /// Whether time alone may lead to an answer.
+    pub fn has_waiting(&self) -> bool {
+        self.claims.values().any(Claims::has_waiting)
+    }
+
+    /// Whether an open request of the node `reader_id` was answered with this image on this holder.
+    pub fn may_read(&self, reader_id: &str, holder_id: &str, image_id: &str) -> bool {
+        let mut open = self.tickets.get(reader_id).into_iter().flatten();
+        open.any(|(ticket, wanted)| {
+            let state = self.claims.get(wanted).and_then(|it| it.all.get(ticket)).map(|it| &it.state);
+            matches!(state, Some(ClaimState::Reading { holder, .. }) if holder.node_id == holder_id && holder.image_id == image_id)
+        })
+    }
+
+    /// The duties of all nodes that have reported, by their IDs.
+    pub fn duties(&mut self, tables: &Tables, now: Instant) -> BTreeMap<String, Duties> {
+        self.sends.retain(|(node_id, image_id), _| self.holdings.has(node_id, image_id));
+        let fetchers = |wanted: &Wanted| -> BTreeSet<String> {
+            let claims = self.claims.get(wanted).into_iter().flat_map(|claims| claims.all.values());
+            claims.map(|claim| claim.node_id.clone()).collect()
+        };
+        self.spares.duties(tables, &self.holdings, fetchers, now)
+    }
+
+    /// Whether time alone may change the duties.
+    pub fn has_shortage(&self) -> bool {
+        self.spares.has_shortage()
+    }
+}

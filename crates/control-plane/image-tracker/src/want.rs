@@ -1,0 +1,102 @@
+//! What a node may ask for: the image of one of its unfinished tasks, or a spare copy that it was assigned.
+
+use swarm_docker_values::digest::Digest;
+use swarm_docker_values::reference::Reference;
+use swarm_proto::images::LocateRequest;
+use swarm_proto::images::locate_request::Purpose;
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{ImageRequest, Node, Task, TaskSpec, TaskState};
+use swarm_store::Tables;
+
+/// An image that a node may have. Nodes that want the same one share its sources.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wanted {
+    /// An image that no registry has, by its ID.
+    Local(String),
+    /// A registry's image.
+    Named {
+        /// In the form of `Reference::key`.
+        reference: String,
+        /// The fingerprint of the task's credentials.
+        grant: String,
+        /// That of the node, since a name may stand for an image for each.
+        architecture: String,
+    },
+}
+
+/// Why a node gets no source.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The node has asked for what it must not have, or no longer needs.
+    #[error("the node has no task that needs this image")]
+    NotAssigned,
+    /// The task's image is no name, or the digest is none.
+    #[error("the image has no valid name")]
+    InvalidName,
+    /// The node has too many requests open.
+    #[error("the node fetches too many images at once")]
+    TooMany,
+}
+
+/// The fingerprint of a task's encoded credentials; empty if there are none.
+pub fn grant(registry_auth: &str) -> String {
+    if registry_auth.is_empty() {
+        return String::new();
+    }
+    Digest::of(registry_auth.as_bytes()).hex().to_owned()
+}
+
+/// What a node needs to get the image of a specification; `None` if that has no container.
+pub fn image_request(spec: &TaskSpec) -> Option<ImageRequest> {
+    let Runtime::Container(container) = spec.runtime.as_ref()? else { return None };
+    let auth = container.pull_options.as_ref().map(|options| options.registry_auth.clone());
+    Some(ImageRequest {
+        reference: container.image.clone(),
+        registry_auth: auth.unwrap_or_default(),
+        local_image: container.local_image.clone(),
+    })
+}
+
+pub(crate) fn architecture(node: &Node) -> &str {
+    let platform = node.description.as_ref().and_then(|it| it.platform.as_ref());
+    platform.map_or("", |platform| &platform.architecture)
+}
+
+/// What the request asks for. `is_spare` tells whether the node was assigned a copy of the image with this ID.
+pub(crate) fn wanted(
+    tables: &Tables,
+    node_id: &str,
+    request: &LocateRequest,
+    is_spare: impl Fn(&str) -> bool,
+) -> Result<Wanted, Refusal> {
+    let own_task = |id: &str| {
+        let has_ended =
+            |task: &Task| task.status.as_ref().is_some_and(|it| it.state() > TaskState::Running);
+        tables.get::<Task>(id).filter(|task| task.node_id == node_id && !has_ended(task))
+    };
+    let image = match &request.purpose {
+        Some(Purpose::SpareId(id)) if is_spare(id) => return Ok(Wanted::Local(id.clone())),
+        Some(Purpose::TaskId(id)) => {
+            own_task(id).and_then(|task| image_request(task.spec.as_ref()?))
+        }
+        Some(Purpose::PredecessorId(id)) => {
+            own_task(id).and_then(|task| task.next_image.as_deref().cloned())
+        }
+        Some(Purpose::SpareId(_)) | None => None,
+    };
+    let image = image.ok_or(Refusal::NotAssigned)?;
+    if let Some(local) = image.local_image {
+        return Ok(Wanted::Local(local.id));
+    }
+    let mut reference = Reference::parse(&image.reference).map_err(|_| Refusal::InvalidName)?;
+    if reference.digest().is_none() && !request.digest.is_empty() {
+        let digest = Digest::parse(&request.digest).map_err(|_| Refusal::InvalidName)?;
+        reference = reference.with_digest(digest);
+    }
+    let node = tables.get::<Node>(node_id).ok_or(Refusal::NotAssigned)?;
+    Ok(Wanted::Named {
+        reference: reference.key(),
+        grant: grant(&image.registry_auth),
+        architecture: architecture(node).to_owned(),
+    })
+}

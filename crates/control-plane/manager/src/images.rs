@@ -1,0 +1,208 @@
+//! The gRPC service `Images`: the driver of the crate `image-tracker`. It runs on the leader.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
+use swarm_ca::Role;
+use swarm_dispatcher::authorizer;
+use swarm_image_tracker::{Refusal, Ticket, Tracker};
+use swarm_proto::images::{Duties, Inventory, LocateRequest, Source, images_server};
+use swarm_store::{Kind, Store};
+use tokio::sync::{Notify, oneshot, watch};
+use tonic::{Request, Response, Status, Streaming};
+
+/// How often decisions are repeated while time alone may change them.
+const RECHECK: Duration = Duration::from_millis(500);
+/// Decisions look at all services or all waiting nodes. A pause of this many times their duration follows each, so that
+/// they take little of a busy leader's time.
+const PAUSE_FACTOR: u32 = 20;
+/// The shortest pause between two rounds of duties, which are never urgent.
+const DUTIES_PAUSE_MIN: Duration = Duration::from_millis(50);
+
+/// The service. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Images {
+    store: Store,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    sources_changed: Notify,
+    duties_changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    tracker: Tracker,
+    /// The newest stream of duties of each node.
+    followers: HashMap<String, watch::Sender<Option<Duties>>>,
+    waiting: HashMap<Ticket, oneshot::Sender<Source>>,
+}
+
+/// Ends a request for a source together with its call.
+struct ClaimGuard {
+    shared: Arc<Shared>,
+    node_id: String,
+    ticket: Ticket,
+}
+
+impl Drop for ClaimGuard {
+    fn drop(&mut self) {
+        let mut state = self.shared.state.lock();
+        state.waiting.remove(&self.ticket);
+        state.tracker.end(&self.node_id, self.ticket);
+        self.shared.sources_changed.notify_one();
+    }
+}
+
+impl Images {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, shared: Arc::default() }
+    }
+
+    /// Answers requests and assigns duties, for one term of leadership.
+    pub(crate) async fn run(&self) {
+        self.shared.state.lock().tracker.lead(Instant::now());
+        tokio::join!(self.answer(), self.assign());
+    }
+
+    /// See [`Tracker::may_read`].
+    pub(crate) fn may_read(&self, reader_id: &str, holder_id: &str, image_id: &str) -> bool {
+        self.shared.state.lock().tracker.may_read(reader_id, holder_id, image_id)
+    }
+
+    async fn answer(&self) {
+        loop {
+            let began = Instant::now();
+            let has_waiting = {
+                let mut state = self.shared.state.lock();
+                for (ticket, source) in state.tracker.answers(&self.store.view(), began) {
+                    if let Some(waiting) = state.waiting.remove(&ticket) {
+                        // If the call has just ended, its guard frees the source.
+                        let _ = waiting.send(source);
+                    }
+                }
+                state.tracker.has_waiting()
+            };
+            tokio::time::sleep(began.elapsed() * PAUSE_FACTOR).await;
+            tokio::select! {
+                () = self.shared.sources_changed.notified() => {}
+                () = tokio::time::sleep(RECHECK), if has_waiting => {}
+            }
+        }
+    }
+
+    async fn assign(&self) {
+        loop {
+            // Each round has a watch of its own, so that the commits of the pause don't pile up.
+            let mut commits = self.store.watch(&[Kind::Service, Kind::Node]);
+            let began = Instant::now();
+            let has_shortage = {
+                let mut state = self.shared.state.lock();
+                for (node_id, duties) in state.tracker.duties(&self.store.view(), began) {
+                    let Some(follower) = state.followers.get(&node_id) else { continue };
+                    if follower.borrow().as_ref() != Some(&duties) {
+                        follower.send_replace(Some(duties));
+                    }
+                }
+                state.tracker.has_shortage()
+            };
+            let pause = (began.elapsed() * PAUSE_FACTOR).max(DUTIES_PAUSE_MIN);
+            tokio::select! {
+                _ = commits.next() => {}
+                () = self.shared.duties_changed.notified() => {}
+                () = tokio::time::sleep(RECHECK), if has_shortage => {}
+            }
+            drop(commits);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    fn caller<T>(&self, request: &Request<T>) -> Result<String, Status> {
+        let authorizer = authorizer(&self.store.view())?;
+        Ok(authorizer.require_caller(request, &[Role::Worker, Role::Manager])?.node_id)
+    }
+}
+
+impl Shared {
+    /// Applies a node's inventories until its call ends, or a newer one replaces it.
+    async fn read(
+        self: Arc<Self>,
+        node_id: String,
+        own: watch::Sender<Option<Duties>>,
+        mut inventories: Streaming<Inventory>,
+    ) {
+        loop {
+            let inventory = tokio::select! {
+                inventory = inventories.message() => inventory.ok().flatten(),
+                () = own.closed() => None,
+            };
+            let mut state = self.state.lock();
+            if !state.followers.get(&node_id).is_some_and(|newest| newest.same_channel(&own)) {
+                return;
+            }
+            self.sources_changed.notify_one();
+            self.duties_changed.notify_one();
+            let Some(inventory) = inventory else {
+                state.followers.remove(&node_id);
+                return state.tracker.forget(&node_id);
+            };
+            state.tracker.report(&node_id, inventory);
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl images_server::Images for Images {
+    type FollowStream = BoxStream<'static, Result<Duties, Status>>;
+    type LocateStream = BoxStream<'static, Result<Source, Status>>;
+
+    async fn follow(
+        &self,
+        request: Request<Streaming<Inventory>>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let node_id = self.caller(&request)?;
+        let (sender, duties) = watch::channel(None);
+        self.shared.state.lock().followers.insert(node_id.clone(), sender.clone());
+        tokio::spawn(self.shared.clone().read(node_id, sender, request.into_inner()));
+        let duties = stream::unfold(duties, |mut duties| async move {
+            duties.changed().await.ok()?;
+            let next = duties.borrow_and_update().clone()?;
+            Some((Ok(next), duties))
+        });
+        Ok(Response::new(duties.boxed()))
+    }
+
+    async fn locate(
+        &self,
+        request: Request<LocateRequest>,
+    ) -> Result<Response<Self::LocateStream>, Status> {
+        let node_id = self.caller(&request)?;
+        let (sender, source) = oneshot::channel();
+        let mut state = self.shared.state.lock();
+        let asked =
+            state.tracker.ask(&self.store.view(), &node_id, request.into_inner(), Instant::now());
+        let ticket = asked.map_err(|refusal| match refusal {
+            Refusal::NotAssigned => Status::permission_denied(refusal.to_string()),
+            Refusal::InvalidName => Status::invalid_argument(refusal.to_string()),
+            Refusal::TooMany => Status::resource_exhausted(refusal.to_string()),
+        })?;
+        state.waiting.insert(ticket, sender);
+        drop(state);
+        self.shared.sources_changed.notify_one();
+        let guard = ClaimGuard { shared: self.shared.clone(), node_id, ticket };
+        let source =
+            stream::once(source).map(|it| it.map_err(|_| Status::unavailable("no answer")));
+        let rest = stream::once(async move {
+            let _guard = guard;
+            std::future::pending().await
+        });
+        Ok(Response::new(source.chain(rest).boxed()))
+    }
+}
