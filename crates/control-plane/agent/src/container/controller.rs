@@ -226,12 +226,8 @@ impl Controller for ContainerController {
     }
 
     async fn fetch_next_image(&self, request: &ImageRequest) -> Result<(), ControllerError> {
-        let ImageRequest { reference, registry_auth, .. } = request;
-        if self.engine.images().resolve(reference).is_ok() {
-            self.pulls.update(reference, registry_auth).await;
-            return Ok(());
-        }
-        self.pulls.pull(reference, registry_auth).await
+        let purpose = Purpose::PredecessorId(self.task.id.clone());
+        self.images.fetch(purpose, request, &Remarks::default()).await.map(drop)
     }
 
     fn release(&self) {
