@@ -20,8 +20,8 @@ fn a_service_is_created_logged_updated_and_removed() {
     let output = create_and_converge(manager, "web", &["--replicas", "3"]);
     assert!(output.contains("overall progress: 3 out of 3 tasks"), "{output}");
     assert!(output.contains("converged"), "{output}");
-    let missing = "image alpine:latest could not be accessed on a registry to record";
-    let warned = manager.docker(&["service", "create", "--detach", "--name", "other", IMAGE]);
+    let missing = "image 127.0.0.1:9/none:latest could not be accessed on a registry to record";
+    let warned = manager.docker_line("service create --detach --name other 127.0.0.1:9/none");
     assert!(warned.stderr.contains(missing), "{warned}");
     let taken = manager.docker(&["service", "create", "--name", "web", IMAGE]).refused();
     assert!(

@@ -1,4 +1,4 @@
-//! The daemon's side of a shim: launches it, sends it requests, and receives the container's exit.
+//! The daemon's side of a shim: sends it requests, and receives the container's exit.
 //!
 //! An open connection means that the shim is alive. When it closes, the exit record on disk says how the container
 //! ended. If there is no record, the shim itself was lost.
