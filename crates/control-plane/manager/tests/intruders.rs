@@ -8,13 +8,18 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use http::uri::PathAndQuery;
+use prost::Message as _;
 use swarm_ca::{
     CertificateFiles, Identity, NodeCertificate, Role, RootCa, SigningRequest, TlsMaterials,
     Validity,
 };
 use swarm_manager::{Bootstrap, Manager, ManagerConfig};
 use swarm_proto::Channel;
+use swarm_proto::images::LocateRequest;
+use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::raftpb::{Message, MessageType};
+use swarm_proto::tunnels::peer_request::Subject;
+use swarm_proto::tunnels::{Chunk, PeerRequest};
 use swarm_proto::v1::ca_client::CaClient;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::logs_client::LogsClient;
@@ -288,6 +293,8 @@ const FOR_WORKERS: &[&str] = &[
     "ResourceAllocator/AttachNetwork",
     "ResourceAllocator/DetachNetwork",
     "Load/Report",
+    "Images/Follow",
+    "Images/Locate",
     "Absences/Announce",
     "Endpoints/Follow",
     "Endpoints/Acknowledge",
@@ -328,6 +335,34 @@ async fn refuses_anonymous_peers_and_workers_on_all_manager_calls() {
     assert_eq!(contents(&world.manager.store().view()).1, before.1);
     assert_eq!(contents(&world.manager.store().view()), before);
     world.serves().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refuses_a_worker_that_asks_for_what_none_of_its_tasks_needs() {
+    let world = World::new().await;
+    let task = Task { id: "t2".into(), node_id: "w2".into(), ..Task::default() };
+    world.manager.store().update(|tx| tx.create(task)).await.expect("written");
+    let worker = world.member("w1", Role::Worker);
+    let locate = |purpose| {
+        let request = LocateRequest { purpose: Some(purpose), ..LocateRequest::default() };
+        ("/swarm.images.v1.Images/Locate", request.encode_to_vec())
+    };
+    let open = |chunk: Chunk| ("/swarm.tunnels.v1.Tunnels/Open", chunk.encode_to_vec());
+    let read = |subject| {
+        let request = PeerRequest { node_id: "w2".into(), subject, ..PeerRequest::default() };
+        open(Chunk { peer: Some(Box::new(request)), ..Chunk::default() })
+    };
+    for (method, body) in [
+        locate(Purpose::TaskId("t2".into())),
+        locate(Purpose::SpareId("sha256:1".into())),
+        open(Chunk { task_id: "t2".into(), ..Chunk::default() }),
+        read(Some(Subject::ImageId("sha256:1".into()))),
+        read(Some(Subject::VolumesTaskId("t2".into()))),
+        read(None),
+    ] {
+        let status = call(&worker, method, &body).await.expect("a refusal");
+        assert_eq!(status.code(), Code::PermissionDenied, "{method}: {status}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

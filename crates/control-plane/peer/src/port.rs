@@ -100,3 +100,49 @@ impl Port {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_ca::{Identity, RootCa};
+    use swarm_transport::connect_peer;
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    fn worker(root: &RootCa, node_id: &str) -> TlsMaterials {
+        let identity =
+            Identity { node_id: node_id.into(), role: Role::Worker, organization: "c".into() };
+        TlsMaterials::issue(root.clone(), &identity).expect("a certificate")
+    }
+
+    /// Connects with a ticket, and returns whether the holder has kept the connection.
+    async fn knock(addr: SocketAddr, reader: &TlsMaterials, ticket: u128) -> bool {
+        let mut stream = connect_peer(addr, reader, "holder").await.expect("a connection");
+        stream.write_u128(ticket).await.expect("sends");
+        stream.read_u8().await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn only_the_expected_node_gets_in_with_its_ticket() {
+        let root = RootCa::create().expect("a root");
+        let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+        let addr = free.expect("a port");
+        let mut expectation =
+            Arc::new(Port::default()).expect("reader", &worker(&root, "holder"), addr);
+        let ticket = expectation.ticket();
+        let reader = worker(&root, "reader");
+        assert!(!knock(addr, &worker(&root, "other"), ticket).await);
+        assert!(!knock(addr, &reader, !ticket).await);
+        assert!(
+            connect_peer(addr, &reader, "other").await.is_err(),
+            "the reader checks who answers"
+        );
+
+        let welcome = async {
+            let mut stream = (&mut expectation.arrival).await.expect("the reader");
+            stream.write_u8(1).await.expect("sends");
+        };
+        assert!(tokio::join!(knock(addr, &reader, ticket), welcome).0);
+        assert!(!knock(addr, &reader, ticket).await, "a ticket works once");
+    }
+}

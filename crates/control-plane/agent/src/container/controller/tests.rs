@@ -8,7 +8,7 @@ use swarm_engine::EngineConfig;
 use swarm_image::{ImportOptions, Reference};
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Annotations, ContainerSpec, TaskSpec};
-use swarm_registry::{RegistryClient, RegistryConfig};
+use swarm_registry::RegistryConfig;
 
 use super::*;
 
@@ -38,7 +38,8 @@ async fn controller(directory: &std::path::Path) -> ContainerController {
     let name = Some(Reference::parse("empty:test").expect("reference"));
     let options = ImportOptions { name, ..Default::default() };
     engine.images().import(Cursor::new(EMPTY_TAR), options).await.expect("import");
-    let registries = RegistryClient::new(engine.images().clone(), RegistryConfig::default());
+    let images =
+        TaskImages::new(engine.clone(), RegistryConfig::default(), Default::default(), 100);
     let machine = Machine {
         hostname: "node1".to_owned(),
         os: "linux".to_owned(),
@@ -46,15 +47,7 @@ async fn controller(directory: &std::path::Path) -> ContainerController {
     };
     let volumes = NodeVolumes::open(&engine.config().data_root.join("csi"), Default::default());
     let overlays = engine.networks().overlays().clone();
-    ContainerController::new(
-        engine,
-        overlays,
-        Pulls::new(registries),
-        task(),
-        &machine,
-        Arc::default(),
-        volumes,
-    )
+    ContainerController::new(engine, overlays, images, task(), &machine, Arc::default(), volumes)
 }
 
 fn cancel(work: impl Future<Output = Result<(), ControllerError>>) {
