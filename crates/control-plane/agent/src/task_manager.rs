@@ -1,6 +1,8 @@
 //! Runs one task. It asks `swarm_lifecycle` for the next step, lets the controller execute it, and records and reports
 //! the result.
 
+mod stop_delay;
+
 use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
@@ -147,6 +149,9 @@ impl Driver {
                     self.reporter.report(&self.id, self.status.clone());
                 }
                 Step::Run(operation, state, message) => {
+                    if self.delay_stop(operation).await.is_none() {
+                        continue;
+                    }
                     let controller = self.controller.clone();
                     let outcome = self.or_update(perform(controller, operation)).await;
                     self.remarks.progress("");

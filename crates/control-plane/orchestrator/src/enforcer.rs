@@ -1,6 +1,7 @@
 //! The constraint enforcer: after a node has changed, sets the tasks that no longer fit it to REJECTED.
 //!
-//! This sets the observed state, not the desired one: whether to replace the task is up to the orchestrator.
+//! This sets the observed state, not the desired one: whether to replace the task is up to the orchestrator. A
+//! running task with a stop delay is only marked as evicted, since a rejected task loses its addresses at once.
 //! Mirrors SwarmKit's `manager/orchestrator/constraintenforcer`.
 
 use std::collections::BTreeSet;
@@ -13,8 +14,12 @@ use swarm_scheduler::generic::Pool;
 use swarm_store::{Change, ControlLoop, Tables, Write};
 
 use crate::dirty::{placement, suits};
+use crate::stop_delay;
 use crate::task::{availability, is_dead, observed};
 use crate::update::phase::UpdatePhase;
+
+/// The error of a task that no longer fits its node.
+const UNFIT: &str = "assigned node no longer meets constraints";
 
 /// The enforcer's state: the nodes that changed since the last plan.
 #[derive(Debug, Default)]
@@ -66,7 +71,7 @@ impl ControlLoop for Enforcer {
         nodes
             .filter(|node| availability(node) == Availability::Active)
             .flat_map(|node| unsuitable_tasks(tables, node))
-            .map(|task| Write::UpdateTask(Box::new(reject(now, task))))
+            .map(|task| Write::UpdateTask(Box::new(reject(now, tables, task))))
             .collect()
     }
 
@@ -80,7 +85,10 @@ fn unsuitable_tasks<'a>(tables: &'a Tables, node: &Node) -> Vec<&'a Task> {
     let mut capacity = Capacity::new(node);
     let placed = TaskState::Assigned as i32..=TaskState::Complete as i32;
     let counts = |task: &&Task| {
-        placed.contains(&task.desired_state) && !is_dead(task) && observed(task) >= *placed.start()
+        placed.contains(&task.desired_state)
+            && !is_dead(task)
+            && !is_evicted(task)
+            && observed(task) >= *placed.start()
     };
     let tasks = tables.tasks_by_node(&node.id).map(|task| &**task).filter(counts);
     tasks.filter(|task| !may_stay(tables, task, node) || !capacity.take(task)).collect()
@@ -135,11 +143,21 @@ impl Capacity {
     }
 }
 
-fn reject(now: SystemTime, task: &Task) -> Task {
+/// Whether a task still runs, but must be stopped and replaced because it no longer fits its node.
+pub(crate) fn is_evicted(task: &Task) -> bool {
+    let status = task.status.as_ref();
+    status.is_some_and(|status| status.state() == TaskState::Running && status.err == UNFIT)
+}
+
+fn reject(now: SystemTime, tables: &Tables, task: &Task) -> Task {
+    let service = tables.get::<Service>(&task.service_id);
+    let stops_later = observed(task) == TaskState::Running as i32
+        && service.is_some_and(|service| !stop_delay::of_service(service).is_zero());
+    let state = if stops_later { TaskState::Running } else { TaskState::Rejected };
     let status = TaskStatus {
-        state: TaskState::Rejected as i32,
+        state: state as i32,
         message: "task rejected by constraint enforcer".to_owned(),
-        err: "assigned node no longer meets constraints".to_owned(),
+        err: UNFIT.to_owned(),
         timestamp: Some(from_system_time(now)),
         ..task.status.clone().unwrap_or_default()
     };

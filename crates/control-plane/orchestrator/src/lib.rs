@@ -32,6 +32,7 @@ pub mod revise;
 mod scaler;
 mod slot;
 mod start_order;
+mod stop_delay;
 mod task;
 mod timers;
 mod update;

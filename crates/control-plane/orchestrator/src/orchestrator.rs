@@ -19,6 +19,7 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
 use crate::defaults::mode;
+use crate::enforcer::is_evicted;
 use crate::handover::{Handovers, next_image};
 use crate::moves::{self, Moves};
 use crate::options;
@@ -47,8 +48,8 @@ pub struct Orchestrator {
     /// Empty slots of services. The tasks of a large service are created in portions; this avoids reading all of its
     /// tasks for each portion.
     empty: BTreeMap<String, FreeSlots>,
-    /// Deleted services whose tasks must be removed.
-    deleted: BTreeSet<String>,
+    /// Deleted services whose tasks must be removed, each with its last version if this leader has seen that.
+    deleted: BTreeMap<String, Option<Arc<Service>>>,
     /// Tasks that ended, or whose node can't keep them.
     tasks: BTreeSet<String>,
     /// Nodes that may now be suitable for global services.
@@ -78,7 +79,7 @@ impl Orchestrator {
             handovers: Handovers::default(),
             services: BTreeSet::new(),
             empty: BTreeMap::new(),
-            deleted: BTreeSet::new(),
+            deleted: BTreeMap::new(),
             tasks: BTreeSet::new(),
             nodes: BTreeSet::new(),
             returned: BTreeSet::new(),
@@ -124,7 +125,8 @@ impl ControlLoop for Orchestrator {
             .collect();
         let services =
             tables.iter::<Task>().map(|task| &task.service_id).filter(|id| !id.is_empty());
-        self.deleted = services.filter(|id| tables.get::<Service>(id).is_none()).cloned().collect();
+        let deleted = services.filter(|id| tables.get::<Service>(id).is_none());
+        self.deleted = deleted.map(|id| (id.clone(), None)).collect();
     }
 
     fn observe(&mut self, now: SystemTime, tables: &Tables, change: &Change) {
@@ -211,7 +213,7 @@ impl Orchestrator {
                 self.empty.remove(&old.id);
                 self.restarts.forget_service(&old.id);
                 self.services.remove(&old.id);
-                self.deleted.insert(old.id.clone());
+                self.deleted.insert(old.id.clone(), Some(old.clone()));
             }
             (None, None) => {}
         }
@@ -280,13 +282,15 @@ impl Orchestrator {
     }
 
     fn remove_deleted(&mut self, plan: &mut Plan) {
-        for id in std::mem::take(&mut self.deleted) {
+        for (id, service) in std::mem::take(&mut self.deleted) {
             if plan.tables.get::<Service>(&id).is_some() {
                 continue;
             }
             let tasks: Vec<_> =
                 plan.tables.tasks_by_service(&id).map(|task| task.id.clone()).collect();
-            tasks.iter().for_each(|task| plan.desire(task, TaskState::Remove));
+            tasks
+                .iter()
+                .for_each(|task| plan.desire_for(service.as_deref(), task, TaskState::Remove));
         }
     }
 
@@ -427,7 +431,9 @@ fn needs_restart(tables: &Tables, task: &Task) -> bool {
         !task.node_id.is_empty()
             && tables.get::<Node>(&task.node_id).is_none_or(|node| !keeps(node))
     };
-    is_wanted(task) && !has_completed_job(task) && (is_dead(task) || loses_node())
+    is_wanted(task)
+        && !has_completed_job(task)
+        && (is_dead(task) || is_evicted(task) || loses_node())
 }
 
 /// Whether the task started running in this change.

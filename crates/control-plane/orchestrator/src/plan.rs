@@ -9,6 +9,8 @@ use std::time::SystemTime;
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_store::{Tables, Write};
 
+use crate::stop_delay;
+
 /// The copied tables and their changes.
 pub(crate) struct Plan {
     pub(crate) now: SystemTime,
@@ -51,11 +53,26 @@ impl Plan {
 
     /// Moves a task's desired state forward, never backward.
     pub(crate) fn desire(&mut self, id: &str, state: TaskState) {
-        let behind =
-            self.tables.get::<Task>(id).is_some_and(|task| task.desired_state < state as i32);
-        if behind {
-            self.update_task(id, |task| task.desired_state = state as i32);
+        let task = self.tables.get::<Task>(id);
+        let service = task.and_then(|task| self.tables.get::<Service>(&task.service_id)).cloned();
+        self.desire_for(service.as_deref(), id, state);
+    }
+
+    /// Like [`Plan::desire`], for a task whose service may no longer be in the tables.
+    pub(crate) fn desire_for(&mut self, service: Option<&Service>, id: &str, state: TaskState) {
+        let Some(before) = self.tables.get::<Task>(id).map(|task| task.desired_state) else {
+            return;
+        };
+        if before >= state as i32 {
+            return;
         }
+        let begins_to_stop = before < TaskState::Shutdown as i32 && state >= TaskState::Shutdown;
+        self.update_task(id, |task| {
+            task.desired_state = state as i32;
+            if let Some(service) = service.filter(|_| begins_to_stop) {
+                stop_delay::inherit(task, service);
+            }
+        });
     }
 
     pub(crate) fn update_service(&mut self, id: &str, change: impl FnOnce(&mut Service)) {

@@ -29,7 +29,7 @@ use crate::defaults::restart_delay;
 use crate::dirty::is_outdated;
 use crate::moves::failures;
 use crate::plan::Plan;
-use crate::restart::delay::{Delay, OLD_TASK_TIMEOUT, stopping};
+use crate::restart::delay::{Delay, old_task_timeout, stopping};
 use crate::restart::history::History;
 use crate::restart::wait_reason::REPORT_AFTER;
 use crate::slot::SlotKey;
@@ -86,7 +86,7 @@ impl Restarts {
         for task in tables.iter::<Task>().filter(ready) {
             let delay = known
                 .get(&task.id)
-                .map(|delay| delay.shortened(now, task))
+                .map(|delay| delay.shortened(now, tables, task))
                 .unwrap_or_else(|| Delay::reconstruct(now, tables, task));
             self.insert(&task.id, delay);
         }
@@ -211,7 +211,7 @@ impl Restarts {
         self.remove(id);
         let wait_for = predecessor
             .filter(|task| !is_stopped(task) && !is_dead(task))
-            .map(|task| (task.id.clone(), plan.now + OLD_TASK_TIMEOUT));
+            .map(|task| (task.id.clone(), plan.now + old_task_timeout(&plan.tables, task)));
         let start_at = plan.now + delay;
         self.insert(id, Delay { start_at, wait_for, failed, report_at: None });
         self.finish(plan, id);

@@ -17,5 +17,6 @@ mod properties;
 mod scaler;
 mod scaling;
 mod start_order;
+mod stop_delay;
 mod updating;
 mod world;

@@ -1,20 +1,25 @@
-//! Which nodes can take a task whose labels ask for a readiness check, privileges or devices.
+//! Which nodes can take a task whose labels ask for a readiness check, a stop delay, privileges or devices.
 
 use swarm_proto::v1::{Node, Task, TaskPolicy};
-use swarm_task_labels::{Access, Readiness};
+use swarm_task_labels::{Access, Readiness, stop_delay};
 
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, STOCK_OR_OLDER};
 
 /// What the labels of a task need from its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PolicyNeeds {
     access: Access,
     has_readiness: bool,
+    has_stop_delay: bool,
 }
 
 impl PolicyNeeds {
     pub(crate) fn of(task: &Task) -> Self {
-        Self { access: Access::of(task), has_readiness: Readiness::of(task).is_some() }
+        Self {
+            access: Access::of(task),
+            has_readiness: Readiness::of(task).is_some(),
+            has_stop_delay: !stop_delay::of(task.service_annotations.as_ref()).is_zero(),
+        }
     }
 
     pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
@@ -23,8 +28,10 @@ impl PolicyNeeds {
             return Err(Refusal::NotAllowed(denied));
         }
         if self.has_readiness && policy.is_none() {
-            let reason = "stock Docker Engine or older version".to_owned();
-            return Err(Refusal::Lacks("readiness checks", reason));
+            return Err(Refusal::Lacks("readiness checks", STOCK_OR_OLDER.to_owned()));
+        }
+        if self.has_stop_delay && !policy.is_some_and(|policy| policy.delays_stops) {
+            return Err(Refusal::Lacks("stop delays", STOCK_OR_OLDER.to_owned()));
         }
         Ok(())
     }
@@ -42,7 +49,13 @@ mod tests {
         let open = || Some(TaskPolicy { allows_privileged: true, ..TaskPolicy::default() });
         let no_check =
             "readiness checks not available on 1 node: stock Docker Engine or older version";
+        let delaying = || Some(TaskPolicy { delays_stops: true, ..TaskPolicy::default() });
+        let no_delay = "stop delays not available on 1 node: stock Docker Engine or older version";
         for (name, value, policy, expect) in [
+            ("swarm.stop-delay", "20s", delaying(), ""),
+            ("swarm.stop-delay", "20s", plain(), no_delay),
+            ("swarm.stop-delay", "20s", None, no_delay),
+            ("swarm.stop-delay", "0s", None, ""),
             ("swarm.hold", "1s", None, ""),
             ("swarm.ready.http", "80", plain(), ""),
             ("swarm.ready.http", "80", None, no_check),

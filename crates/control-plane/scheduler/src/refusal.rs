@@ -4,6 +4,9 @@
 use crate::reason::Conflict;
 use crate::volumes::Obstacle;
 
+/// Why a node lacks a feature that its `TaskPolicy` does not announce.
+pub(crate) const STOCK_OR_OLDER: &str = "stock Docker Engine or older version";
+
 /// Why a node cannot take a task, in the order of the checks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Refusal {

@@ -43,6 +43,9 @@ pub enum LabelProblem {
     /// The value is not a duration, or is out of range.
     #[error("expected a duration from 100ms to 1h, such as 5s")]
     InvalidDuration,
+    /// The value is not a duration, or is too long for a stop delay.
+    #[error("expected a duration from 0s to 1h, such as 20s")]
+    InvalidStopDelay,
     /// The value is not a positive number.
     #[error("expected a number of 1 or more")]
     InvalidCount,

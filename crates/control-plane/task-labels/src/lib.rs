@@ -1,4 +1,4 @@
-//! The labels of a service that change how a node runs its tasks: readiness, privileges and devices.
+//! The labels of a service that change how a node runs its tasks: readiness, privileges, devices and the stop delay.
 //!
 //! A task has a copy of its service's labels. Managers read them to validate and place it, and its node to run it.
 //! Pure: no I/O, no clock.
@@ -6,6 +6,7 @@
 pub mod access;
 mod error;
 pub mod readiness;
+pub mod stop_delay;
 
 use std::collections::HashMap;
 

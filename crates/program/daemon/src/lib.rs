@@ -319,6 +319,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             allows_privileged: flags.allow_service_privileged,
             allowed_devices: flags.allow_service_devices.clone(),
             shares_images: true,
+            delays_stops: true,
             ..TaskPolicy::default()
         },
         image_gc_threshold: flags.image_gc_threshold,

@@ -116,3 +116,30 @@ certificates() {
     openssl x509 -req -in $name.csr -CA ca.pem -CAkey ca-key.pem -CAcreateserial -extfile extensions -out $name.pem
   done
 }
+
+# Makes an image of this name from the machine's Traefik. Some builds of it need the dynamic loader.
+traefik_image() {
+  local program
+  program=$(command -v traefik)
+  tar --create --dereference "$program" $(ldd /bin/sh | grep -o '/[^ ]*') |
+    docker import --change "ENTRYPOINT [\"$program\"]" - "$1"
+}
+
+# Runs curl with these arguments ten times a second, until the file requests.end exists.
+steady_requests() {
+  setsid bash -c 'until [ -e requests.end ]; do
+    curl --silent --show-error --fail --max-time 10 "$@" &>>requests.ok || touch requests.lost; sleep 0.1
+  done' bash "$@" &>/dev/null </dev/null &
+}
+
+# Starts Pebble as ca.example.org. Writes the root of its certificates to acme-root.pem, and to private-ca.yml what
+# the service `proxy` needs to reach and trust it.
+acme_server() {
+  certificates DNS:ca.example.org
+  echo '{"pebble": {"listenAddress": ":14000", "managementListenAddress": "127.0.0.1:15000", "httpPort": 80,
+    "tlsPort": 443, "certificate": "server.pem", "privateKey": "server-key.pem"}}' >pebble.json
+  PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 setsid pebble -config pebble.json &>/var/log/pebble </dev/null &
+  until curl -sf --cacert ca.pem -o acme-root.pem https://ca.example.org:15000/roots/0; do sleep 0.05; done
+  echo "{configs: {ca.pem: {file: ca.pem}}, services: {proxy: {configs: [ca.pem],
+    environment: [LEGO_CA_CERTIFICATES=/ca.pem], extra_hosts: ['ca.example.org:$(cat "$HERE/address")']}}}" >private-ca.yml
+}

@@ -1,7 +1,7 @@
 //! All labels with a meaning, by the kind of object that they belong to, and the check of each feature.
 
 use swarm_proto::v1::ServiceSpec;
-use swarm_task_labels::{access, readiness};
+use swarm_task_labels::{access, readiness, stop_delay};
 
 use super::label::{Labels, OptionError};
 use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale};
@@ -26,6 +26,7 @@ pub(super) const SERVICES: Kind = Kind {
     families: &[
         Family { labels: &access::LABELS, check: super::task::check_access },
         Family { labels: &readiness::LABELS, check: super::task::check_readiness },
+        Family { labels: &stop_delay::LABELS, check: super::task::check_stop_delay },
         Family { labels: &after::LABELS, check: after::check },
         Family { labels: &backoff::LABELS, check: backoff::check },
         Family { labels: &cron::LABELS, check: cron::check },

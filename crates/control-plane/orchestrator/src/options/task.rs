@@ -3,12 +3,16 @@
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_task_labels::access::{GPUS, Gpus, is_gpu};
-use swarm_task_labels::{Access, Invalid, LabelProblem, Readiness};
+use swarm_task_labels::{Access, Invalid, LabelProblem, Readiness, stop_delay};
 
 use super::label::{Labels, OptionError};
 
 pub(super) fn check_readiness(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
     Readiness::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
+}
+
+pub(super) fn check_stop_delay(_: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    stop_delay::read(labels).map(drop).map_err(|invalid| refused(labels, invalid))
 }
 
 pub(super) fn check_access(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {

@@ -10,10 +10,11 @@ use swarm_store::Tables;
 use crate::defaults::restart_delay;
 use crate::restart::backoff;
 use crate::slot::SlotKey;
+use crate::stop_delay;
 use crate::task::{created_at, is_dead, is_down, is_stopped};
 
 /// How long a replacement waits for its predecessor to stop. An unresponsive node must not block it forever.
-pub(crate) const OLD_TASK_TIMEOUT: Duration = Duration::from_secs(60);
+const OLD_TASK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a task is not started yet.
 #[derive(Debug, Clone)]
@@ -40,8 +41,8 @@ impl Delay {
     }
 
     /// The same delay, but ending no later than if it began now: the clock may have been set back in the meantime.
-    pub(crate) fn shortened(&self, now: SystemTime, task: &Task) -> Self {
-        let latest = now + OLD_TASK_TIMEOUT;
+    pub(crate) fn shortened(&self, now: SystemTime, tables: &Tables, task: &Task) -> Self {
+        let latest = now + old_task_timeout(tables, task);
         let wait_for = self.wait_for.as_ref().map(|(old, until)| (old.clone(), latest.min(*until)));
         Self {
             start_at: self.start_at.min(now + length(task)),
@@ -63,9 +64,17 @@ impl Delay {
             .unwrap_or(now + delay)
             .min(now + delay);
         let predecessor = stopping(tables, &SlotKey::find(tables, task), &task.id);
-        let wait_for = predecessor.map(|other| (other.id.clone(), now + OLD_TASK_TIMEOUT));
+        let wait_for =
+            predecessor.map(|other| (other.id.clone(), now + old_task_timeout(tables, task)));
         Self { start_at, wait_for, failed: is_dead(task), report_at: None }
     }
+}
+
+/// How long a replacement in the slot of `task` waits for the slot's old tasks, which may have stop delays.
+pub(crate) fn old_task_timeout(tables: &Tables, task: &Task) -> Duration {
+    let tasks = SlotKey::find(tables, task).tasks(tables);
+    let stopping = tasks.iter().filter(|task| is_stopping(tables, task));
+    OLD_TASK_TIMEOUT + stopping.map(|task| stop_delay::of_task(task)).max().unwrap_or_default()
 }
 
 /// The total delay of a task's start.
@@ -107,7 +116,7 @@ mod tests {
         };
         for (now, start_at, until) in [(1000, 1005, 1060), (1003, 1005, 1060), (10, 15, 70)] {
             // Without a restart policy, a task waits for five seconds.
-            let cut = delay.shortened(at(now), &Task::default());
+            let cut = delay.shortened(at(now), &Tables::default(), &Task::default());
             assert_eq!(cut.start_at, at(start_at), "at {now}");
             assert_eq!(cut.wait_for, Some(("old".to_owned(), at(until))), "at {now}");
             assert!(cut.failed);
