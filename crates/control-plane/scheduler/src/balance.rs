@@ -15,6 +15,7 @@ use crate::constraint::Label;
 use crate::demand::Demand;
 use crate::failures::Failures;
 use crate::filter;
+use crate::image;
 use crate::neighbours::{Neighbours, ResolvedAffinity};
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -79,7 +80,9 @@ impl CapacityCache<'_> {
         let mut info = NodeInfo::new(node.clone(), Failures::default());
         let tasks = self.tables.tasks_by_node(&node.id);
         tasks.filter(|task| uses_capacity(task)).for_each(|task| info.put(task.clone()));
-        let has_room = filter::check(self.demand, self.affinity, &info).is_ok();
+        // The task has a node, so it needs no last resort.
+        let has_room = filter::check(self.demand, self.affinity, &info).is_ok()
+            && image::is_available(self.tables, self.demand, node);
         self.known.insert(node.id.clone(), has_room);
         has_room
     }

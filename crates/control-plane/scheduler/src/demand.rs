@@ -13,6 +13,7 @@ use swarm_proto::v1::{Endpoint, Mount, Placement, Resources, Task, TaskSpec, mou
 use crate::affinity::Affinity;
 use crate::constraint::{self, Constraint, Label};
 use crate::failures::VersionedService;
+use crate::image::LocalImageNeeds;
 use crate::node::NodeInfo;
 use crate::overlay::OverlayNeeds;
 use crate::policy::PolicyNeeds;
@@ -41,6 +42,7 @@ pub(crate) struct Demand {
     pub(crate) affinity: Affinity,
     /// (operating system, architecture); empty means any.
     pub(crate) platforms: Vec<(String, String)>,
+    pub(crate) local_image: Option<LocalImageNeeds>,
     pub(crate) host_ports: BTreeSet<HostPort>,
     pub(crate) max_replicas: u64,
     pub(crate) spread: Vec<Label>,
@@ -115,10 +117,7 @@ impl Demand {
         let has_limits = max_replicas > 0 || !affinity.required.is_empty();
         let vacated = successor::link(task).filter(|_| has_limits);
         Self {
-            service: VersionedService {
-                service_id: task.service_id.clone().into(),
-                spec_version: task.spec_version.as_ref().map(|version| version.index),
-            },
+            service: VersionedService::of(task),
             nano_cpus: reservations.map_or(0, |reservations| reservations.nano_cpus),
             memory_bytes: reservations.map_or(0, |reservations| reservations.memory_bytes),
             generic: reservations.map(generic).unwrap_or_default(),
@@ -128,6 +127,7 @@ impl Demand {
             constraints,
             affinity,
             platforms: placement.map(platforms).unwrap_or_default(),
+            local_image: LocalImageNeeds::of(task),
             host_ports: task.endpoint.as_ref().map(host_ports).unwrap_or_default(),
             max_replicas,
             spread: placement.map(spread).unwrap_or_default(),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
 use swarm_proto::id::ServiceId;
+use swarm_proto::v1::Task;
 
 /// How long a failure is counted.
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -26,10 +27,22 @@ pub(crate) struct VersionedService {
     pub(crate) spec_version: Option<u64>,
 }
 
+impl VersionedService {
+    /// The version that a task was created from.
+    pub(crate) fn of(task: &Task) -> Self {
+        Self {
+            service_id: task.service_id.clone().into(),
+            spec_version: task.spec_version.as_ref().map(|version| version.index),
+        }
+    }
+}
+
 /// The failures on one node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Failures {
     recent: BTreeMap<VersionedService, VecDeque<SystemTime>>,
+    /// Services whose image the node lacks, and until when that is assumed.
+    missing_images: BTreeMap<VersionedService, SystemTime>,
 }
 
 impl Failures {
@@ -58,6 +71,21 @@ impl Failures {
             .get(service)
             .map_or(0, |times| times.iter().filter(|time| is_recent(now, **time)).count());
         if count >= FAILURES_MAX { count } else { 0 }
+    }
+
+    /// Records that the node lacks the image of `service`.
+    pub(crate) fn record_missing_image(&mut self, service: VersionedService, until: SystemTime) {
+        let known = self.missing_images.entry(service).or_insert(until);
+        *known = until.max(*known);
+    }
+
+    /// Forgets the missing images whose time is over.
+    pub(crate) fn expire_missing_images(&mut self, now: SystemTime) {
+        self.missing_images.retain(|_, until| now < *until);
+    }
+
+    pub(crate) fn lacks_image(&self, service: &VersionedService) -> bool {
+        self.missing_images.contains_key(service)
     }
 }
 

@@ -12,6 +12,7 @@ use swarm_store::Tables;
 
 use crate::constraint;
 use crate::demand::Demand;
+use crate::image;
 use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
 use crate::node_filter::{has_platform, has_plugins, is_ready};
@@ -44,6 +45,7 @@ pub(crate) fn check(
     if !has_platform(&demand.platforms, &node.node) {
         return Err(Refusal::Platform);
     }
+    image::check(demand, node)?;
     if demand.host_ports.iter().any(|port| node.uses_port(*port)) {
         return Err(Refusal::HostPort);
     }
@@ -57,6 +59,7 @@ pub(crate) fn check(
 /// `node_filter::suits` does not make. The node must have passed [`check`] or `node_filter::suits` before.
 pub(crate) fn check_again(demand: &Demand, affinity: &ResolvedAffinity, node: &NodeInfo) -> bool {
     has_resources(demand, node)
+        && image::check(demand, node).is_ok()
         && !demand.host_ports.iter().any(|port| node.uses_port(*port))
         && (demand.max_replicas == 0 || demand.rivals_on(node) < demand.max_replicas)
         && affinity.refusal(demand, node).is_none()

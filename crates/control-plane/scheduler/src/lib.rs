@@ -22,6 +22,7 @@ mod failures;
 mod filter;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod image;
 mod neighbours;
 mod node;
 mod node_filter;

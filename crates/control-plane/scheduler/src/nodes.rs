@@ -174,10 +174,15 @@ impl Nodes {
 
     /// Records that a task of a service failed on a node.
     pub(crate) fn record_failure(&mut self, id: &str, now: SystemTime, service: VersionedService) {
-        let index = self.indexes.get(id);
-        if let Some(Some(info)) = index.and_then(|index| self.infos.get_mut(*index)) {
-            info.failures.record(now, service);
+        if let Some(failures) = self.failures_mut(id) {
+            failures.record(now, service);
         }
+    }
+
+    /// The failures on a node. No index depends on them.
+    pub(crate) fn failures_mut(&mut self, id: &str) -> Option<&mut Failures> {
+        let info = self.infos.get_mut(*self.indexes.get(id)?)?.as_mut()?;
+        Some(&mut info.failures)
     }
 
     /// Changes a node's tasks of one service, and updates the indexes.

@@ -11,6 +11,7 @@ use swarm_store::{PORTION, Tables, Write};
 use crate::decision::{ASSIGNED, CONFIRMED, assign, no_suitable_node, refuse, shut_down};
 use crate::demand::Demand;
 use crate::filter;
+use crate::image;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
 use crate::task::is_active;
@@ -130,13 +131,20 @@ impl Scheduler {
             return PlaceResult { is_complete: true, checks: 0 };
         };
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
-        let mut spread = Spread::new(now, demand, &affinity, &mut self.nodes);
+        let mut spread = Spread::new(now, tables, demand, &affinity, &mut self.nodes);
         while let Some(id) = self.waiting.next(group).cloned() {
             if writes.len() >= PLACED_MAX {
                 return PlaceResult { is_complete: false, checks: spread.checks() };
             }
             if let Some(task) = tables.get::<Task>(&id) {
-                let Some(index) = spread.take(&self.nodes) else { break };
+                let Some(index) = spread.take(&self.nodes) else {
+                    if image::awaits_room(tables, &self.nodes, demand, &affinity, task) {
+                        self.awaiting_room.insert(demand.clone());
+                    } else if spread.risk_image(&mut self.nodes) {
+                        continue;
+                    }
+                    break;
+                };
                 if let Some(info) = self.nodes.at(index) {
                     // Placing tasks frees no volume, so a node that is refused stays refused.
                     let Ok(volumes) =

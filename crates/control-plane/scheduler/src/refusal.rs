@@ -25,6 +25,8 @@ pub(crate) enum Refusal {
     Plugin,
     Constraint,
     Platform,
+    /// The node has no image of this name, and can't be sent one for this reason.
+    LocalImage(String, &'static str),
     HostPort,
     MaxReplicas,
     /// The node runs tasks of these services, which the task must not run beside.
@@ -60,6 +62,9 @@ impl Refusal {
             Self::Plugin => format!("missing plugin on {nodes}"),
             Self::Constraint => format!("scheduling constraints not satisfied on {nodes}"),
             Self::Platform => format!("unsupported platform on {nodes}"),
+            Self::LocalImage(name, reason) => {
+                format!("image {name} is in no registry and can't be sent to {nodes}: {reason}")
+            }
             Self::HostPort => format!("{} on {nodes}", Conflict::HostPort),
             Self::MaxReplicas => Conflict::MaxReplicas.to_string(),
             Self::Apart(services) => format!("kept apart from {services} on {nodes}"),

@@ -15,6 +15,7 @@ use swarm_store::{Change, ControlLoop, Delta, Tables, Write};
 use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
+use crate::image::rejections::Rejections;
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -26,13 +27,14 @@ use crate::task::{is_active, is_placed, observed};
 use crate::volumes::Uses;
 use crate::waiting::Waiting;
 
-/// The scheduler's state. All of it is derived from the tables, except for the recorded failures.
+/// The scheduler's state. All of it is derived from the tables, except for the recorded failures and rejections.
 #[derive(Debug, Default)]
 pub struct Scheduler {
     pub(crate) nodes: Nodes,
     pub(crate) waiting: Waiting,
     pub(crate) neighbours: Neighbours,
     pub(crate) uses: Uses,
+    rejections: Rejections,
     /// Tasks with a preassigned node that are not confirmed yet, by node.
     pub(crate) preassigned: BTreeMap<String, BTreeSet<String>>,
     /// Nodes that got such tasks since the last plan.
@@ -47,6 +49,8 @@ pub struct Scheduler {
     has_new_volumes: bool,
     /// Groups that may now have a suitable node, in the order in which they are placed.
     pub(crate) retryable: BTreeSet<(Claim, Arc<Demand>)>,
+    /// Groups that do without a last resort because an old task will make room. Any freed capacity may end that.
+    pub(crate) awaiting_room: BTreeSet<Arc<Demand>>,
     /// When to update stale reasons; `None` means immediately.
     pub(crate) reasons_due: Option<SystemTime>,
     /// Whether overlay networks use Docker's gossip. The demands of waiting tasks depend on it.
@@ -61,9 +65,10 @@ impl ControlLoop for Scheduler {
         "scheduler"
     }
 
-    fn resync(&mut self, _now: SystemTime, tables: &Tables) {
+    fn resync(&mut self, now: SystemTime, tables: &Tables) {
         // Failures can't be derived from the tables, so they are kept for nodes that still exist.
-        let before = std::mem::take(self).nodes;
+        let Self { nodes: before, rejections, .. } = std::mem::take(self);
+        self.rejections = rejections;
         self.has_stock_manager = has_stock_manager(tables);
         for node in tables.iter::<Node>() {
             let failures = before.get(&node.id).map(|info| info.failures.clone());
@@ -73,6 +78,7 @@ impl ControlLoop for Scheduler {
         self.uses = Uses::new(tables);
         for task in tables.iter::<Task>() {
             self.recount_predecessor(tables, task);
+            self.rejections.record(now, &mut self.nodes, task);
             self.enqueue(tables, task);
         }
     }
@@ -94,6 +100,7 @@ impl ControlLoop for Scheduler {
             self.resync(now, tables);
         }
         let mut writes = Vec::new();
+        self.touched.extend(self.rejections.expire(now, &mut self.nodes));
         let touched = std::mem::take(&mut self.touched);
         if std::mem::take(&mut self.has_new_rules) {
             self.unchecked.extend(self.preassigned.keys().cloned());
@@ -111,12 +118,13 @@ impl ControlLoop for Scheduler {
         if !touched.is_empty() {
             let nodes: Vec<&NodeInfo> =
                 touched.iter().filter_map(|id| self.nodes.get(id)).collect();
-            let retryable = self.waiting.retryable(|demand| {
+            let mut retryable = self.waiting.retryable(|demand| {
                 let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
                 nodes
                     .iter()
                     .any(|node| filter::admit(tables, &self.uses, demand, &affinity, node).is_ok())
             });
+            retryable.extend(std::mem::take(&mut self.awaiting_room));
             self.queue_retries(tables, retryable);
             self.waiting.mark_reasons_stale();
         }
@@ -136,7 +144,7 @@ impl ControlLoop for Scheduler {
     }
 
     fn wakeup(&self) -> Option<SystemTime> {
-        self.reasons_due
+        self.reasons_due.into_iter().chain(self.rejections.wakeup()).min()
     }
 }
 
@@ -180,7 +188,10 @@ impl Scheduler {
         if let Some(new) = &delta.new {
             self.enqueue(tables, new);
             if has_failed(delta) && !is_preassigned(tables, new) {
-                self.nodes.record_failure(&new.node_id, now, versioned(new));
+                self.nodes.record_failure(&new.node_id, now, VersionedService::of(new));
+            }
+            if has_failed(delta) {
+                self.rejections.record(now, &mut self.nodes, new);
             }
         }
         if let Some(old) =
@@ -300,13 +311,6 @@ fn is_reason_update(delta: &Delta<Task>) -> bool {
 /// Whether this write reduces a node's free capacity.
 fn is_assignment(write: &Write) -> bool {
     matches!(write, Write::UpdateTask(task) if observed(task) == TaskState::Assigned as i32)
-}
-
-fn versioned(task: &Task) -> VersionedService {
-    VersionedService {
-        service_id: task.service_id.clone().into(),
-        spec_version: task.spec_version.as_ref().map(|version| version.index),
-    }
 }
 
 /// Whether the task failed in this change.

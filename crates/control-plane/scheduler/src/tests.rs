@@ -1,6 +1,7 @@
 //! Tables of placements: nodes and tasks as input, the chosen nodes or the reasons as expected results.
 
 mod affinity;
+mod image;
 mod overlay;
 mod properties;
 mod volumes;

@@ -1,0 +1,137 @@
+//! Which nodes can have an image that is in no registry (`ContainerSpec.local_image`).
+//!
+//! Our nodes get such an image from each other if it is for their platform. Any other node may have an image of its own
+//! under that name, and a stock engine can't be asked. So it is a last resort until a task shows that it has one, and
+//! `rejections` leaves it out for a while after a task has shown that it has none.
+
+pub(crate) mod rejections;
+
+use std::time::SystemTime;
+
+use swarm_proto::timestamp::to_system_time;
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::task_status::RuntimeStatus;
+use swarm_proto::v1::{ContainerSpec, Node, Task, TaskState};
+use swarm_store::Tables;
+
+use crate::demand::{Demand, architecture};
+use crate::neighbours::ResolvedAffinity;
+use crate::node::NodeInfo;
+use crate::node_filter::{has_platform, suits};
+use crate::nodes::Nodes;
+use crate::refusal::{Refusal, STOCK_OR_OLDER};
+use crate::task::{is_active, is_placed};
+use crate::{filter, successor};
+
+/// An image that is in no registry.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LocalImageNeeds {
+    name: String,
+    /// (operating system, architecture); `None` means any.
+    platform: Option<(String, String)>,
+}
+
+impl LocalImageNeeds {
+    /// The task's image; `None` if the nodes get it from a registry, or must have it.
+    pub(crate) fn of(task: &Task) -> Option<Self> {
+        let container = container(task)?;
+        let image = container.local_image.as_ref()?;
+        let platform = image.platform.as_ref();
+        Some(Self {
+            name: container.image.clone(),
+            platform: platform.map(|it| (it.os.clone(), architecture(&it.architecture).to_owned())),
+        })
+    }
+
+    /// Why the image can't be sent to a node; `None` if it can.
+    fn obstacle(&self, node: &Node) -> Option<&'static str> {
+        let policy = node.description.as_ref().and_then(|it| it.task_policy.as_deref());
+        if !has_platform(self.platform.as_slice(), node) {
+            Some("another architecture")
+        } else if !policy.is_some_and(|policy| policy.shares_images) {
+            Some(STOCK_OR_OLDER)
+        } else {
+            None
+        }
+    }
+}
+
+/// Refuses a node that can't be sent the image, and has recently said that it has none of that name.
+pub(crate) fn check(demand: &Demand, info: &NodeInfo) -> Result<(), Refusal> {
+    let Some(image) = &demand.local_image else { return Ok(()) };
+    match image.obstacle(&info.node) {
+        Some(obstacle) if info.failures.lacks_image(&demand.service) => {
+            Err(Refusal::LocalImage(image.name.clone(), obstacle))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a node is known to have, or to get, an image for the demand. It reads the node's tasks only if the image is
+/// in no registry and can't be sent there.
+pub(crate) fn is_available(tables: &Tables, demand: &Demand, node: &Node) -> bool {
+    let Some(image) = &demand.local_image else { return true };
+    if image.obstacle(node).is_none() {
+        return true;
+    }
+    let tasks = tables.tasks_by_node(&node.id).filter(|task| {
+        task.service_id == *demand.service.service_id
+            && container(task).is_some_and(|container| container.image == image.name)
+    });
+    // The newest task decides, since users load and remove images.
+    let findings = tasks.filter_map(|task| Some((created_at(task), found_image(task)?)));
+    findings.max().is_some_and(|(_, has_image)| has_image)
+}
+
+/// Whether a waiting task replaces one that occupies its room on a node where the image is available. It then waits for
+/// that node, since a rejection on a last resort would count as a failure of the update.
+pub(crate) fn awaits_room(
+    tables: &Tables,
+    nodes: &Nodes,
+    demand: &Demand,
+    affinity: &ResolvedAffinity,
+    task: &Task,
+) -> bool {
+    if demand.local_image.is_none() {
+        return false;
+    }
+    let mut old_tasks =
+        tables.tasks_by_slot(&task.service_id, task.slot).filter(|it| is_placed(it));
+    old_tasks.any(|old| {
+        let Some(info) = nodes.get(&old.node_id) else { return false };
+        let makes_room = match filter::check(demand, affinity, info) {
+            Err(Refusal::HostPort | Refusal::MaxReplicas | Refusal::ApartFromOwn) => true,
+            // A start-first update does not stop the old task for lack of CPU or memory.
+            Err(Refusal::Resources) => !is_active(old) || successor::link(task).is_some(),
+            _ => false,
+        };
+        makes_room && suits(&demand.needs(), &info.node) && is_available(tables, demand, &info.node)
+    })
+}
+
+/// Whether the task's node had an image for it; `None` if the task doesn't tell.
+fn found_image(task: &Task) -> Option<bool> {
+    let status = task.status.as_ref()?;
+    let has_container = matches!(
+        &status.runtime_status,
+        Some(RuntimeStatus::Container(container)) if !container.container_id.is_empty()
+    );
+    match status.state() {
+        TaskState::Running | TaskState::Complete => Some(true),
+        TaskState::Shutdown | TaskState::Failed if has_container => Some(true),
+        // Docker's words, which our nodes use too.
+        TaskState::Rejected if status.err.contains("No such image") => Some(false),
+        _ => None,
+    }
+}
+
+fn container(task: &Task) -> Option<&ContainerSpec> {
+    match task.spec.as_ref()?.runtime.as_ref()? {
+        Runtime::Container(container) => Some(container),
+        _ => None,
+    }
+}
+
+fn created_at(task: &Task) -> Option<SystemTime> {
+    task.meta.as_ref()?.created_at.as_ref().map(to_system_time)
+}
