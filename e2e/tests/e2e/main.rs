@@ -101,6 +101,7 @@ mod standalone_tls;
 mod standalone_words;
 mod start_order;
 mod stock;
+mod stock_images;
 mod stop_delay;
 mod takeover;
 mod task_access;
