@@ -1,11 +1,13 @@
 //! Log drivers with receivers. `tests/data/runtime_options.py` checks their protocols, on a stock engine too.
 
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::process::Command;
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image};
-use swarm_testkit::{Daemon, Engine, Host, Lab, Output, StockEngine, require, require_command};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image, run_in_container};
+use swarm_testkit::{
+    Daemon, Engine, Host, Lab, Output, StockEngine, require, require_command, swarm_binary,
+};
 
 /// The interpreter that sees the distribution's packages.
 const PYTHON: &str = "/usr/bin/python3";
@@ -96,4 +98,29 @@ fn a_slow_receiver_loses_nothing_and_needs_no_daemon() {
     let mut event = Vec::new();
     BufReader::new(connection).read_until(0xce, &mut event).expect("an event");
     assert!(String::from_utf8_lossy(&event).contains(IMAGE), "{event:?}");
+}
+
+#[test]
+fn syslog_gets_the_daemons_time_zone() {
+    if !can_run() {
+        return;
+    }
+    let mut daemon = Daemon::start(Lab::new().host("node"), &[]);
+    load_image(&daemon);
+    let script = format!("#!/bin/sh\nTZ=IST-5:30 exec '{}' \"$@\"\n", swarm_binary().display());
+    let wrapper = daemon.host().directory().join("swarm-in-india");
+    // A process of its own writes the file, since a thread that forks meanwhile would keep it busy.
+    let install = "printf %s \"$1\" >\"$0\" && chmod +x \"$0\"";
+    daemon.host().run("sh", &["-c", install, &wrapper.to_string_lossy(), &script]).ok();
+    daemon.stop();
+    daemon.restart_from(wrapper);
+    let receiver = daemon.host().in_network(|| UdpSocket::bind("127.0.0.1:5140")).expect("a port");
+    receiver.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let driver = "--network none --log-driver syslog --log-opt syslog-address=udp://127.0.0.1:5140 \
+        --log-opt syslog-format=rfc5424";
+    run_in_container(&daemon, driver, "echo \"the container has ${TZ:-no zone}\"").ok();
+    let mut line = [0; 1024];
+    let length = receiver.recv(&mut line).expect("a line");
+    let line = String::from_utf8_lossy(&line[..length]);
+    assert!(line.contains("+05:30 ") && line.ends_with("the container has no zone\n"), "{line}");
 }

@@ -26,6 +26,8 @@ pub(crate) async fn launch(
         .arg(applet)
         .arg(bundle)
         .env_clear()
+        // Log drivers write the daemon's local time.
+        .envs(["TZ", "TZDIR"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(messages)
