@@ -178,3 +178,20 @@ fn a_copy_that_fails_damages_and_leaks_nothing() {
     upload.shutdown(std::net::Shutdown::Write).ok();
     assert!(!rest(upload).contains("200 OK"));
 }
+
+#[test]
+fn times_before_1970_leave_the_container() {
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let daemon = &cluster[0];
+    daemon
+        .docker_line(&format!("run --name web --network none {IMAGE} touch -t 196912310000 /old"))
+        .ok();
+    let archive = daemon.docker_command(&["cp", "web:/old", "-"]).output().expect("docker").stdout;
+    let directory = cluster.lab().directory();
+    file(&cluster, "old.tar", &archive);
+    daemon.host().strict_shell(&format!("cd {}; tar -xf old.tar", directory.display())).ok();
+    assert_eq!(fs::metadata(directory.join("old")).expect("the file").mtime(), -24 * 60 * 60);
+}

@@ -192,9 +192,9 @@ impl<'a, W: Write> Packer<'a, W> {
         }
         if let Some(content) = content {
             if let Some(earlier) = self.earlier_name(status, name) {
-                return self.header(header(EntryType::Link, status)?, name, &earlier, &[]);
+                return self.header(header(EntryType::Link, status)?, status, name, &earlier, &[]);
             }
-            self.header(header(EntryType::Regular, status)?, name, b"", &marks.records)?;
+            self.header(header(EntryType::Regular, status)?, status, name, b"", &marks.records)?;
             let mut content = content.take(status.len());
             let copied = copy_with(&mut self.buffer, &mut content, &mut self.output)?;
             // The size is in the header, so a file that has shrunk is filled up, as GNU tar does.
@@ -215,9 +215,9 @@ impl<'a, W: Write> Packer<'a, W> {
             _ => return Ok(()),
         };
         if let Some(earlier) = self.earlier_name(status, name) {
-            return self.header(header(EntryType::Link, status)?, name, &earlier, &[]);
+            return self.header(header(EntryType::Link, status)?, status, name, &earlier, &[]);
         }
-        self.header(header(kind, status)?, name, &target, &marks.records)
+        self.header(header(kind, status)?, status, name, &target, &marks.records)
     }
 
     /// Adds one of the empty files that mark deletions in a layer.
@@ -225,7 +225,7 @@ impl<'a, W: Write> Packer<'a, W> {
         let mut header = header(EntryType::Regular, status)?;
         header.set_size(0);
         header.set_mode(0o600);
-        self.header(header, name, b"", &[])
+        self.header(header, status, name, b"", &[])
     }
 
     fn earlier_name(&mut self, status: &Metadata, name: &[u8]) -> Option<Vec<u8>> {
@@ -246,6 +246,7 @@ impl<'a, W: Write> Packer<'a, W> {
     fn header(
         &mut self,
         mut header: Header,
+        status: &Metadata,
         name: &[u8],
         target: &[u8],
         attributes: &[(String, Vec<u8>)],
@@ -259,6 +260,9 @@ impl<'a, W: Write> Packer<'a, W> {
             field[..length].copy_from_slice(&text[..length]);
             records.extend((length < text.len()).then_some((key, text)));
         }
+        // The header has no sign for times before 1970.
+        let early_time = (status.mtime() < 0).then(|| status.mtime().to_string());
+        records.extend(early_time.as_ref().map(|time| ("mtime", time.as_bytes())));
         records.extend(attributes.iter().map(|(key, value)| (key.as_str(), value.as_slice())));
         if !records.is_empty() {
             let mut extension = tar::Builder::new(Vec::new());
