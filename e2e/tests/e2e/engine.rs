@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use swarm_testkit::{Daemon, Engine, busybox_image_tar};
 
-use swarm_e2e::{IMAGE, await_output, can_run, file, request, single};
+use swarm_e2e::{IMAGE, await_output, can_run, file, request, run_in_container, single};
 
 #[test]
 fn images_are_loaded_tagged_imported_and_removed() {
@@ -272,4 +272,26 @@ fn endless(engine: &Daemon, path: &str) -> (u16, String) {
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let status = answer.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or_default();
     (status, answer)
+}
+
+#[test]
+fn a_volume_on_a_file_is_refused_with_the_files_name() {
+    if !can_run() {
+        return;
+    }
+    let cluster = single();
+    let run =
+        |mounts: &str| run_in_container(&cluster[0], &format!("--network none {mounts}"), "true");
+    for (mounts, target) in [
+        ("-v data:/etc/passwd", "/etc/passwd"),
+        ("--mount source=data,target=/etc/group,volume-nocopy", "/etc/group"),
+        // This is a link to a file.
+        ("-v data:/bin/ls", "/bin/ls"),
+    ] {
+        let refusal = run(mounts).refused();
+        let expect = format!("cannot mount volume over existing file, file exists {target}");
+        assert!(refusal.contains(&expect), "{refusal}");
+    }
+    // Another mount hides the image's file.
+    run("--tmpfs /etc -v data:/etc/passwd").ok();
 }

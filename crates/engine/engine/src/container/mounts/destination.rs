@@ -83,15 +83,25 @@ impl<'a> Destinations<'a> {
         Ok(resolved)
     }
 
+    /// Whether something other than a directory is at this path, before anything is mounted there.
+    pub(super) fn is_file(&self, path: &Path) -> io::Result<bool> {
+        let path = self.resolve(path)?;
+        Ok(self.locate(&path).is_some_and(|(root, inside)| root.is_file(inside)))
+    }
+
     /// The target of the link at this path; `None` if it is not a link.
     fn link(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        self.locate(path).map_or(Ok(None), |(root, inside)| root.read_link(inside))
+    }
+
+    /// The directory of the host that has a path without links, and the path in it; `None` in a tmpfs or a file.
+    fn locate<'p>(&self, path: &'p Path) -> Option<(&Root, &'p Path)> {
         let covering = self.mounts.iter().rev().filter(|(mount, _)| path.starts_with(mount));
         match covering.max_by_key(|(mount, _)| mount.components().count()) {
-            Some((mount, Some(source))) => {
-                source.read_link(path.strip_prefix(mount).unwrap_or(path))
+            Some((mount, source)) => {
+                Some((source.as_ref()?, path.strip_prefix(mount).unwrap_or(path)))
             }
-            Some((_, None)) => Ok(None),
-            None => self.root.read_link(path),
+            None => Some((self.root, path)),
         }
     }
 }

@@ -67,6 +67,15 @@ impl Engine {
                 MountSource::Tmpfs(_) => None,
             };
             let wanted = mount.destination.display().to_string();
+            // With a subpath, the source of a volume may be a file too.
+            if is_volume(record, &mount.destination)
+                && source.is_some_and(Path::is_dir)
+                && destinations.is_file(&mount.destination).map_err(io_error(&wanted))?
+            {
+                return Err(Error::invalid(format!(
+                    "cannot mount volume over existing file, file exists {wanted}"
+                )));
+            }
             mount.destination =
                 destinations.add(&mount.destination, source).map_err(io_error(&wanted))?;
             let is_procfs = || source.is_some_and(destination::is_procfs);
@@ -178,4 +187,12 @@ fn tmpfs_options(record: &Record, target: &Path) -> Vec<String> {
         return options.split(',').filter(|o| !o.is_empty()).map(str::to_owned).collect();
     }
     mount_options::tmpfs(record, target)
+}
+
+/// Whether the user has asked for a volume at this destination.
+fn is_volume(record: &Record, destination: &Path) -> bool {
+    record.mounts.iter().any(|point| {
+        point.typ.as_deref() == Some(VOLUME)
+            && point.destination.as_deref().map(Path::new) == Some(destination)
+    })
 }
