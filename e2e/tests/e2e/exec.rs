@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
-use swarm_e2e::{IMAGE, PATIENCE, can_run, request, single};
-use swarm_testkit::{Daemon, Engine, wait_until};
+use swarm_e2e::{IMAGE, PATIENCE, can_run, load_image, request, single};
+use swarm_testkit::{Daemon, Engine, Lab, require_command, wait_until};
 
 /// The exit code that the API reports for an exec once it has ended.
 fn exit_code(daemon: &Daemon, id: &str) -> Option<i64> {
@@ -141,4 +141,25 @@ fn bad_requests_and_stalled_clients_do_no_harm() {
     daemon.docker(&["exec", "web", "true"]).ok();
     daemon.docker(&["rm", "-f", "web"]).ok();
     client.wait_with_output().expect("the output ends");
+}
+
+#[test]
+fn an_external_runtime_fails_with_the_same_message() {
+    if !(can_run() && require_command("runc")) {
+        return;
+    }
+    let daemon = Daemon::start(Lab::new().host("node"), &["--add-runtime", "external=runc"]);
+    load_image(&daemon);
+    let outputs = ["", "--runtime external"].map(|runtime| {
+        let id =
+            daemon.docker_line(&format!("run -d --network none {runtime} {IMAGE} sleep 600")).ok();
+        let output = daemon.docker(&["exec", &id, "absent"]);
+        assert!(!output.success());
+        format!("{}{}", output.stdout, output.stderr)
+    });
+    assert!(outputs[0].contains("executable file not found"), "{outputs:?}");
+    assert_eq!(outputs[0], outputs[1]);
+    let run = format!("run --network none --runtime external {IMAGE} absent");
+    let refusal = daemon.docker_line(&run).refused();
+    assert_eq!(refusal.matches("unable to start container process").count(), 1, "{refusal}");
 }

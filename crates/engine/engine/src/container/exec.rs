@@ -422,8 +422,11 @@ fn launch_error(message: &str, exit_code: i32) -> Error {
         126 | 127 => ErrorClass::InvalidParameter,
         _ => ErrorClass::System,
     };
+    // These are runc's words, so a message from runc has them already.
+    let cause = message.strip_prefix("exec failed: ").unwrap_or(message);
+    let cause = cause.strip_prefix("unable to start container process: ").unwrap_or(cause);
     let message = format!(
-        "OCI runtime exec failed: exec failed: unable to start container process: {message}: unknown"
+        "OCI runtime exec failed: exec failed: unable to start container process: {cause}: unknown"
     );
     Error::new(class, message)
 }

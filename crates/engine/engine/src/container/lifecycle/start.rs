@@ -185,6 +185,9 @@ fn launch_error(message: &str, exit_code: i32) -> Error {
         126 | 127 => ErrorClass::InvalidParameter,
         _ => ErrorClass::System,
     };
+    // These are runc's words, so a message from runc has them already.
+    let message = message.strip_prefix("runc create failed: ").unwrap_or(message);
+    let message = message.strip_prefix("unable to start container process: ").unwrap_or(message);
     Error::new(
         class,
         format!(
