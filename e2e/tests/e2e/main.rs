@@ -39,6 +39,7 @@ mod health;
 mod hold;
 mod host_setups;
 mod image_faults;
+mod image_first;
 mod image_sharing;
 mod images;
 mod interlock;

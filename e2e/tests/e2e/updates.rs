@@ -51,7 +51,7 @@ fn a_failed_update_pauses_continues_or_is_rolled_back() {
     await_status(manager, "pause", |status| {
         status.starts_with(&format!("paused: update paused {early}"))
     });
-    assert_eq!(running(manager, "pause").len(), 2);
+    assert_eq!(running(manager, "pause").len(), 3, "a missing image must cost no task");
     let ps = ["service", "ps", "--no-trunc", "--format", "{{.Error}}", "pause"];
     await_output(manager, &ps, |errors| errors.contains("No such image: nowhere.invalid/image:1"));
     let output =
