@@ -9,6 +9,9 @@ use swarm_testkit::{Daemon, Engine, Host, StockEngine};
 /// The address of the engine's metrics, on its own host.
 const METRICS: &str = "127.0.0.1:9323";
 
+/// Registries on the lab's hosts have no TLS.
+const PLAIN_REGISTRIES: &str = "--insecure-registry=10.77.0.0/24";
+
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A machine with either engine.
@@ -23,7 +26,7 @@ pub(crate) enum Machine {
 impl Machine {
     /// Starts a machine with our daemon.
     pub(crate) fn ours(host: Host) -> Self {
-        Self::Ours(Daemon::start(host, &["--metrics-addr", METRICS]))
+        Self::Ours(Daemon::start(host, &["--metrics-addr", METRICS, PLAIN_REGISTRIES]))
     }
 
     /// Starts a machine with Docker's daemon. No measurement needs a way out of the host, so dockerd does not change
@@ -32,7 +35,10 @@ impl Machine {
         let firewall = ["--iptables=false", "--ip-masq=false"];
         // Older versions have metrics only with `--experimental`.
         let metrics = ["--experimental", "--metrics-addr", METRICS];
-        Self::Stock(StockEngine::start(host, &[&firewall[..], &metrics[..]].concat()))
+        Self::Stock(StockEngine::start(
+            host,
+            &[&firewall[..], &metrics[..], &[PLAIN_REGISTRIES]].concat(),
+        ))
     }
 
     /// Returns the sum of a metric over all its labels; `None` if the engine does not report it.

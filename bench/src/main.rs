@@ -29,7 +29,7 @@ use anyhow::{Result, anyhow};
 use clap::Parser;
 
 use crate::measure::network::{changes, tcp};
-use crate::measure::{FOLLOWERS, OURS_ONLY, SUITES, Suite, THREE_HOSTS};
+use crate::measure::{FOLLOWERS, OURS_ONLY, SUITES, Suite, THREE_HOSTS, sharing};
 use crate::side::Side;
 use crate::table::{Row, Table};
 
@@ -95,6 +95,10 @@ fn main() -> Result<()> {
         table::progress(register::NAME);
         table.extend(Row::merge(register::NAME, catch_panic(register::measure), None));
     }
+    if arguments.selects(sharing::FAN_OUT) {
+        table::progress(sharing::FAN_OUT);
+        table.extend(Row::merge(sharing::FAN_OUT, catch_panic(sharing::from_one_registry), None));
+    }
     run_overlays(&arguments, &mut table);
     for suite in &SUITES {
         run(suite, &arguments, &mut table);
@@ -102,7 +106,7 @@ fn main() -> Result<()> {
     table.print()
 }
 
-/// Runs the selected measurements of overlay networks.
+/// Runs the selected measurements of overlay networks, and the others that Docker can't run.
 fn run_overlays(arguments: &Arguments, table: &mut Table) {
     if arguments.selects(tcp::NAME) {
         table::progress(tcp::NAME);

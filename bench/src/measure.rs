@@ -16,6 +16,7 @@ mod newcomer;
 mod nodes;
 mod partition;
 mod scale;
+pub(crate) mod sharing;
 mod stack;
 mod throughput;
 
@@ -34,6 +35,8 @@ pub(crate) enum Goal {
     UnboundMilliseconds,
     /// A ratio of two of our own rates: at least this.
     Share(f64),
+    /// A multiple of an image's size: at most this.
+    TimesAtMost(f64),
     /// At most this many megabytes.
     Megabytes(f64),
     /// In milliseconds: at most this share of Docker's time.
@@ -75,8 +78,10 @@ pub(crate) struct Suite {
     pub(crate) measures: &'static [(&'static str, Measure)],
 }
 
-/// Measurements of overlay networks that Docker can't run on a kernel without IPVS. Each gets a new swarm.
-pub(crate) const OURS_ONLY: [(&str, Measure); 2] = [
+/// Measurements that Docker can't run: it sends no images to other nodes, and its overlay networks need a kernel with
+/// IPVS. Each gets a new swarm.
+pub(crate) const OURS_ONLY: [(&str, Measure); 3] = [
+    ("image-rebuild", sharing::rebuild),
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
 ];
@@ -88,7 +93,7 @@ pub(crate) const FOLLOWERS: &str = "overlay-followers";
 pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares: 0 };
 
 /// All suites.
-pub(crate) const SUITES: [Suite; 13] = [
+pub(crate) const SUITES: [Suite; 14] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         measures: &[
@@ -102,6 +107,10 @@ pub(crate) const SUITES: [Suite; 13] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         measures: &[("image-transfer", images::transfer), ("commit", images::commit)],
+    },
+    Suite {
+        layout: Layout { managers: 1, workers: 1, spares: 0 },
+        measures: &[("image-between-nodes", sharing::between_nodes)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },

@@ -8,6 +8,9 @@ use crate::machine::Machine;
 use crate::process::Process;
 
 const IMAGE: &str = "busybox:bench";
+/// The port of registries in the lab, and the address of one on the first host.
+pub(crate) const REGISTRY_PORT: u16 = 5000;
+pub(crate) const REGISTRY: &str = "10.77.0.1:5000";
 
 /// The machines of a swarm, in this order.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +29,7 @@ pub(crate) struct Side {
     members: usize,
     /// The image's ID. With an ID, neither side contacts a registry.
     pub(crate) image: String,
+    lab: Lab,
 }
 
 impl Side {
@@ -57,7 +61,7 @@ impl Side {
         for machine in &machines {
             machine.docker(&["load", "--input", archive.to_str().context("a plain path")?]).ok();
         }
-        let mut side = Self { machines, members, image: String::new() };
+        let mut side = Self { machines, members, image: String::new(), lab };
         let image = side.manager()?.get(&format!("/images/{IMAGE}/json"))?;
         side.image = image["Id"].as_str().context("an image without ID")?.into();
         Ok(side)
@@ -66,6 +70,11 @@ impl Side {
     /// Returns the number of machines in the swarm.
     pub(crate) fn len(&self) -> usize {
         self.members
+    }
+
+    /// Returns the lab, to add more hosts.
+    pub(crate) fn lab(&self) -> &Lab {
+        &self.lab
     }
 
     /// Whether this side runs Docker's engines.

@@ -96,7 +96,7 @@ impl Row {
             Some(Goal::ShareOfDocker(_) | Goal::Milliseconds(_) | Goal::UnboundMilliseconds) => {
                 format!("{value:.1} ms")
             }
-            Some(Goal::Share(_)) => format!("{value:.2}"),
+            Some(Goal::Share(_) | Goal::TimesAtMost(_)) => format!("{value:.2}"),
             Some(Goal::Megabytes(_)) => format!("{value:.1} MB"),
             Some(Goal::PerSecondMax(_)) => format!("{value:.1}"),
             _ => format!("{value:.0}"),
@@ -124,6 +124,9 @@ impl Row {
             Some(Goal::AtLeast(least)) => (format!(">= {least}"), ours.map(|ours| ours >= least)),
             Some(Goal::Milliseconds(most)) => {
                 (format!("<= {most} ms"), ours.map(|ours| ours <= most))
+            }
+            Some(Goal::TimesAtMost(most)) => {
+                (format!("<= {most} images"), ours.map(|ours| ours <= most))
             }
             Some(Goal::Share(least)) => (format!(">= {least}x"), ours.map(|ours| ours >= least)),
             Some(Goal::UnboundMilliseconds) => return ("-".into(), "-"),

@@ -10,10 +10,10 @@ use super::{Goal, Samples};
 use crate::interrupt;
 use crate::side::Side;
 
-const ROUNDS: usize = 3;
+pub(super) const ROUNDS: usize = 3;
 const PORT: u16 = 5000;
-const LAYERS: usize = 8;
-const IMAGE_MEGABYTES: usize = 1024;
+pub(super) const LAYERS: usize = 8;
+pub(super) const IMAGE_MEGABYTES: usize = 1024;
 const CHANGED_FILES: usize = 20_000;
 /// A bound for the daemon that does not depend on the size of the image.
 pub(super) const MEMORY_MEGABYTES_MAX: f64 = 100.0;

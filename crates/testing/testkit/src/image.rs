@@ -42,10 +42,19 @@ pub fn program_image_tar(name: &str, program: &Path) -> Vec<u8> {
 /// Half of a layer is in files of 4 MiB, most of the rest in files of 512 KiB, and an eighth in files of 8 KiB. A
 /// quarter of the content is random, like compressed files; the rest is parts of busybox.
 pub fn write_large_image(path: &Path, name: &str, layers: usize, layer_bytes: usize) {
-    let written = fs::File::create(path).map_err(anyhow::Error::from).and_then(|file| {
-        let layers = (0..layers).map(|number| large_layer(number, layer_bytes));
-        archive(file, name, &shell_config(), layers)
-    });
+    write_image(path, name, (0..layers).map(|number| large_layer(number, layer_bytes)));
+}
+
+/// Like [`write_large_image`], with busybox in one more layer, so that it can be run.
+pub fn write_large_runnable_image(path: &Path, name: &str, layers: usize, layer_bytes: usize) {
+    let large = (0..layers).map(|number| large_layer(number, layer_bytes));
+    write_image(path, name, large.chain([layer(&[])]));
+}
+
+fn write_image(path: &Path, name: &str, layers: impl Iterator<Item = Result<Vec<u8>>>) {
+    let written = fs::File::create(path)
+        .map_err(anyhow::Error::from)
+        .and_then(|file| archive(file, name, &shell_config(), layers));
     written.expect("write a large image");
 }
 

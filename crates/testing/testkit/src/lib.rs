@@ -28,7 +28,9 @@ pub use cgroup::Cgroup;
 pub use cluster::Cluster;
 pub use docker::{BUILDKIT_CLIENT, Engine, Output, docker, require_buildkit_client, words};
 pub use host::Host;
-pub use image::{busybox_image_tar, program_image_tar, write_large_image};
+pub use image::{
+    busybox_image_tar, program_image_tar, write_large_image, write_large_runnable_image,
+};
 pub use lab::Lab;
 pub use registry::start_registry;
 pub use skip::{optional, require, require_command, require_hosts, require_root};
