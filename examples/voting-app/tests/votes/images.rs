@@ -10,7 +10,8 @@ use swarm_testkit::{
 
 use crate::stack::{PATIENCE, can_run};
 
-const IMAGES: [&str; 5] = ["web-vote-app", "vote-worker", "results-app", "redis", "postgres"];
+pub(crate) const IMAGES: [&str; 5] =
+    ["web-vote-app", "vote-worker", "results-app", "redis", "postgres"];
 
 #[test]
 #[ignore = "long: the voting application"]

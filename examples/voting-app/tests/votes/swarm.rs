@@ -12,7 +12,7 @@ use swarm_voting_app::crowd::{self, Outcome, Verdict};
 use tokio::runtime::Runtime;
 use tokio_postgres::Config;
 
-use crate::images::{fill_contexts, get};
+use crate::images::{IMAGES, fill_contexts, get};
 use crate::proof::{Application, TIMEOUT, prove};
 use crate::stack::{PATIENCE, can_run};
 
@@ -63,24 +63,12 @@ impl Swarm {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let cluster = Cluster::swarm_of(3, 0);
         let contexts = fill_contexts(cluster.lab().directory());
-        std::thread::scope(|scope| {
-            for (node, store) in cluster.daemons().iter().zip(["redis", "redis", "postgres"]) {
-                let contexts = &contexts;
-                scope.spawn(move || {
-                    for image in ["web-vote-app", "vote-worker", "results-app", store] {
-                        let context = contexts.join(image).display().to_string();
-                        node.docker(&[
-                            "build",
-                            "--tag",
-                            &format!("localhost/voting-app/{image}"),
-                            &context,
-                        ])
-                        .ok();
-                    }
-                });
-            }
-        });
         let manager = &cluster[0];
+        for image in IMAGES {
+            let context = contexts.join(image).display().to_string();
+            let name = format!("localhost/voting-app/{image}");
+            manager.docker(&["build", "--tag", &name, &context]).ok();
+        }
         for (part, password) in PASSWORDS {
             let create = ["secret", "create", &format!("vote-{part}-password"), "-"];
             manager.docker_given(&create, &format!("{password}\n")).ok();
