@@ -31,7 +31,8 @@ fn an_update_and_a_drain_keep_the_task_until_the_image_is_there() {
     let Some(swarm) = Swarm::start() else { return };
     let Swarm { manager, worker, .. } = &swarm;
     swarm.create("--replicas 1");
-    swarm.update_to_a_missing_and_a_stalled_image();
+    swarm
+        .update_to_a_missing_and_a_stalled_image("runs until node2 has the image of the next task");
 
     let before = processes(worker);
     swarm.drain_with_a_stalled_image();
@@ -48,7 +49,7 @@ fn the_old_node_fetches_the_image_if_the_new_task_needs_its_port() {
         let Some(swarm) = Swarm::start() else { return };
         let port = "--publish mode=host,published=8080,target=80";
         swarm.create(&format!("--mode global {port} --update-order {order}"));
-        swarm.update_to_a_missing_and_a_stalled_image();
+        swarm.update_to_a_missing_and_a_stalled_image("next image: fetching ");
     }
 }
 
@@ -103,7 +104,8 @@ impl Swarm {
         await_spread(&self.manager, "app", &[("node2", 1)]);
     }
 
-    fn update_to_a_missing_and_a_stalled_image(&self) {
+    /// `note` is what the old task must say while the image stalls.
+    fn update_to_a_missing_and_a_stalled_image(&self, note: &str) {
         let Self { manager, worker, .. } = self;
         let update = |tag: &str| {
             let update = "service update --detach --no-resolve-image --image";
@@ -118,7 +120,7 @@ impl Swarm {
 
         self.stall(true);
         update("2");
-        await_task_error(manager, "app", "runs until node2 has the image of the next task");
+        await_task_error(manager, "app", note);
         assert_eq!(processes(worker), before);
         self.stall(false);
         let tasks = ["service", "ps", "--format", "{{.Image}} {{.CurrentState}}", "app"];

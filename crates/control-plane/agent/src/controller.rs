@@ -71,7 +71,11 @@ pub trait Controller: Send + Sync {
     async fn remove(&self) -> Result<(), ControllerError>;
 
     /// Gets the image of the task's successor onto the node. It runs beside the other operations, and doesn't affect them.
-    async fn fetch_next_image(&self, _request: &ImageRequest) -> Result<(), ControllerError> {
+    async fn fetch_next_image(
+        &self,
+        _request: &ImageRequest,
+        _remarks: &Remarks,
+    ) -> Result<(), ControllerError> {
         Ok(())
     }
 

@@ -11,11 +11,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use crate::controller::Controller;
+use crate::controller::{Controller, ControllerError};
+use crate::remarks::Remarks;
 
 /// A failed fetch is repeated, since the task's turn in an update may come much later. The pause doubles.
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(5 * 60);
+/// Tells the progress of this fetch from remarks on the task itself.
+const PROGRESS_PREFIX: &str = "next image: ";
 
 /// Follows the `next_image` of one task. Dropping it ends the fetch.
 #[derive(Debug, Default)]
@@ -62,7 +65,12 @@ impl Outcome {
     /// Writes the outcome into a status; returns whether that has changed. The status keeps its time, which users see
     /// as the task's start.
     pub(crate) fn record(&self, status: &mut TaskStatus) -> bool {
-        let is_new = status.fetched_image.as_deref() != self.request.as_ref()
+        let has_progress = status.err.starts_with(PROGRESS_PREFIX);
+        if has_progress {
+            status.err.clone_from(&status.notice);
+        }
+        let is_new = has_progress
+            || status.fetched_image.as_deref() != self.request.as_ref()
             || status.fetch_error != self.error;
         status.fetched_image = self.request.clone().map(Box::new);
         status.fetch_error.clone_from(&self.error);
@@ -76,11 +84,44 @@ async fn fetch(
     outcome: watch::Sender<Outcome>,
 ) {
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-    while let Err(error) = controller.fetch_next_image(&request).await {
+    while let Err(error) = fetch_once(&*controller, &request).await {
         let error = error.to_string();
         warn!(image = request.reference, error, "failed to fetch the image of an update");
         outcome.send_replace(Outcome { request: Some(request.clone()), error });
         tokio::time::sleep(backoff.next_delay()).await;
     }
     outcome.send_replace(Outcome { request: Some(request), error: String::new() });
+}
+
+/// Fetches the image, and shows the progress on the task. The other remarks of a fetch don't apply to this task.
+async fn fetch_once(
+    controller: &dyn Controller,
+    request: &ImageRequest,
+) -> Result<(), ControllerError> {
+    let shown = ShownProgress(controller.remarks());
+    let remarks = Remarks::default();
+    let mut changes = remarks.subscribe();
+    let mut fetch = controller.fetch_next_image(request, &remarks);
+    loop {
+        tokio::select! {
+            result = &mut fetch => return result,
+            Ok(()) = changes.changed() => shown.set(&changes.borrow_and_update().progress),
+        }
+    }
+}
+
+/// The progress of a fetch in a task's remarks. Dropping it removes the text.
+struct ShownProgress(Remarks);
+
+impl ShownProgress {
+    fn set(&self, progress: &str) {
+        let prefix = if progress.is_empty() { "" } else { PROGRESS_PREFIX };
+        self.0.progress(format!("{prefix}{progress}"));
+    }
+}
+
+impl Drop for ShownProgress {
+    fn drop(&mut self) {
+        self.set("");
+    }
 }

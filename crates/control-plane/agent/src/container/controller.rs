@@ -225,9 +225,13 @@ impl Controller for ContainerController {
         .await
     }
 
-    async fn fetch_next_image(&self, request: &ImageRequest) -> Result<(), ControllerError> {
+    async fn fetch_next_image(
+        &self,
+        request: &ImageRequest,
+        remarks: &Remarks,
+    ) -> Result<(), ControllerError> {
         let purpose = Purpose::PredecessorId(self.task.id.clone());
-        self.images.fetch(purpose, request, &Remarks::default()).await.map(drop)
+        self.images.fetch(purpose, request, remarks).await.map(drop)
     }
 
     fn release(&self) {
