@@ -131,6 +131,11 @@ impl Images {
 }
 
 impl Shared {
+    fn note_inventory(&self) {
+        self.sources_changed.notify_one();
+        self.duties_changed.notify_one();
+    }
+
     /// Applies a node's inventories until its call ends, or a newer one replaces it.
     async fn read(
         self: Arc<Self>,
@@ -147,8 +152,7 @@ impl Shared {
             if !state.followers.get(&node_id).is_some_and(|newest| newest.same_channel(&own)) {
                 return;
             }
-            self.sources_changed.notify_one();
-            self.duties_changed.notify_one();
+            self.note_inventory();
             let Some(inventory) = inventory else {
                 state.followers.remove(&node_id);
                 return state.tracker.forget(&node_id);
@@ -168,9 +172,18 @@ impl images_server::Images for Images {
         request: Request<Streaming<Inventory>>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let node_id = self.caller(&request)?;
+        let mut inventories = request.into_inner();
+        let first = inventories.message().await?;
+        let first =
+            first.ok_or_else(|| Status::invalid_argument("the first message is missing"))?;
         let (sender, duties) = watch::channel(None);
-        self.shared.state.lock().followers.insert(node_id.clone(), sender.clone());
-        tokio::spawn(self.shared.clone().read(node_id, sender, request.into_inner()));
+        {
+            let mut state = self.shared.state.lock();
+            state.followers.insert(node_id.clone(), sender.clone());
+            state.tracker.report(&node_id, first);
+        }
+        self.shared.note_inventory();
+        tokio::spawn(self.shared.clone().read(node_id, sender, inventories));
         let duties = stream::unfold(duties, |mut duties| async move {
             duties.changed().await.ok()?;
             let next = duties.borrow_and_update().clone()?;

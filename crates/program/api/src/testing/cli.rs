@@ -113,13 +113,7 @@ async fn stock_cli_prints_the_cluster() {
     check(
         socket,
         &["service", "create", "--detach", "--name", "web", "alpine", "ping", "google.com"],
-        expect![[r#"
-        service1
-        image alpine:latest could not be accessed on a registry to record
-        its digest. Each node will access alpine:latest independently,
-        possibly leading to different nodes running different
-        versions of the image.
-    "#]],
+        expect!["service1"],
     )
     .await;
     check(socket, &["service", "scale", "--detach", "web=3"], expect!["web scaled to 3"]).await;

@@ -314,6 +314,18 @@ async fn creates_a_service() {
                                 capability_drop: [],
                                 ulimits: [],
                                 oom_score_adj: 0,
+                                local_image: Some(
+                                    LocalImage {
+                                        id: "sha256:aa",
+                                        platform: Some(
+                                            Platform {
+                                                architecture: "",
+                                                os: "",
+                                            },
+                                        ),
+                                        is_requested: false,
+                                    },
+                                ),
                             },
                         ),
                     ),
