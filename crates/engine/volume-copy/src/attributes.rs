@@ -1,0 +1,78 @@
+//! Reads and sets what a file has besides its content: owner, mode, times and extended attributes.
+//!
+//! All calls go through a handle's path in `/proc`, which leads to the file itself, also for a symbolic link.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::Path;
+
+use rustix::fs::{
+    AtFlags, CWD, Timespec, Timestamps, XattrFlags, getxattr, listxattr, readlinkat, removexattr,
+    setxattr, utimensat,
+};
+use rustix::io::Errno;
+use swarm_files::root::through_proc;
+
+use crate::frame::{Attributes, Entry, ExtendedAttribute, Time};
+
+/// The kernel's limit for one value, and for the list of names (XATTR_SIZE_MAX, XATTR_LIST_MAX).
+const XATTR_BYTES_MAX: usize = 64 << 10;
+/// The label of SELinux belongs to the machine, which sets it when a container mounts the volume.
+const SELINUX: &[u8] = b"security.selinux";
+
+pub(crate) fn read(handle: &OwnedFd, entry: &Entry) -> io::Result<Attributes> {
+    let path = through_proc(handle);
+    let mut attributes = Attributes::default();
+    for name in names(&path)? {
+        let mut buffer = vec![0; XATTR_BYTES_MAX];
+        let length = match getxattr(&path, &*name, &mut buffer[..]) {
+            // The container has removed it since it was listed.
+            Err(Errno::NODATA) => continue,
+            length => length?,
+        };
+        attributes.extended.push(ExtendedAttribute { name, value: buffer[..length].to_vec() });
+    }
+    if entry.kind().is_symlink() {
+        attributes.target = readlinkat(handle, "", Vec::new())?.into_bytes();
+    }
+    Ok(attributes)
+}
+
+/// The owner comes first, since a change of it clears set-user-ID and capabilities.
+pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) -> io::Result<()> {
+    let path = through_proc(handle);
+    chown(&path, Some(entry.uid), Some(entry.gid))?;
+    // The file may have attributes from an earlier pass, or access lists from its directory.
+    for name in names(&path)? {
+        removexattr(&path, name)?;
+    }
+    for attribute in attributes.extended.iter().filter(|attribute| attribute.name != SELINUX) {
+        setxattr(&path, &*attribute.name, &attribute.value, XattrFlags::empty())?;
+    }
+    if !entry.kind().is_symlink() {
+        fs::set_permissions(&path, Permissions::from_mode(entry.mode))?;
+    }
+    set_times(handle, entry)
+}
+
+pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
+    let timespec = |time: Time| Timespec { tv_sec: time.seconds, tv_nsec: time.nanos.into() };
+    let times = Timestamps {
+        last_access: timespec(entry.accessed),
+        last_modification: timespec(entry.modified),
+    };
+    Ok(utimensat(CWD, through_proc(handle), &times, AtFlags::empty())?)
+}
+
+fn names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
+    // Most files have none, which an empty buffer is enough to learn.
+    if matches!(listxattr(path, &mut [0_u8; 0][..]), Ok(0) | Err(Errno::OPNOTSUPP)) {
+        return Ok(Vec::new());
+    }
+    let mut list = vec![0; XATTR_BYTES_MAX];
+    let length = listxattr(path, &mut list[..])?;
+    let names = list[..length].split(|byte| *byte == 0);
+    Ok(names.filter(|name| !name.is_empty() && *name != SELINUX).map(<[u8]>::to_vec).collect())
+}

@@ -1,0 +1,165 @@
+//! Sends and receives the content of a regular file: its data without the holes, or only the blocks that differ.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt as _;
+
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, fstatvfs, seek};
+use rustix::io::Errno;
+use sha2::{Digest as _, Sha256};
+
+use crate::error::{CopyError, Result, at};
+use crate::frame::{Data, Entry, Frame, Range};
+use crate::wire::Wire;
+
+/// The unit in which files are compared and sent.
+const BLOCK_BYTES: u64 = 256 << 10;
+/// How much is compared for each round trip.
+const WINDOW_BYTES: u64 = 256 * BLOCK_BYTES;
+/// Smaller files are sent whole, which is quicker than a round trip.
+pub(crate) const COMPARED_BYTES_MIN: u64 = 4 * BLOCK_BYTES;
+/// A copy fails rather than take the last of a disk, which the node and its other containers need. On a small disk,
+/// a twentieth stays free.
+const RESERVE_BYTES_MAX: u64 = 256 << 20;
+
+/// Sends the first `entry.size` bytes of a file. If the file has shrunk, the rest is left out.
+pub(crate) fn send(
+    wire: &mut Wire<impl Read + Write>,
+    entry: &Entry,
+    file: &File,
+    has_base: bool,
+) -> Result<()> {
+    let mut position = 0;
+    while position < entry.size {
+        let data = next_data(file, position, entry.size).map_err(at(&entry.path))?;
+        if has_base && data.start > position {
+            wire.send(Frame::Hole(Range { start: position, end: data.start }))?;
+        }
+        if has_base {
+            for window in parts(data, WINDOW_BYTES) {
+                send_differences(wire, entry, file, window)?;
+            }
+        } else {
+            for block in parts(data, BLOCK_BYTES) {
+                send_block(wire, entry, file, block)?;
+            }
+        }
+        position = data.end;
+    }
+    Ok(())
+}
+
+/// Writes what the sender sends, up to the end of its answer. `progress` gets the number of bytes of each write.
+pub(crate) fn receive(
+    wire: &mut Wire<impl Read + Write>,
+    entry: &Entry,
+    file: &File,
+    progress: &mut dyn FnMut(u64),
+) -> Result<()> {
+    file.set_len(entry.size).map_err(at(&entry.path))?;
+    let is_inside = |range: Range| range.start < range.end && range.end <= entry.size;
+    loop {
+        match wire.receive()? {
+            Frame::Data(Data { offset, bytes })
+                if offset.saturating_add(bytes.len() as u64) <= entry.size =>
+            {
+                check_space(file).map_err(at(&entry.path))?;
+                file.write_all_at(&bytes, offset).map_err(at(&entry.path))?;
+                progress(bytes.len() as u64);
+            }
+            Frame::Hole(range) if is_inside(range) => {
+                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+                fallocate(file, flags, range.start, range.end - range.start)
+                    .map_err(at(&entry.path))?;
+            }
+            Frame::Compare(range)
+                if is_inside(range) && range.end - range.start <= WINDOW_BYTES =>
+            {
+                wire.send(Frame::Digests(digests(file, range).map_err(at(&entry.path))?))?;
+            }
+            Frame::End(()) => return Ok(()),
+            _ => return Err(CopyError::Protocol("something else than a part of the file")),
+        }
+    }
+}
+
+fn send_differences(
+    wire: &mut Wire<impl Read + Write>,
+    entry: &Entry,
+    file: &File,
+    window: Range,
+) -> Result<()> {
+    // Both sides compute their digests at the same time.
+    wire.send(Frame::Compare(window))?;
+    wire.flush()?;
+    let own = digests(file, window).map_err(at(&entry.path))?;
+    let theirs = match wire.receive()? {
+        Frame::Digests(theirs) if theirs.len() == own.len() => theirs,
+        _ => return Err(CopyError::Protocol("no digests")),
+    };
+    let pairs = own.chunks(Sha256::output_size()).zip(theirs.chunks(Sha256::output_size()));
+    for (block, (own, theirs)) in parts(window, BLOCK_BYTES).zip(pairs) {
+        if own != theirs {
+            send_block(wire, entry, file, block)?;
+        }
+    }
+    Ok(())
+}
+
+fn send_block(
+    wire: &mut Wire<impl Read + Write>,
+    entry: &Entry,
+    file: &File,
+    block: Range,
+) -> Result<()> {
+    let bytes = read(file, block).map_err(at(&entry.path))?;
+    if bytes.is_empty() {
+        return Ok(());
+    }
+    wire.send(Frame::Data(Data { offset: block.start, bytes }))
+}
+
+/// The next range with data, from `position` up to `size` at most. If there is none, an empty range at `size`.
+fn next_data(file: &File, position: u64, size: u64) -> io::Result<Range> {
+    let found = seek(file, SeekFrom::Data(position))
+        .and_then(|start| Ok((start, seek(file, SeekFrom::Hole(start))?)));
+    match found {
+        // The container may have made a hole there between the two calls.
+        Ok((start, end)) => Ok(Range { start: start.min(size), end: end.max(start + 1).min(size) }),
+        Err(Errno::NXIO) => Ok(Range { start: size, end: size }),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn parts(range: Range, part_bytes: u64) -> impl Iterator<Item = Range> {
+    let starts = (range.start..range.end).step_by(part_bytes as usize);
+    starts.map(move |start| Range { start, end: range.end.min(start + part_bytes) })
+}
+
+fn digests(file: &File, range: Range) -> io::Result<Vec<u8>> {
+    let mut digests = Vec::new();
+    for block in parts(range, BLOCK_BYTES) {
+        digests.extend_from_slice(&Sha256::digest(read(file, block)?));
+    }
+    Ok(digests)
+}
+
+/// The bytes of a block; fewer if the file ends before.
+fn read(file: &File, block: Range) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; (block.end - block.start) as usize];
+    let mut filled = 0;
+    while filled < bytes.len() {
+        match file.read_at(&mut bytes[filled..], block.start + filled as u64)? {
+            0 => break,
+            count => filled += count,
+        }
+    }
+    bytes.truncate(filled);
+    Ok(bytes)
+}
+
+fn check_space(file: &File) -> io::Result<()> {
+    let disk = fstatvfs(file)?;
+    let reserve = RESERVE_BYTES_MAX.min(disk.f_blocks / 20 * disk.f_frsize);
+    if disk.f_bavail * disk.f_frsize < reserve { Err(Errno::NOSPC.into()) } else { Ok(()) }
+}

@@ -1,0 +1,36 @@
+//! Copies the directory of a volume over a byte stream, in passes that each send only what has changed.
+//!
+//! ```text
+//!  sender ── Listing: the next 1,024 entries, in sorted order ─────────► receiver
+//!         ◄─ Wants: those that differ from the previous pass ──────────
+//!         ── for each: Attributes, then Data, Hole or Compare, and End ►
+//! ```
+//!
+//! A pass over a directory that is being written yields no consistent copy, but prepares the final one. An entry is
+//! sent again unless its inode and its time of last change (ctime) are the same as before, which no program can fake.
+//! Of a large file, only the blocks with another SHA-256 are sent again. Each frame has a checksum.
+//!
+//! Neither side trusts the other or the files: no path or link leads out of the directory. What a side must remember
+//! about each file is on disk, so its memory does not grow with the data. Everything here blocks, and needs root.
+
+mod attributes;
+mod content;
+mod error;
+mod frame;
+mod links;
+mod manifest;
+mod merge;
+mod receive;
+mod send;
+mod tree;
+mod walk;
+mod wire;
+
+#[cfg(test)]
+mod tests;
+
+pub use error::CopyError;
+pub use frame::VolumeHeader;
+pub use receive::Replica;
+pub use send::{Pass, send};
+pub use wire::Wire;

@@ -1,0 +1,132 @@
+//! The sender's side of a pass.
+//!
+//! Each file is opened once, without following a link. Everything else goes through that descriptor, so a container
+//! can't swap the file for a link or a device between the check and the read.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use nix::fcntl::OFlag;
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
+use rustix::fs::{fstat, syncfs};
+use swarm_files::root::through_proc;
+
+use crate::error::{CopyError, Result, at, shown};
+use crate::frame::{Entry, Frame, Listing, Time};
+use crate::tree::{Tree, is_gone};
+use crate::walk::Walk;
+use crate::wire::Wire;
+use crate::{attributes, content};
+
+/// How many entries are listed for each round trip.
+const LISTING_ENTRIES_MAX: usize = 1024;
+/// Keeps a listing of long paths within a frame.
+const LISTING_PATH_BYTES_MAX: usize = 512 << 10;
+/// Two writes within this time may give a file the same ctime, since some file systems store whole seconds.
+pub(crate) const CTIME_STEP: Duration = Duration::from_secs(2);
+
+/// Whether the volume may change during a pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pass {
+    /// A container may write to it.
+    Live,
+    /// Nothing may write to it, and the pass fails if it notices a change.
+    Final,
+}
+
+/// Sends one pass over `directory`.
+pub fn send(wire: &mut Wire<impl Read + Write>, directory: &Path, pass: Pass) -> Result<()> {
+    let tree = Tree::new(directory).map_err(at(b""))?;
+    let settled_before = settle(&tree, pass).map_err(at(b""))?;
+    let mut walk = Walk::new(&tree);
+    let mut entries = list(&mut walk, settled_before)?;
+    loop {
+        wire.send(Frame::Listing(Listing { entries: entries.clone() }))?;
+        wire.flush()?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        // Meanwhile the receiver looks at its own files.
+        let next = list(&mut walk, settled_before)?;
+        let Frame::Wants(wanted) = wire.receive()? else {
+            return Err(CopyError::Protocol("no answer to a listing"));
+        };
+        for want in wanted.wants {
+            let entry = usize::try_from(want.index).ok().and_then(|index| entries.get(index));
+            let entry = entry.ok_or(CopyError::Protocol("a request for an unlisted file"))?;
+            send_entry(wire, &tree, entry, want.has_base, pass)?;
+        }
+        entries = next;
+    }
+}
+
+/// Returns a time such that a file with an earlier ctime gets a new one with its next write.
+fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    // A write through a memory mapping changes the ctime only if the page was clean. Pages of tmpfs never are.
+    if pass == Pass::Live {
+        if fstatfs(&tree.root)?.filesystem_type() == TMPFS_MAGIC {
+            return Ok(Time { seconds: i64::MIN, nanos: 0 });
+        }
+        syncfs(&tree.root)?;
+    }
+    let time = now.saturating_sub(CTIME_STEP);
+    Ok(Time { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos() })
+}
+
+fn list(walk: &mut Walk<'_>, settled_before: Time) -> Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    let mut path_bytes = 0;
+    while entries.len() < LISTING_ENTRIES_MAX
+        && path_bytes < LISTING_PATH_BYTES_MAX
+        && let Some(entry) = walk.next()?
+    {
+        path_bytes += entry.path.len();
+        entries.push(Entry { is_settled: entry.version.changed < settled_before, ..entry });
+    }
+    Ok(entries)
+}
+
+fn send_entry(
+    wire: &mut Wire<impl Read + Write>,
+    tree: &Tree,
+    entry: &Entry,
+    has_base: bool,
+    pass: Pass,
+) -> Result<()> {
+    let path = &entry.path;
+    let Some(handle) = reopen(tree, entry).map_err(at(path))? else {
+        return match pass {
+            Pass::Live => wire.send(Frame::Gone(())),
+            Pass::Final => Err(CopyError::Changed(shown(path))),
+        };
+    };
+    wire.send(Frame::Attributes(attributes::read(&handle, entry).map_err(at(path))?))?;
+    if entry.kind().is_file() {
+        let mut options = File::options();
+        options.read(true).custom_flags(OFlag::O_NOATIME.bits());
+        let file = options.open(through_proc(&handle)).map_err(at(path))?;
+        content::send(wire, entry, &file, has_base)?;
+    }
+    if pass == Pass::Final && status(&handle).map_err(at(path))?.version != entry.version {
+        return Err(CopyError::Changed(shown(path)));
+    }
+    wire.send(Frame::End(()))
+}
+
+/// A handle of a listed file; `None` if its path no longer leads to it.
+fn reopen(tree: &Tree, entry: &Entry) -> io::Result<Option<OwnedFd>> {
+    let handle = match tree.handle(&entry.path) {
+        Err(error) if is_gone(&error) => return Ok(None),
+        handle => handle?,
+    };
+    Ok(status(&handle)?.is_same_file(entry).then_some(handle))
+}
+
+fn status(handle: &OwnedFd) -> io::Result<Entry> {
+    Ok(Entry::new(Vec::new(), &fstat(handle)?))
+}
