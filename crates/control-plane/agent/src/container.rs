@@ -14,6 +14,7 @@ mod expand;
 mod files;
 mod generic;
 mod images;
+mod local_volumes;
 mod mounts;
 mod networks;
 mod optional;

@@ -11,7 +11,7 @@ use swarm_peer::Peers;
 use swarm_proto::Channel;
 use swarm_proto::v1::{
     ContainerStatus, ImageRequest, LogMessage, LogSubscriptionOptions, Node, NodeDescription,
-    PortStatus, Task,
+    PortStatus, Task, VolumeReport,
 };
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -81,6 +81,14 @@ pub trait Controller: Send + Sync {
 
     /// Called when the task has ended, and its container no longer needs its cluster volumes.
     fn release(&self) {}
+
+    /// Takes the order for local volumes from the task's newest version. Called before each operation.
+    fn follow_volume_order(&self, _task: &Task) {}
+
+    /// What the controller has done with that order; `None` if nothing.
+    fn volume_report(&self) -> Option<VolumeReport> {
+        None
+    }
 
     /// The container's status. None if there is no container yet.
     async fn container_status(&self) -> Option<ContainerStatus>;

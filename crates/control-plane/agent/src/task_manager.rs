@@ -80,7 +80,9 @@ impl TaskManager {
     pub(crate) fn update(&mut self, task: Task) {
         self.next_image.follow(&task, &self.remover.controller);
         self.assigned.send_if_modified(|held| {
-            let changed = held.desired_state != task.desired_state || held.spec != task.spec;
+            let changed = held.desired_state != task.desired_state
+                || held.spec != task.spec
+                || held.local_volumes != task.local_volumes;
             *held = task;
             changed
         });
@@ -137,6 +139,7 @@ impl Driver {
     async fn run(mut self) {
         loop {
             let desired = self.updates.borrow_and_update().desired_state();
+            self.controller.follow_volume_order(&self.updates.borrow());
             match next(self.status.state(), desired) {
                 Step::Rest => {
                     if self.updates.changed().await.is_err() {
@@ -250,6 +253,9 @@ impl Driver {
                 self.status.runtime_status = Some(RuntimeStatus::Container(container));
             }
             self.status.port_status = self.controller.port_status().await;
+        }
+        if let Some(report) = self.controller.volume_report() {
+            self.status.local_volumes = Some(Box::new(report));
         }
         self.status.is_withdrawn = state == TaskState::Running && self.controller.is_withdrawn();
         self.status.dns_names = match state {

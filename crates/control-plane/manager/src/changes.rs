@@ -6,13 +6,15 @@
 use std::time::Duration;
 
 use swarm_proto::v1::watch_message::Event;
-use swarm_proto::v1::{Object as AnyObject, Secret, SecretSpec, WatchActionKind, object};
+use swarm_proto::v1::{Object as AnyObject, Resource, Secret, SecretSpec, WatchActionKind, object};
 use swarm_raft::RaftNode;
+use swarm_scheduler::local_volumes;
 use swarm_store::{Change, Delta, Kind, Store};
 use tokio::sync::mpsc;
 
 /// Tasks change too often to report, and Docker has no events for them.
-const REPORTED: &[Kind] = &[Kind::Node, Kind::Service, Kind::Network, Kind::Secret, Kind::Config];
+const REPORTED: &[Kind] =
+    &[Kind::Node, Kind::Service, Kind::Network, Kind::Secret, Kind::Config, Kind::Resource];
 /// The delay before the leader is asked again for its commit index. Changes in the meantime are missed.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
@@ -48,8 +50,18 @@ fn event(change: &Change) -> Option<Event> {
             Some(of(delta, |secret| object::Object::Secret(without_data(secret))))
         }
         Change::Config(delta) => Some(of(delta, object::Object::Config)),
+        Change::Resource(delta) if has_started_empty(delta) => {
+            Some(of(delta, object::Object::Resource))
+        }
         _ => None,
     }
+}
+
+/// Whether the change records that a slot has started without its data.
+fn has_started_empty(delta: &Delta<Resource>) -> bool {
+    let empty_start = |resource: Option<&Resource>| local_volumes::read(resource?)?.empty_start;
+    let now = empty_start(delta.new.as_deref());
+    now.is_some() && now != empty_start(delta.old.as_deref())
 }
 
 fn of<T: Clone>(delta: &Delta<T>, wrap: impl Fn(T) -> object::Object) -> Event {

@@ -171,8 +171,9 @@ impl tunnels_server::Tunnels for Tunnels {
             return self.connect(&opener, &node, offer, chunks).await.map(Response::new);
         };
         let holder = self.holder(&caller_id, &peer)?;
+        let volume_order = self.volume_order(&caller_id, &peer);
         let request =
-            PeerRequest { node_id: caller_id.clone(), subject: peer.subject, volume_order: None };
+            PeerRequest { node_id: caller_id.clone(), subject: peer.subject, volume_order };
         let offer = Offer { tunnel_id, task_id: String::new(), peer: Some(request) };
         let chunks = self.connect(&Opener::Peer(caller_id), &holder, offer, chunks).await?;
         let first = Chunk { peer_address: peers::address(&holder), ..Chunk::default() };

@@ -5,7 +5,10 @@ use std::time::Duration;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
+use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{RestartPolicy, Service, Task, UpdateConfig};
+
+use crate::options::volume_policy;
 
 /// How long the start of a replacement is delayed.
 pub(crate) const RESTART_DELAY: Duration = Duration::from_secs(5);
@@ -40,7 +43,13 @@ pub(crate) fn update_config(service: &Service, rollback: bool) -> UpdateConfig {
     let spec = service.spec.as_ref();
     let config =
         spec.and_then(|spec| if rollback { spec.rollback.as_ref() } else { spec.update.as_ref() });
-    config.cloned().unwrap_or(UpdateConfig { parallelism: 1, ..UpdateConfig::default() })
+    let mut config =
+        config.cloned().unwrap_or(UpdateConfig { parallelism: 1, ..UpdateConfig::default() });
+    // Only one task of a slot may use its volumes at a time.
+    if volume_policy(service).is_some() {
+        config.set_order(UpdateOrder::StopFirst);
+    }
+    config
 }
 
 /// How long an updated task is monitored for failures.

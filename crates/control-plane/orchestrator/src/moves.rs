@@ -25,12 +25,13 @@ use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Node, Service, Task};
+use swarm_scheduler::local_volumes::has_caught_up;
 use swarm_store::{Delta, PORTION, Tables};
 
 use crate::defaults::mode;
 use crate::dirty::is_dirty;
 use crate::handover;
-use crate::options::{Drain, Rebalance};
+use crate::options::{Drain, Rebalance, volume_policy};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::task::{availability, is_down, is_runnable};
@@ -253,6 +254,9 @@ fn advance(
         pair.cancel(plan);
     } else if pair.is_refused() {
         pair.fail(plan);
+    } else if volume_policy(service).is_some() && has_caught_up(&pair.new) {
+        // The new task gets the rest of the data when the old one has stopped.
+        pair.finish(plan);
     } else if is_up(&pair.new) {
         let until = trial_until(service, &pair.new, plan.now);
         if until.is_none() {

@@ -18,12 +18,14 @@ pub(crate) mod scale;
 mod spelling;
 mod task;
 mod value;
+mod volumes;
 
 use swarm_proto::v1::{Annotations, NodeSpec, Service, ServiceSpec};
 
 pub(crate) use drain::Drain;
 pub use label::OptionError;
 pub(crate) use rebalance::Rebalance;
+pub(crate) use volumes::volume_policy;
 
 use known::{Family, Kind, NODES, SERVICES};
 use label::Labels;

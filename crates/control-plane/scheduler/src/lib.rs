@@ -12,6 +12,7 @@ pub mod affinity;
 pub mod balance;
 pub mod constraint;
 pub mod generic;
+pub mod local_volumes;
 pub mod reason;
 pub mod successor;
 pub mod volumes;
@@ -52,6 +53,11 @@ use swarm_store::ControlLoop;
 
 /// The control loops of this crate, in the order in which a driver runs them.
 pub fn control_loops() -> Vec<Box<dyn ControlLoop>> {
-    // The scheduler comes first, so that a replacement takes over a volume before it is unpublished.
-    vec![Box::new(Scheduler::default()), Box::new(volumes::Publications::default())]
+    vec![
+        // The scheduler needs to know where the data of a new task is.
+        Box::new(local_volumes::Custody::default()),
+        Box::new(Scheduler::default()),
+        // After the scheduler, so that a replacement takes over a cluster volume before it is unpublished.
+        Box::new(volumes::Publications::default()),
+    ]
 }

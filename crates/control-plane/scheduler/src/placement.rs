@@ -186,7 +186,13 @@ impl Scheduler {
     ) {
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
         let refusal = |node| filter::admit(tables, &self.uses, demand, &affinity, node).err();
-        let reason = no_suitable_node(&filter::explain(self.nodes.values().filter_map(refusal)));
+        let reason = match &demand.policy.home {
+            Some(home) => {
+                let info = self.nodes.get(&home.node_id);
+                home.explain(info.map(|info| &*info.node), info.and_then(refusal))
+            }
+            None => no_suitable_node(&filter::explain(self.nodes.values().filter_map(refusal))),
+        };
         self.mark_stuck(now, tables, demand, &reason, writes);
     }
 

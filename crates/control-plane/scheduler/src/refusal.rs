@@ -22,6 +22,8 @@ pub(crate) enum Refusal {
     Lacks(&'static str, String),
     /// The node's administrator does not allow this privilege or device.
     NotAllowed(String),
+    /// Another node has the local volumes of the task.
+    DataElsewhere,
     Plugin,
     Constraint,
     Platform,
@@ -59,6 +61,7 @@ impl Refusal {
             }
             Self::Lacks(feature, reason) => format!("{feature} not available on {nodes}: {reason}"),
             Self::NotAllowed(what) => format!("{what} not allowed on {nodes}"),
+            Self::DataElsewhere => format!("its data is not on {nodes}"),
             Self::Plugin => format!("missing plugin on {nodes}"),
             Self::Constraint => format!("scheduling constraints not satisfied on {nodes}"),
             Self::Platform => format!("unsupported platform on {nodes}"),

@@ -16,6 +16,7 @@ use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
 use crate::image::rejections::Rejections;
+use crate::local_volumes::is_tied;
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -225,7 +226,7 @@ impl Scheduler {
             self.unchecked.insert(task.node_id.clone());
             let tasks = self.preassigned.entry(task.node_id.clone()).or_default();
             tasks.insert(task.id.clone());
-        } else if is_active(task) {
+        } else if is_active(task) && (task.local_volumes.is_some() || !is_tied(task)) {
             self.waiting.insert(&task.id, Demand::new(task, self.has_stock_manager));
         }
     }
@@ -305,6 +306,7 @@ fn is_reason_update(delta: &Delta<Task>) -> bool {
         && old.node_id == new.node_id
         && old.spec_version == new.spec_version
         && old.moved == new.moved
+        && old.local_volumes == new.local_volumes
         && (&old.endpoint, &old.networks, &old.spec) == (&new.endpoint, &new.networks, &new.spec)
 }
 

@@ -137,6 +137,10 @@ pub enum Write {
     DeleteConfig(String),
     UpdateCluster(Box<Cluster>),
     UpdateVolume(Box<Volume>),
+    CreateExtension(Box<Extension>),
+    CreateResource(Box<Resource>),
+    UpdateResource(Box<Resource>),
+    DeleteResource(String),
 }
 
 impl Write {
@@ -157,6 +161,11 @@ impl Write {
             Self::DeleteConfig(id) => (Kind::Config, id),
             Self::UpdateCluster(cluster) => (Kind::Cluster, &cluster.id),
             Self::UpdateVolume(volume) => (Kind::Volume, &volume.id),
+            Self::CreateExtension(extension) => (Kind::Extension, &extension.id),
+            Self::CreateResource(resource) | Self::UpdateResource(resource) => {
+                (Kind::Resource, &resource.id)
+            }
+            Self::DeleteResource(id) => (Kind::Resource, id),
         }
     }
 }

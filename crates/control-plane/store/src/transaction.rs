@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::from_system_time;
-use swarm_proto::v1::{Config, Network, Node, Secret, Service, Task};
+use swarm_proto::v1::{Config, Network, Node, Resource, Secret, Service, Task};
 
 use crate::change::{Change, Write};
 use crate::error::{CLIENT_BYTES_MAX, Error};
@@ -116,6 +116,10 @@ impl<'a> Transaction<'a> {
             Write::DeleteConfig(id) => self.delete::<Config>(&id),
             Write::UpdateCluster(cluster) => self.update(*cluster),
             Write::UpdateVolume(volume) => self.update(*volume),
+            Write::CreateExtension(extension) => self.create(*extension),
+            Write::CreateResource(resource) => self.create(*resource),
+            Write::UpdateResource(resource) => self.update(*resource),
+            Write::DeleteResource(id) => self.delete::<Resource>(&id),
         }
     }
 

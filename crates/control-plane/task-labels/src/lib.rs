@@ -7,6 +7,7 @@ pub mod access;
 mod error;
 pub mod readiness;
 pub mod stop_delay;
+pub mod volumes;
 
 use std::collections::HashMap;
 
@@ -15,6 +16,7 @@ use swarm_proto::v1::Annotations;
 pub use access::Access;
 pub use error::{Invalid, LabelProblem};
 pub use readiness::Readiness;
+pub use volumes::VolumePolicy;
 
 /// A service's labels, by name.
 pub type Labels = HashMap<String, String>;
@@ -26,6 +28,8 @@ pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
     }
     let mut names = access::LABELS.iter().chain(&readiness::LABELS);
     names.any(|name| label(old, name) != label(new, name))
+        // Nodes don't tell `keep` from `move`.
+        || VolumePolicy::of(old).is_some() != VolumePolicy::of(new).is_some()
 }
 
 /// Parses a label's value with `read`, which returns the problem if it fails.
@@ -57,6 +61,8 @@ mod tests {
             ("privileged=true", "privileged=true;hold=1s", false),
             ("", "privileged=true", true),
             ("devices=/dev/fuse", "", true),
+            ("", "volumes=keep", true),
+            ("volumes=keep", "volumes=move;volumes.give-up=a", false),
             ("ready.http=80/a", "ready.http=80/b", true),
         ] {
             assert_eq!(differ(Some(&of(old)), Some(&of(new))), expect, "{old} to {new}");

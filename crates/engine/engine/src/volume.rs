@@ -6,6 +6,7 @@
 
 pub(crate) mod copy_up;
 mod list;
+mod marks;
 mod mount;
 mod mount_options;
 mod name;
@@ -14,6 +15,7 @@ mod prune;
 pub mod store;
 mod volumes;
 
+pub use marks::{SlotMark, VolumeState};
 pub use store::{CreateVolume, VolumeStore, VolumeUsers};
 pub(crate) use volumes::MountedBy;
 pub use volumes::Volumes;

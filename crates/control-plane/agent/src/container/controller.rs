@@ -23,14 +23,15 @@ use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::{
     ContainerStatus, ImageRequest, LogAttr, LogMessage, LogStream, LogSubscriptionOptions,
-    PortConfig, PortStatus, Task, TaskPolicy,
+    PortConfig, PortStatus, Task, TaskPolicy, VolumeReport,
 };
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tracing::{debug, info};
 
 use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
+use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes};
 use super::spec::{container_name, create_body, published_ports};
 use super::{access, files, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink};
@@ -50,6 +51,10 @@ pub(crate) struct ContainerController {
     machine: Machine,
     dependencies: Arc<Dependencies>,
     volumes: TaskVolumes,
+    /// `None` if the leader has no orders for the task's local volumes.
+    slot_volumes: Option<Box<SlotVolumes>>,
+    /// Fetched only once: the preparation is repeated for each step of a move, during which the slot may be down.
+    image_id: OnceCell<String>,
     /// Why the task's templates can't be expanded, if they can't.
     template_error: Option<swarm_template::Error>,
     /// Held during changes to the container. A change continues even if its caller is cancelled, and the next one waits
@@ -87,6 +92,8 @@ impl ContainerController {
             remarks: Remarks::default(),
             is_started: AtomicBool::new(false),
             volumes: TaskVolumes::new(volumes, &task),
+            slot_volumes: None,
+            image_id: OnceCell::new(),
             task: Arc::new(task),
             template_error,
             changing: Arc::default(),
@@ -97,6 +104,12 @@ impl ContainerController {
     /// Sets the privileges and devices that the task may have.
     pub(crate) fn allowing(self, policy: TaskPolicy) -> Self {
         Self { policy, ..self }
+    }
+
+    /// Lets the task follow the leader's orders for its local volumes.
+    pub(crate) fn with_local_volumes(self, volumes: &LocalVolumes) -> Self {
+        let slot_volumes = SlotVolumes::new(volumes, &self.task, &self.remarks).map(Box::new);
+        Self { slot_volumes, ..self }
     }
 
     async fn inspect(&self) -> Option<ContainerInspectResponse> {
@@ -137,6 +150,7 @@ async fn start(
     task: Arc<Task>,
     name: String,
     files: Vec<MemoryFile>,
+    _reservation: Option<Reservation>,
 ) -> Result<(), ControllerError> {
     // Not earlier: the engine removes such a network as soon as no container refers to it.
     for (id, request) in networks::required(&task) {
@@ -159,13 +173,20 @@ impl Controller for ContainerController {
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
-        let image_id = self.fetch().await?;
+        let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
+        let reservation = match &self.slot_volumes {
+            Some(volumes) => volumes.prepare().await?,
+            None => None,
+        };
         let engine = self.engine.clone();
         let task_id = self.task.id.clone();
         self.run_to_completion(create(engine, task_id.into(), self.name.clone(), image_id, body))
             .await?;
+        if let Some(volumes) = &self.slot_volumes {
+            volumes.record(reservation.as_ref()).await?;
+        }
         self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
     }
 
@@ -174,11 +195,13 @@ impl Controller for ContainerController {
             let files = self.files().await?;
             self.await_volumes().await?;
             self.await_addresses().await?;
+            let reservation = self.await_turn().await?;
             self.run_to_completion(start(
                 self.engine.clone(),
                 self.task.clone(),
                 self.name.clone(),
                 files,
+                reservation,
             ))
             .await?;
             self.is_started.store(true, Ordering::Relaxed);
@@ -236,6 +259,15 @@ impl Controller for ContainerController {
 
     fn release(&self) {
         self.volumes.release(&self.task);
+        self.slot_volumes.iter().for_each(|volumes| volumes.release());
+    }
+
+    fn follow_volume_order(&self, task: &Task) {
+        self.slot_volumes.iter().for_each(|volumes| volumes.update(task));
+    }
+
+    fn volume_report(&self) -> Option<VolumeReport> {
+        self.slot_volumes.as_ref()?.report()
     }
 
     async fn container_status(&self) -> Option<ContainerStatus> {
@@ -376,6 +408,15 @@ impl ContainerController {
             return Ok(());
         }
         self.volumes.acquire(&self.task).await.map(drop)
+    }
+
+    /// Waits until the task may use its slot's local volumes. A container that runs has them already.
+    async fn await_turn(&self) -> Result<Option<Reservation>, ControllerError> {
+        let Some(volumes) = &self.slot_volumes else { return Ok(None) };
+        if self.state().await.is_some_and(|state| state.running == Some(true)) {
+            return Ok(None);
+        }
+        volumes.await_turn(&self.name).await
     }
 
     /// Waits until the node can connect the task to its overlay networks. A container that runs is connected already.

@@ -26,6 +26,7 @@ use super::controller::ContainerController;
 use super::endpoints;
 use super::expand::Machine;
 use super::images::TaskImages;
+use super::local_volumes::LocalVolumes;
 use super::plugins::DescribedPlugins;
 use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
@@ -76,6 +77,7 @@ pub struct ContainerExecutor {
     attachments: Arc<Attachments>,
     volumes: NodeVolumes,
     peers: Peers,
+    local_volumes: LocalVolumes,
     config: ExecutorConfig,
     labels: watch::Sender<HashMap<String, String>>,
 }
@@ -94,6 +96,7 @@ impl ContainerExecutor {
             TaskImages::new(engine.clone(), registries, peers.clone(), config.image_gc_threshold);
         let labels = watch::Sender::new(config.labels.clone());
         Self {
+            local_volumes: LocalVolumes::new(engine.clone(), peers.clone()),
             engine,
             overlays,
             images,
@@ -133,13 +136,17 @@ impl ContainerExecutor {
     }
 
     fn peer_service(&self) -> PeerService {
+        let local_volumes = self.local_volumes.clone();
         let images = self.images.clone();
         Arc::new(move |request, stream| match request.subject {
             Some(Subject::ImageId(id)) => {
                 Box::pin(images.clone().send(request.node_id, id, stream))
             }
 
-            Some(Subject::VolumesTaskId(_)) | None => Box::pin(async {}),
+            Some(Subject::VolumesTaskId(_)) => {
+                Box::pin(local_volumes.clone().serve(request.volume_order, stream))
+            }
+            None => Box::pin(async {}),
         })
     }
 
@@ -187,7 +194,10 @@ impl Executor for ContainerExecutor {
         };
         NodeDescription {
             data_path: Some(Box::new(data_path)),
-            task_policy: Some(Box::new(self.config.policy.clone())),
+            task_policy: Some(Box::new(TaskPolicy {
+                tracks_volumes: true,
+                ..self.config.policy.clone()
+            })),
             hostname: self.config.hostname.clone(),
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),
@@ -277,7 +287,9 @@ impl Executor for ContainerExecutor {
             dependencies,
             self.volumes.clone(),
         );
-        Arc::new(controller.allowing(self.config.policy.clone()))
+        Arc::new(
+            controller.with_local_volumes(&self.local_volumes).allowing(self.config.policy.clone()),
+        )
     }
 }
 

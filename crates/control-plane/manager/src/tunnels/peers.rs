@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use swarm_proto::tunnels::PeerRequest;
 use swarm_proto::tunnels::peer_request::Subject;
-use swarm_proto::v1::Node;
+use swarm_proto::v1::{Node, VolumeOrder};
+use swarm_scheduler::local_volumes;
 use tonic::Status;
 
 use super::{Tunnels, check_reachable};
@@ -21,7 +22,8 @@ impl Tunnels {
         let may_read = match &request.subject {
             Some(Subject::ImageId(id)) => self.images.may_read(reader_id, &request.node_id, id),
 
-            Some(Subject::VolumesTaskId(_)) | None => false,
+            Some(Subject::VolumesTaskId(_)) => self.volume_order(reader_id, request).is_some(),
+            None => false,
         };
         let holder =
             tables.get::<Node>(&request.node_id).filter(|_| may_read).ok_or_else(|| {
@@ -29,6 +31,16 @@ impl Tunnels {
             })?;
         check_reachable(holder)?;
         Ok(holder.clone())
+    }
+
+    /// The order that tells the holder which volumes the node `reader_id` may read, and whether to hand them over.
+    pub(super) fn volume_order(
+        &self,
+        reader_id: &str,
+        request: &PeerRequest,
+    ) -> Option<VolumeOrder> {
+        let Some(Subject::VolumesTaskId(task_id)) = &request.subject else { return None };
+        local_volumes::permit(&self.store.view(), task_id, reader_id, &request.node_id).cloned()
     }
 }
 

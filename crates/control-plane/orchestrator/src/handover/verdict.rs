@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
+use swarm_scheduler::local_volumes::is_copying;
 use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
@@ -52,6 +53,10 @@ pub(super) fn verdict(
         phase == UpdatePhase::Updating && is_slot_dirty(tables, service, slice::from_ref(old));
     if !(is_drain || is_update) || is_slot_dirty(tables, service, slice::from_ref(new)) {
         return Verdict::Cancel;
+    }
+    // The old task also runs while the new one copies the slot's volumes. An update counts a failure of that.
+    if is_copying(new) && !(is_drain && is_dead(new)) {
+        return Verdict::Wait(None);
     }
     if has_image(tables, new) || !will_report_image(tables, new) {
         return Verdict::Release;

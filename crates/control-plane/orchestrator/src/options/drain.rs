@@ -2,9 +2,11 @@
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
+use swarm_task_labels::VolumePolicy;
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};
+use super::volumes::volume_policy;
 
 const DRAIN: &str = "swarm.drain";
 /// All labels of this feature.
@@ -23,6 +25,12 @@ pub(crate) enum Drain {
 impl Drain {
     /// The service's option; Docker's behaviour if the label is missing or invalid.
     pub(crate) fn of(service: &Service) -> Self {
+        match volume_policy(service) {
+            // The old task runs while its successor copies the volumes.
+            Some(VolumePolicy::Move) => return Self::StartFirst,
+            Some(VolumePolicy::Keep) => return Self::StopFirst,
+            None => {}
+        }
         let spec = service.spec.as_ref();
         let labels = spec.and_then(|spec| Some((spec, &spec.annotations.as_ref()?.labels)));
         labels.and_then(|(spec, labels)| read(spec, labels).ok()).unwrap_or_default()

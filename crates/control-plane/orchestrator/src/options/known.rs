@@ -1,7 +1,7 @@
 //! All labels with a meaning, by the kind of object that they belong to, and the check of each feature.
 
 use swarm_proto::v1::ServiceSpec;
-use swarm_task_labels::{access, readiness, stop_delay};
+use swarm_task_labels::{access, readiness, stop_delay, volumes};
 
 use super::label::{Labels, OptionError};
 use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale};
@@ -34,6 +34,7 @@ pub(super) const SERVICES: Kind = Kind {
         Family { labels: &loss::LABELS, check: loss::check },
         Family { labels: &rebalance::LABELS, check: rebalance::check },
         Family { labels: &scale::LABELS, check: scale::check },
+        Family { labels: &volumes::LABELS, check: super::volumes::check },
     ],
 };
 

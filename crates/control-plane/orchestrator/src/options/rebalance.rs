@@ -32,7 +32,7 @@ pub(crate) struct Rebalance {
 impl Rebalance {
     /// The service's options; `None` if the label is missing, off or invalid.
     pub(crate) fn of(service: &Service) -> Option<Self> {
-        let spec = service.spec.as_ref()?;
+        let spec = service.spec.as_ref().filter(|_| super::volume_policy(service).is_none())?;
         read(spec, &spec.annotations.as_ref()?.labels).ok().flatten()
     }
 }

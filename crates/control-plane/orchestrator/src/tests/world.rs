@@ -144,6 +144,9 @@ impl World {
             Write::UpdateTask(task) => self.put(*task),
             Write::DeleteTask(id) => self.delete::<Task>(&id),
             Write::UpdateService(service) => self.put(*service),
+            Write::CreateExtension(extension) => self.create(*extension),
+            Write::CreateResource(resource) => self.create(*resource),
+            Write::UpdateResource(resource) => self.put(*resource),
             other => panic!("no loop plans {other:?}"),
         }
     }

@@ -14,6 +14,7 @@ use swarm_docker_values::timestamp;
 use swarm_events::{EventBus, Listener};
 use swarm_files::durable;
 
+use super::marks::SlotMark;
 use super::mount_options::MountOptions;
 use super::name;
 
@@ -77,7 +78,7 @@ pub(super) struct StoredVolume {
 }
 
 impl StoredVolume {
-    fn new(record: Record) -> Self {
+    pub(super) fn new(record: Record) -> Self {
         Self { record, mounted_by: BTreeSet::new(), preparing: Arc::default() }
     }
 }
@@ -85,13 +86,26 @@ impl StoredVolume {
 /// A volume's `volume.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
-    version: u32,
-    created_at: String,
+    pub(super) version: u32,
+    pub(super) created_at: String,
     pub(super) options: HashMap<String, String>,
     pub(super) labels: HashMap<String, String>,
     /// The ID of the container that it was created for; none if a user named it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    made_for: Option<String>,
+    pub(super) made_for: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) marks: Vec<SlotMark>,
+}
+
+impl Record {
+    pub(super) fn new(
+        options: HashMap<String, String>,
+        labels: HashMap<String, String>,
+        made_for: Option<String>,
+    ) -> Self {
+        let created_at = timestamp::now();
+        Self { version: VERSION, created_at, options, labels, made_for, marks: Vec::new() }
+    }
 }
 
 impl VolumeStore {
@@ -163,8 +177,7 @@ impl VolumeStore {
             .map_err(|e| Error::new(e.class(), format!("create {name}: {e}")).with_source(e))?;
         let mut volumes = self.volumes();
         if !volumes.contains_key(&name) {
-            let created_at = timestamp::now();
-            let record = Record { version: VERSION, created_at, options, labels, made_for };
+            let record = Record::new(options, labels, made_for);
             self.store(&name, &record, |_| Ok(()))?;
             volumes.insert(name.clone(), StoredVolume::new(record));
             self.publish("create", &name, &[]);
@@ -183,7 +196,7 @@ impl VolumeStore {
         fill: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
         let CreateVolume { name, options, labels, made_for, .. } = request;
-        self.store(&name, &Record { version: VERSION, created_at, options, labels, made_for }, fill)
+        self.store(&name, &Record { created_at, ..Record::new(options, labels, made_for) }, fill)
     }
 
     /// The volume with this name.
@@ -245,7 +258,7 @@ impl VolumeStore {
         }
     }
 
-    fn store(
+    pub(super) fn store(
         &self,
         name: &str,
         record: &Record,
@@ -270,11 +283,11 @@ impl VolumeStore {
         }
     }
 
-    fn directory(&self, name: &str) -> PathBuf {
+    pub(super) fn directory(&self, name: &str) -> PathBuf {
         self.inner.root.join(name)
     }
 
-    fn scratch(&self) -> PathBuf {
+    pub(super) fn scratch(&self) -> PathBuf {
         self.inner.root.join(SCRATCH)
     }
 }

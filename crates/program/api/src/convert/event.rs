@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use bollard_stubs::models::{
     EventActor, EventMessage, EventMessageScopeEnum, EventMessageTypeEnum,
 };
+use prost::Message as _;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1;
 use swarm_proto::v1::WatchActionKind;
@@ -53,6 +54,7 @@ pub fn cluster_event(event: Event, now: SystemTime) -> Option<EventMessage> {
             let name = name(config.spec.and_then(|spec| spec.annotations));
             (EventMessageTypeEnum::CONFIG, config.id, config.meta, name, Vec::new())
         }
+        Object::Resource(resource) => return empty_volume_event(resource),
         _ => return None,
     };
     let (action, time) = match action {
@@ -71,6 +73,31 @@ pub fn cluster_event(event: Event, now: SystemTime) -> Option<EventMessage> {
         typ: Some(kind),
         action: Some(action.to_owned()),
         actor: Some(EventActor { id: Some(id), attributes: Some(attributes) }),
+        scope: Some(EventMessageScopeEnum::SWARM),
+        time: Some(time.seconds),
+        time_nano: Some(time.seconds.saturating_mul(1_000_000_000) + i64::from(time.nanos)),
+    })
+}
+
+/// Our own event: a slot has started on empty volumes while another node has its data.
+fn empty_volume_event(resource: v1::Resource) -> Option<EventMessage> {
+    let data = v1::SlotData::decode(&*resource.payload?.value).ok()?;
+    let start = data.empty_start?;
+    let time = resource.meta?.updated_at?;
+    let (name, slot) = data.slot.rsplit_once('.')?;
+    let attributes = [
+        ("name", name.to_owned()),
+        ("slot", slot.to_owned()),
+        ("task", start.task_id),
+        ("volumes", start.volume_names.join(",")),
+        ("node", data.hostname),
+        ("data.node", start.hostname),
+    ];
+    let attributes = attributes.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+    Some(EventMessage {
+        typ: Some(EventMessageTypeEnum::SERVICE),
+        action: Some("empty-volume".to_owned()),
+        actor: Some(EventActor { id: Some(data.service_id), attributes: Some(attributes) }),
         scope: Some(EventMessageScopeEnum::SWARM),
         time: Some(time.seconds),
         time_nano: Some(time.seconds.saturating_mul(1_000_000_000) + i64::from(time.nanos)),

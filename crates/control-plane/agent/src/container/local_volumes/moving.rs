@@ -1,0 +1,100 @@
+//! The passes with which a task brings its slot's volumes to this node.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use swarm_peer::{BlockingStream, Subject};
+use swarm_volume_copy::{Pass, Wire};
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::error::VolumeError;
+use super::incoming::Incoming;
+use super::{LocalVolumes, Order, PATIENCE};
+use crate::remarks::Remarks;
+
+/// A pass this short leaves few changes for the final one, during which the slot is down.
+const SHORT_PASS: Duration = Duration::from_secs(1);
+/// A task that writes faster than its volumes are copied is stopped after this many passes.
+const LIVE_PASSES_MAX: usize = 4;
+
+/// The move of a slot's volumes to one task. The task's ID is also that of the new copy.
+#[derive(Clone)]
+pub(super) struct Move {
+    volumes: LocalVolumes,
+    task_id: String,
+    remarks: Remarks,
+    /// The thread of a cancelled pass holds this until it has ended.
+    incoming: Arc<Mutex<Incoming>>,
+}
+
+impl Move {
+    pub(super) fn new(volumes: LocalVolumes, task_id: String, remarks: Remarks) -> Self {
+        Self { volumes, task_id, remarks, incoming: Arc::default() }
+    }
+
+    /// Copies the volumes until little changes during a pass.
+    pub(super) async fn catch_up(&self, order: &Order) -> Result<(), VolumeError> {
+        for _ in 0..LIVE_PASSES_MAX {
+            let began = Instant::now();
+            self.pass(order, Pass::Live).await?;
+            if began.elapsed() < SHORT_PASS {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the copy, and returns the names of its volumes.
+    pub(super) async fn take_over(&self, order: &Order) -> Result<Vec<String>, VolumeError> {
+        self.pass(order, Pass::Final).await
+    }
+
+    /// Removes what has arrived of an incomplete copy.
+    pub(super) fn abandon(&self) {
+        let incoming = self.incoming.clone();
+        if incoming.try_lock().is_ok_and(|incoming| incoming.is_empty()) {
+            return;
+        }
+        tokio::task::spawn_blocking(move || *incoming.blocking_lock() = Incoming::default());
+    }
+
+    async fn pass(&self, order: &Order, pass: Pass) -> Result<Vec<String>, VolumeError> {
+        let mut incoming = self.incoming.clone().lock_owned().await;
+        // The leader may have made this copy the current one already, so it must never be touched again.
+        if let Some(names) = self.volumes.inventory(order).received(&self.task_id) {
+            return Ok(names);
+        }
+        let subject = Subject::VolumesTaskId(self.task_id.clone());
+        let stream = self.volumes.peers.open(&order.data.node_id, subject).await?;
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        let mut wire = Wire::new(BlockingStream::new(stream, PATIENCE, cancel));
+        let Self { volumes, task_id, remarks, .. } = self.clone();
+        let order = order.clone();
+        let receiving = tokio::task::spawn_blocking(move || {
+            volumes.make_room(&order, &task_id)?;
+            let mut progress = progress(remarks, &order.data.hostname);
+            progress(0);
+            if pass == Pass::Final {
+                incoming.take_over(&volumes, &order, &task_id, &mut wire, &mut progress)
+            } else {
+                incoming.catch_up(&volumes, &order, &mut wire, &mut progress).map(|()| Vec::new())
+            }
+        });
+        receiving.await?
+    }
+}
+
+/// Adds up the bytes of a pass, and shows their number whenever it has grown by a megabyte.
+fn progress(remarks: Remarks, hostname: &str) -> impl FnMut(u64) {
+    let mut total_bytes = 0;
+    let mut shown = None;
+    move |bytes| {
+        total_bytes += bytes;
+        let megabytes = total_bytes / 1_000_000;
+        if shown.replace(megabytes) != Some(megabytes) {
+            remarks.progress(format!("copying its data from {hostname}: {megabytes} MB"));
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The steps of one task for its slot's volumes. Each is cancelled and repeated when the task's order changes.
+
+use std::fs;
+
+use parking_lot::Mutex;
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::volume_report::Stage;
+use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
+use swarm_task_labels::VolumePolicy;
+use swarm_task_labels::volumes::GIVE_UP;
+use swarm_volume_copy::CopyError;
+
+use super::error::VolumeError;
+use super::moving::Move;
+use super::{LocalVolumes, Order, RELEASE_INTERVAL, SlotLock};
+use crate::controller::ControllerError;
+use crate::remarks::Remarks;
+
+/// What a task does about the local volumes of its slot.
+pub(crate) struct SlotVolumes {
+    volumes: LocalVolumes,
+    node_id: String,
+    /// Whether the task has the label `swarm.volumes`.
+    is_tied: bool,
+    order: Mutex<Option<VolumeOrder>>,
+    report: Mutex<Option<VolumeReport>>,
+    moving: Move,
+    remarks: Remarks,
+}
+
+/// Held from the check of a task's volumes until its container has them.
+pub(crate) struct Reservation {
+    lock: SlotLock,
+    order: Order,
+}
+
+impl SlotVolumes {
+    /// `None` for a task that has neither the label nor an order.
+    pub(crate) fn new(volumes: &LocalVolumes, task: &Task, remarks: &Remarks) -> Option<Self> {
+        let has_label = VolumePolicy::of(task.service_annotations.as_ref()).is_some();
+        let is_tied = has_label && task.slot > 0 && task.job_iteration.is_none();
+        (is_tied || task.local_volumes.is_some()).then(|| Self {
+            volumes: volumes.clone(),
+            node_id: task.node_id.clone(),
+            is_tied,
+            order: Mutex::new(task.local_volumes.as_deref().cloned()),
+            report: Mutex::default(),
+            moving: Move::new(volumes.clone(), task.id.clone(), remarks.clone()),
+            remarks: remarks.clone(),
+        })
+    }
+
+    /// Takes the order from the task's newest version.
+    pub(crate) fn update(&self, task: &Task) {
+        *self.order.lock() = task.local_volumes.as_deref().cloned();
+    }
+
+    pub(crate) fn report(&self) -> Option<VolumeReport> {
+        self.report.lock().clone()
+    }
+
+    /// Called when the task has ended.
+    pub(crate) fn release(&self) {
+        self.moving.abandon();
+    }
+
+    /// Brings the slot's data to this node if it is elsewhere, and gives the volumes their names.
+    pub(crate) async fn prepare(&self) -> Result<Option<Reservation>, ControllerError> {
+        if !self.is_tied {
+            return Ok(None);
+        }
+        let (step, order) = self.order();
+        let stage = self.report().map(|report| report.stage());
+        let hostname = &order.data.hostname;
+        match step {
+            Step::Claim | Step::Use => {
+                // A user may have given the data up during a move.
+                self.moving.abandon();
+                self.reserve(order).await.map(Some)
+            }
+            Step::Copy if stage == Some(Stage::CaughtUp) => {
+                self.wait(format!(
+                    "waiting for the task on {hostname} to stop; {}",
+                    way_out(&order)
+                ))
+                .await
+            }
+            Step::Copy => {
+                self.moving
+                    .catch_up(&order)
+                    .await
+                    .map_err(|error| move_failed(step, &order, &error))?;
+                self.set_report(Stage::CaughtUp, "", Vec::new());
+                Err(ControllerError::StatusChanged)
+            }
+            Step::TakeOver if stage != Some(Stage::Complete) => {
+                let names = self.moving.take_over(&order).await;
+                let names = names.map_err(|error| move_failed(step, &order, &error))?;
+                self.set_report(Stage::Complete, &order.data.receiver_task_id, names);
+                Err(ControllerError::StatusChanged)
+            }
+            _ => self.wait_for_leader().await,
+        }
+    }
+
+    /// Called when the task's container exists, and so do its volumes.
+    pub(crate) async fn record(
+        &self,
+        reservation: Option<&Reservation>,
+    ) -> Result<(), ControllerError> {
+        let Some(Reservation { lock, order }) = reservation else {
+            self.observe();
+            return Ok(());
+        };
+        let names = self.volumes.change(lock, order, mark).await.map_err(temporary)?;
+        self.set_report(Stage::Complete, &order.data.copy_id, names);
+        Ok(())
+    }
+
+    /// Waits until the container with this name may start: the leader knows where the data is, and the slot's earlier
+    /// tasks have released it.
+    pub(crate) async fn await_turn(
+        &self,
+        container: &str,
+    ) -> Result<Option<Reservation>, ControllerError> {
+        if !self.is_tied {
+            return Ok(None);
+        }
+        loop {
+            let (step, order) = self.order();
+            if !matches!(step, Step::Claim | Step::Use) {
+                return self.wait_for_leader().await;
+            }
+            let reservation = self.reserve(order).await?;
+            let reported = self.report();
+            self.record(Some(&reservation)).await?;
+            if self.report() != reported {
+                return Err(ControllerError::StatusChanged);
+            }
+            let predecessor = self.predecessor(&reservation.order, container);
+            if step == Step::Use && predecessor.is_none() {
+                return Ok(Some(reservation));
+            }
+            drop(reservation);
+            let Some(predecessor) = predecessor else { return self.wait_for_leader().await };
+            self.remarks.progress(format!("waiting for {predecessor} to release its volumes"));
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
+    }
+
+    async fn reserve(&self, order: Order) -> Result<Reservation, ControllerError> {
+        let lock = self.volumes.lock(&order.data.slot).await;
+        let lost = self.volumes.change(&lock, &order, name_volumes).await.map_err(temporary)?;
+        if !lost.is_empty() {
+            let names = lost.join(", ");
+            self.remarks.notice(format!("starts on an empty volume {names}: its data was removed"));
+        }
+        Ok(Reservation { lock, order })
+    }
+
+    /// Says so if a task without the label finds empty volumes while another node has the data of its slot.
+    fn observe(&self) {
+        let (_, order) = self.order();
+        if order.data.node_id.is_empty() || order.data.node_id == self.node_id {
+            return;
+        }
+        let inventory = self.volumes.inventory(&order);
+        let is_empty = |name: &&String| {
+            let volume = inventory.named(name).filter(|volume| !volume.has_options);
+            volume.is_some_and(|it| {
+                fs::read_dir(&it.data).is_ok_and(|mut files| files.next().is_none())
+            })
+        };
+        let names: Vec<String> = order.expected_names().filter(is_empty).cloned().collect();
+        if !names.is_empty() {
+            let hostname = &order.data.hostname;
+            let list = names.join(", ");
+            self.remarks
+                .notice(format!("starts on an empty volume {list}: its data is on {hostname}"));
+            self.set_report(Stage::Observed, "", names);
+        }
+    }
+
+    /// Another container of the slot that has one of the volumes mounted.
+    fn predecessor(&self, order: &Order, own_name: &str) -> Option<String> {
+        let volumes = self.volumes.inventory(order).volumes;
+        let container_ids = volumes.iter().flat_map(|volume| &volume.mounted_by);
+        let mut users = container_ids.map(|id| self.volumes.user(id, &order.data.slot));
+        users.find(|(name, is_of_slot)| *is_of_slot && name != own_name).map(|(name, _)| name)
+    }
+
+    fn order(&self) -> (Step, Order) {
+        let order = self.order.lock().clone().unwrap_or_default();
+        (order.step(), order.into())
+    }
+
+    fn set_report(&self, stage: Stage, copy_id: &str, volume_names: Vec<String>) {
+        let report =
+            VolumeReport { stage: stage.into(), copy_id: copy_id.to_owned(), volume_names };
+        *self.report.lock() = Some(report);
+    }
+
+    async fn wait_for_leader<T>(&self) -> T {
+        self.wait("waiting for the leader to record where its data is".to_owned()).await
+    }
+
+    /// Only a new order ends this wait.
+    async fn wait<T>(&self, reason: String) -> T {
+        self.remarks.progress(reason);
+        std::future::pending().await
+    }
+}
+
+/// Gives the volumes of the current copy the names that the task mounts. Returns those that are lost.
+fn name_volumes(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeError> {
+    let preparation = volumes.inventory(order).preparation()?;
+    for (from, to) in &preparation.renames {
+        volumes.store().rename(from, to)?;
+    }
+    Ok(preparation.lost_names)
+}
+
+/// Marks the volumes of the current copy. Returns the names of those that the task mounts.
+fn mark(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeError> {
+    let inventory = volumes.inventory(order);
+    let mut names = Vec::new();
+    for (name, volume) in inventory.current(&order.mounted_names)? {
+        if let Some(mark) = inventory.missing_mark(name, volume) {
+            volumes.store().mark(&volume.name, mark)?;
+        }
+        names.push(name.to_owned());
+    }
+    names.retain(|name| order.mounted_names.contains(name));
+    names.sort();
+    Ok(names)
+}
+
+fn temporary(error: VolumeError) -> ControllerError {
+    ControllerError::Temporary(error.to_string())
+}
+
+fn move_failed(step: Step, order: &Order, error: &VolumeError) -> ControllerError {
+    let hostname = &order.data.hostname;
+    // The slot is down by now. Its next task returns to the data if that node takes tasks again.
+    let is_refused =
+        step == Step::TakeOver && matches!(error, VolumeError::Copy(CopyError::Refused(_)));
+    if error.is_local() || is_refused {
+        return ControllerError::Fatal(format!("failed to copy its data from {hostname}: {error}"));
+    }
+    let mut reason = format!("waiting for its data from {hostname}: {error}");
+    if matches!(error, VolumeError::Peer(_)) {
+        reason = format!("{reason}; {}", way_out(order));
+    }
+    ControllerError::Temporary(reason)
+}
+
+fn way_out(order: &Order) -> String {
+    format!("if that node is lost, add the label {GIVE_UP}={}", order.data.copy_id)
+}

@@ -1,0 +1,52 @@
+//! The one node that a task may get, because that node has the task's data.
+
+use swarm_proto::v1::node_status::State;
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::{Node, Task};
+use swarm_task_labels::volumes::GIVE_UP;
+
+use crate::refusal::Refusal;
+
+/// Where a waiting task's data is.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Home {
+    pub(crate) node_id: String,
+    hostname: String,
+    copy_id: String,
+}
+
+impl Home {
+    /// `None` if the task may get any node.
+    pub(crate) fn of(task: &Task) -> Option<Self> {
+        let order = task.local_volumes.as_ref().filter(|it| it.step() == Step::PlaceWithData)?;
+        let data = order.data.as_ref()?;
+        Some(Self {
+            node_id: data.node_id.clone(),
+            hostname: data.hostname.clone(),
+            copy_id: data.copy_id.clone(),
+        })
+    }
+
+    /// Why the task waits. `node` is the one with the data, unless it was removed.
+    pub(crate) fn explain(&self, node: Option<&Node>, refusal: Option<Refusal>) -> String {
+        let give_up =
+            format!("to start without the data, add the label {GIVE_UP}={}", self.copy_id);
+        let why = match (node, refusal) {
+            (None, _) => format!("the node was removed; {give_up}"),
+            (Some(node), _) if is_down(node) => format!("the node is down; {give_up}"),
+            (_, Some(Refusal::NotReady) | None) => "the node takes no new tasks".to_owned(),
+            (_, Some(refusal)) => refusal.text_for("that node"),
+        };
+        format!("waiting for node {}, which has its data: {why}", self.hostname)
+    }
+}
+
+/// Whether a node follows the orders for local volumes.
+pub(crate) fn tracks_volumes(node: &Node) -> bool {
+    let policy = node.description.as_ref().and_then(|it| it.task_policy.as_ref());
+    policy.is_some_and(|policy| policy.tracks_volumes)
+}
+
+pub(super) fn is_down(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+}

@@ -1,0 +1,61 @@
+//! `swarm.volumes`: whether a slot stays with its local volumes, or takes them along.
+
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{Annotations, Mount, TaskSpec, mount};
+
+/// The label that ties a slot to its data.
+pub const VOLUMES: &str = "swarm.volumes";
+/// The IDs of copies that slots should no longer wait for, separated by commas.
+pub const GIVE_UP: &str = "swarm.volumes.give-up";
+/// All labels of this feature.
+pub const LABELS: [&str; 2] = [VOLUMES, GIVE_UP];
+
+/// A volume whose name has one of these fields is a new one for each node or task.
+const CHANGING_FIELDS: [&str; 3] = [".Node", ".Task.ID", ".Task.Name"];
+
+/// What happens to a slot whose node can't run it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumePolicy {
+    /// The slot waits for the node.
+    Keep,
+    /// The slot takes its volumes to another node, if the node can still send them.
+    Move,
+}
+
+impl VolumePolicy {
+    /// Parses the label's value.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "keep" => Some(Self::Keep),
+            "move" => Some(Self::Move),
+            _ => None,
+        }
+    }
+
+    /// The policy in a service's labels; `None` if the label is missing or invalid.
+    pub fn of(annotations: Option<&Annotations>) -> Option<Self> {
+        Self::parse(annotations?.labels.get(VOLUMES)?)
+    }
+}
+
+/// The mounts of named volumes that have their data on the node's own disk.
+pub fn local_mounts(spec: &TaskSpec) -> impl Iterator<Item = &Mount> {
+    let mounts: &[Mount] = match &spec.runtime {
+        Some(Runtime::Container(container)) => &container.mounts,
+        _ => &[],
+    };
+    mounts.iter().filter(|mount| is_local(mount))
+}
+
+/// Whether all tasks of a slot give this mount's volume the same name.
+pub fn has_lasting_name(mount: &Mount) -> bool {
+    let Some((_, template)) = mount.source.split_once("{{") else { return true };
+    !CHANGING_FIELDS.iter().any(|field| template.contains(field))
+}
+
+fn is_local(mount: &Mount) -> bool {
+    let driver = mount.volume_options.as_ref().and_then(|options| options.driver_config.as_ref());
+    mount.r#type() == mount::Type::Volume
+        && !mount.source.is_empty()
+        && driver.is_none_or(|it| matches!(&*it.name, "" | "local") && it.options.is_empty())
+}

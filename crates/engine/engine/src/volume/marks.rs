@@ -1,0 +1,127 @@
+//! What the agent needs to tie volumes to the slots of services: marks, new names, and volumes from other nodes.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use serde::{Deserialize, Serialize};
+use swarm_base::error::{Error, Result, io};
+use swarm_files::durable::{self, ScratchDirectory};
+
+use super::name;
+use super::store::{Record, StoredVolume, VolumeStore, no_such_volume};
+
+/// Says that a volume belongs to a copy of a slot's data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotMark {
+    /// The service's name and the slot's number.
+    pub slot: String,
+    /// Identifies the copy.
+    pub copy_id: String,
+    /// The name under which the slot mounts the volume.
+    pub name: String,
+    /// How many volumes the copy had when it came from another node; 0 if it did not.
+    pub received_count: usize,
+}
+
+/// A volume as the agent sees it.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeState {
+    /// Its present name.
+    pub name: String,
+    /// One for each slot that has used it.
+    pub marks: Vec<SlotMark>,
+    /// Its labels.
+    pub labels: HashMap<String, String>,
+    /// The IDs of the containers that have it mounted now.
+    pub mounted_by: Vec<String>,
+    /// Whether it is a mount of something else, such as a share of NFS.
+    pub has_options: bool,
+    /// The directory that containers see.
+    pub data: PathBuf,
+}
+
+impl VolumeStore {
+    /// The volumes that have a mark of this slot, or one of these names.
+    pub fn of_slot(&self, slot: &str, names: &[String]) -> Vec<VolumeState> {
+        let volumes = self.volumes();
+        let matching = volumes.iter().filter(|(name, volume)| {
+            names.contains(name) || volume.record.marks.iter().any(|mark| mark.slot == slot)
+        });
+        let states = matching.map(|(name, volume)| VolumeState {
+            name: name.clone(),
+            marks: volume.record.marks.clone(),
+            labels: volume.record.labels.clone(),
+            mounted_by: volume.mounted_by.iter().cloned().collect(),
+            has_options: !volume.record.options.is_empty(),
+            data: self.data(name),
+        });
+        states.collect()
+    }
+
+    /// Gives a volume a mark, in place of an earlier one of the same slot. Waits for the disk.
+    pub fn mark(&self, name: &str, mark: SlotMark) -> Result<()> {
+        let mut volumes = self.volumes();
+        let volume = volumes.get_mut(name).ok_or_else(|| no_such_volume(name))?;
+        let mut record = volume.record.clone();
+        record.marks.retain(|earlier| earlier.slot != mark.slot);
+        record.marks.push(mark);
+        let json = serde_json::to_vec(&record)
+            .map_err(|error| Error::system("encode volume").with_source(error))?;
+        durable::write(&self.scratch(), &self.directory(name).join("volume.json"), &json)
+            .map_err(io(format!("mark volume {name}")))?;
+        volume.record = record;
+        Ok(())
+    }
+
+    /// Gives a volume that no container has mounted a name that is free. Waits for the disk.
+    pub fn rename(&self, from: &str, to: &str) -> Result<()> {
+        name::validate(to)?;
+        let mut volumes = self.volumes();
+        if !volumes.get(from).ok_or_else(|| no_such_volume(from))?.mounted_by.is_empty() {
+            return Err(Error::conflict(format!("rename {from}: volume is in use")));
+        }
+        let failed = |error| io(format!("rename volume {from} to {to}"))(error);
+        let target = self.directory(to);
+        renameat2(
+            AT_FDCWD,
+            &self.directory(from),
+            AT_FDCWD,
+            &target,
+            RenameFlags::RENAME_NOREPLACE,
+        )
+        .map_err(|errno| failed(errno.into()))?;
+        if let Some(volume) = volumes.remove(from) {
+            volumes.insert(to.to_owned(), volume);
+        }
+        drop(volumes);
+        self.publish("destroy", from, &[]);
+        self.publish("create", to, &[]);
+        fs::File::open(target.join("..")).and_then(|root| root.sync_all()).map_err(failed)
+    }
+
+    /// A directory for [`insert`](Self::insert). The next daemon removes it if this one does not.
+    pub fn scratch_directory(&self) -> Result<ScratchDirectory> {
+        ScratchDirectory::new(&self.scratch()).map_err(io("create a directory for a volume"))
+    }
+
+    /// Makes a new volume of the directory `data`, which is on the store's file system. Waits until all of it is on the
+    /// disk.
+    pub fn insert(
+        &self,
+        name: &str,
+        labels: HashMap<String, String>,
+        mark: SlotMark,
+        data: &Path,
+    ) -> Result<()> {
+        name::validate(name)?;
+        let record = Record { marks: vec![mark], ..Record::new(HashMap::new(), labels, None) };
+        self.store(name, &record, |directory| {
+            fs::rename(data, directory.join("_data")).map_err(io(format!("create {name}")))
+        })?;
+        self.volumes().insert(name.to_owned(), StoredVolume::new(record));
+        self.publish("create", name, &[]);
+        Ok(())
+    }
+}
