@@ -48,6 +48,7 @@ mod keys;
 mod like_docker;
 mod listing;
 mod load;
+mod local_volumes;
 mod log_drivers;
 mod logs;
 mod losses;
