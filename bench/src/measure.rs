@@ -19,6 +19,7 @@ mod scale;
 pub(crate) mod sharing;
 mod stack;
 mod throughput;
+mod volume_move;
 
 use anyhow::Result;
 
@@ -78,12 +79,13 @@ pub(crate) struct Suite {
     pub(crate) measures: &'static [(&'static str, Measure)],
 }
 
-/// Measurements that Docker can't run: it sends no images to other nodes, and its overlay networks need a kernel with
-/// IPVS. Each gets a new swarm.
-pub(crate) const OURS_ONLY: [(&str, Measure); 3] = [
+/// Measurements that Docker can't run: it sends no images or volumes to other nodes, and its overlay networks need a
+/// kernel with IPVS. Each gets a new swarm.
+pub(crate) const OURS_ONLY: [(&str, Measure); 4] = [
     ("image-rebuild", sharing::rebuild),
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
+    ("volume-move", volume_move::measure),
 ];
 
 /// A measurement that never runs on Docker, whose managers have no stream of endpoints.
