@@ -78,7 +78,7 @@ impl ControlLoop for Scheduler {
         self.neighbours = Neighbours::new(tables);
         self.uses = Uses::new(tables);
         for task in tables.iter::<Task>() {
-            self.recount_predecessor(tables, task);
+            self.mark_predecessor(tables, task);
             self.rejections.record(now, &mut self.nodes, task);
             self.enqueue(tables, task);
         }
@@ -181,8 +181,10 @@ impl Scheduler {
             return;
         }
         self.recount(delta);
-        for version in delta.old.iter().chain(&delta.new) {
-            self.recount_predecessor(tables, version);
+        match (delta.old.as_deref(), delta.new.as_deref()) {
+            (_, Some(new)) if successor::link(new).is_some() => self.mark_predecessor(tables, new),
+            (Some(old), _) => self.recount_predecessor(tables, old),
+            (None, _) => {}
         }
         self.has_new_volumes |= self.uses.observe(delta);
         self.dequeue(delta);
@@ -257,10 +259,16 @@ impl Scheduler {
         self.retryable.extend(groups.into_iter().map(|demand| (claim(tables, &demand), demand)));
     }
 
-    /// Updates how the predecessor of a task is counted, if this version of the task is a successor.
-    fn recount_predecessor(&mut self, tables: &Tables, task: &Task) {
-        let Some(link) = successor::link(task) else { return };
-        if let Some(predecessor) = tables.get::<Task>(&link.task_id) {
+    /// Counts the predecessor of a task as replaced, if the task is a successor.
+    fn mark_predecessor(&mut self, tables: &Tables, task: &Task) {
+        if let Some(predecessor) = successor::predecessor(tables, task) {
+            self.nodes.set_replaced(predecessor, true);
+        }
+    }
+
+    /// Counts the predecessor of a former successor again; it may have another one by now.
+    fn recount_predecessor(&mut self, tables: &Tables, before: &Task) {
+        if let Some(predecessor) = successor::predecessor(tables, before) {
             self.nodes.set_replaced(predecessor, successor::is_replaced(tables, predecessor));
         }
     }

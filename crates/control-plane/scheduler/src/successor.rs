@@ -28,6 +28,11 @@ pub fn link(task: &Task) -> Option<&TaskMove> {
     (is_waiting && moved.reason == Reason::Handover as i32).then_some(moved)
 }
 
+/// The task that this one waits to replace.
+pub(crate) fn predecessor<'a>(tables: &'a Tables, task: &Task) -> Option<&'a Task> {
+    tables.get::<Task>(&link(task)?.task_id).map(|predecessor| &**predecessor)
+}
+
 /// Whether a successor waits for this task's place.
 pub(crate) fn is_replaced(tables: &Tables, task: &Task) -> bool {
     let mut slot = tables.tasks_by_slot(&task.service_id, task.slot);
