@@ -103,10 +103,12 @@ pub(super) fn rebuild(side: &mut Side) -> Result<Vec<Samples>> {
     engine.docker_line(&format!("{create} --stop-signal KILL {NAME} sleep 1000000")).ok();
     let mut tasks = await_new_tasks(&mut manager, side.len(), &[])?;
     let mut values = Vec::new();
+    let mut commands = Vec::new();
     for _ in 0..setting("BENCH_IMAGE_ROUNDS", REBUILD_ROUNDS)? {
         build(engine, NAME, &context)?;
         let start = Instant::now();
         engine.docker(&["service", "update", "--detach", "--image", NAME, "rebuilt"]).ok();
+        commands.push(start.elapsed().as_secs_f64() * 1000.0);
         tasks = await_new_tasks(&mut manager, side.len(), &tasks)?;
         values.push(start.elapsed().as_secs_f64());
         let built = engine.inspect(NAME, "{{.Id}}");
@@ -115,7 +117,10 @@ pub(super) fn rebuild(side: &mut Side) -> Result<Vec<Samples>> {
             ensure!(node.inspect(&container, "{{.Image}}") == built, "a node runs another image");
         }
     }
-    Ok(vec![Samples::new("a rebuilt 1 MB layer runs on 3 nodes", Goal::Seconds(0.5), values)])
+    Ok(vec![
+        Samples::new("a rebuilt 1 MB layer runs on 3 nodes", Goal::Seconds(0.5), values),
+        Samples::new("of that, `docker service update`", Goal::UnboundMilliseconds, commands),
+    ])
 }
 
 /// Loads an image of this size, and returns the bytes of its archive.
