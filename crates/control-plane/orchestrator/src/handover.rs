@@ -23,6 +23,7 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::successor::{link, link_to};
 use swarm_store::Tables;
 
+use crate::enforcer::is_evicted;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
@@ -58,6 +59,7 @@ pub(crate) fn may_keep(tables: &Tables, task: &Task) -> bool {
     is_runnable(task)
         && observed(task) == TaskState::Running as i32
         && !is_withdrawn
+        && !is_evicted(task)
         && node.is_some_and(|node| !is_down(node) && shares_images(node))
 }
 

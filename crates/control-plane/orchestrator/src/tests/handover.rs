@@ -285,6 +285,28 @@ fn a_successor_takes_over_if_the_old_task_ends() {
 }
 
 #[test]
+fn a_task_that_no_longer_fits_its_node_does_not_wait() {
+    let mut world = start(World::sharing_images(2), |spec| {
+        single(spec);
+        // With a stop delay, the enforcer leaves the task running.
+        spec.annotations
+            .get_or_insert_default()
+            .labels
+            .insert("swarm.stop-delay".into(), "5s".into());
+        let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+        placement.constraints = vec!["node.hostname!=renamed".to_owned()];
+    });
+    world.update("s", |spec| set_image(spec, "slow"));
+    world.pass(10);
+    assert_eq!(world.running(), BTreeMap::from([("swarm1", 1)]));
+    world.change::<Node>("swarm1", |node| {
+        node.description.get_or_insert_default().hostname = "renamed".into()
+    });
+    world.plan();
+    assert_eq!(running_ids(&world), [""; 0]);
+}
+
+#[test]
 fn a_drain_stops_the_task_when_the_image_is_there_and_then_starts_the_new_one() {
     let (mut world, old) = stalled_drain();
     let note = "runs until swarm2 has the image of the next task, or until 13:49:40 UTC";

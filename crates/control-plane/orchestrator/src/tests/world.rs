@@ -66,6 +66,7 @@ impl World {
             let policy =
                 node.description.get_or_insert_default().task_policy.get_or_insert_default();
             policy.shares_images = true;
+            policy.delays_stops = true;
             world.create(node);
         }
         world
