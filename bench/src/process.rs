@@ -49,6 +49,12 @@ impl Process {
         Ok(megabytes(self.field("status", "VmHWM:")?))
     }
 
+    /// Makes the present resident memory the peak.
+    pub(crate) fn reset_peak(self) -> Result<()> {
+        let path = format!("/proc/{}/clear_refs", self.0);
+        fs::write(&path, "5").with_context(|| format!("write {path}"))
+    }
+
     /// Returns the resident memory, and the part of it that is not shared with other processes.
     pub(crate) fn resident_and_private_mb(self) -> Result<(f64, f64)> {
         let field = |name| self.field("smaps_rollup", name);

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::{Goal, Samples};
+use crate::process::Process;
 use crate::service::{Service, spec};
 use crate::side::Side;
 
@@ -51,6 +52,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
 
     let source_id = node_id(side, source)?;
     let target_times = times.join(node_id(side, target)?);
+    daemon(side, source)?.reset_peak()?;
+    daemon(side, target)?.reset_peak()?;
     let peaks_before = [peak_mb(side, source)?, peak_mb(side, target)?];
     let began = Instant::now();
     side.engine(0).docker(&["node", "update", "--availability", "drain", &source_id]).ok();
@@ -65,7 +68,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         fs::read_to_string(times.join(source_id))?.lines().last().context("no time")?.parse()?;
     let started: f64 =
         fs::read_to_string(target_times)?.lines().next().context("no time")?.parse()?;
-    service.remove(&mut manager)?;
+    // The first connection may have been idle for too long.
+    service.remove(&mut side.manager()?)?;
     ensure!(count(&mountpoint(side, target)?)? == files, "files are missing");
 
     let figure =
@@ -112,5 +116,9 @@ fn node_id(side: &Side, index: usize) -> Result<String> {
 }
 
 fn peak_mb(side: &Side, index: usize) -> Result<f64> {
-    side.processes(index)?.first().context("no daemon")?.peak_mb()
+    daemon(side, index)?.peak_mb()
+}
+
+fn daemon(side: &Side, index: usize) -> Result<Process> {
+    side.processes(index)?.first().copied().context("no daemon")
 }
