@@ -49,15 +49,12 @@ fn share_work(manager: &impl Engine, worker: &impl Engine, name: &str, others: &
     await_output(worker, &["ps", "--all", "--quiet"], str::is_empty);
     let create = ["service", "create", "--detach", "--name", "mixed", "--no-resolve-image"];
     let replicas = (2 * (others.len() + 1)).to_string();
-    // The image is in no registry, so a stock engine gets its first task only when our nodes are full.
-    let flags =
-        ["--replicas", &replicas, "--replicas-max-per-node", "2", "--stop-grace-period", "2s"];
+    let flags = ["--replicas", &replicas, "--stop-grace-period", "2s"];
     manager.docker(&[&create[..], &flags, &[IMAGE, "sh", "-c", EXIT_ON_SIGTERM]].concat()).ok();
     let shares: Vec<(&str, usize)> =
         others.iter().copied().chain([name]).map(|node| (node, 2)).collect();
     await_spread(manager, "mixed", &shares);
     assert_eq!(worker.docker(&["ps", "--quiet"]).ok().lines().count(), 2);
-    manager.docker_line("service update --detach --replicas-max-per-node 0 mixed").ok();
 
     let of_worker = format!("@{name}");
     await_output(manager, &["service", "logs", "mixed"], |text| {

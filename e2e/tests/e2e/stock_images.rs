@@ -13,7 +13,7 @@ fn load(engine: &impl Engine) {
 }
 
 #[test]
-fn a_stock_engine_is_the_last_resort_for_an_image_from_a_manager() {
+fn a_stock_engine_gets_tasks_only_if_it_has_the_image() {
     if !(can_run() && require_command("dockerd")) {
         return;
     }
@@ -38,7 +38,7 @@ fn a_stock_engine_is_the_last_resort_for_an_image_from_a_manager() {
     await_spread(manager, "web", &[("node1", 2), ("node2", 2)]);
     assert!(!errors("web").contains("No such image"), "{}", errors("web"));
 
-    // The stock engine is tried once if a task can run nowhere else.
+    // A task that can run nowhere else says why it waits.
     let reason = format!(
         "image {SHOP} is in no registry and can't be sent to 1 node: stock Docker Engine or older version"
     );
@@ -46,18 +46,16 @@ fn a_stock_engine_is_the_last_resort_for_an_image_from_a_manager() {
     {
         manager.docker_line(&format!("{create} {name} {flags} {SHOP} sleep 600")).ok();
         await_task_error(manager, name, &reason);
-        assert_eq!(errors(name).matches("No such image").count(), 1, "{}", errors(name));
+        assert!(!errors(name).contains("No such image"), "{}", errors(name));
     }
     await_spread(manager, "all", &[("node1", 1), ("node2", 1)]);
 
-    // With an image of its own it runs the service, and from then on counts like the other nodes.
+    // With an image of its own it counts like the other nodes, and keeps nothing of the probes.
+    manager.docker_line("service rm all there").ok();
     load(&stock);
-    manager.docker_line("service update --detach --force there").ok();
-    await_spread(manager, "there", &[("stock", 1)]);
-    manager
-        .docker_line(
-            "service update --detach --constraint-rm node.hostname==stock --replicas 6 there",
-        )
-        .ok();
-    await_spread(manager, "there", &[("node1", 2), ("node2", 2), ("stock", 2)]);
+    manager.docker_line(&format!("{create} spread --replicas 3 {SHOP} sleep 600")).ok();
+    await_spread(manager, "spread", &[("node1", 1), ("node2", 1), ("stock", 1)]);
+    await_output(&stock, &["ps", "--all", "--format", "{{.Names}}"], |names| {
+        names.starts_with("spread.") && names.lines().count() == 1
+    });
 }

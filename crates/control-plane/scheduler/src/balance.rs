@@ -80,7 +80,7 @@ impl CapacityCache<'_> {
         let mut info = NodeInfo::new(node.clone(), Failures::default());
         let tasks = self.tables.tasks_by_node(&node.id);
         tasks.filter(|task| uses_capacity(task)).for_each(|task| info.put(task.clone()));
-        // The task has a node, so it needs no last resort.
+        // The answers to probes are not in the tables, so only tasks show that a node has its own image.
         let has_room = filter::check(self.demand, self.affinity, &info).is_ok()
             && image::is_available(self.tables, self.demand, node);
         self.known.insert(node.id.clone(), has_room);

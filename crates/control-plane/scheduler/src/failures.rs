@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::id::ServiceId;
 use swarm_proto::v1::Task;
 
+use crate::image::probes::Answer;
+
 /// How long a failure is counted.
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// With this many failures in the window, a node becomes a last resort for the service.
@@ -41,8 +43,8 @@ impl VersionedService {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Failures {
     recent: BTreeMap<VersionedService, VecDeque<SystemTime>>,
-    /// Services whose image the node lacks, and until when that is assumed.
-    missing_images: BTreeMap<VersionedService, SystemTime>,
+    /// Whether the node has the images that it can't be sent.
+    pub(crate) answers: BTreeMap<VersionedService, Answer>,
 }
 
 impl Failures {
@@ -73,19 +75,9 @@ impl Failures {
         if count >= FAILURES_MAX { count } else { 0 }
     }
 
-    /// Records that the node lacks the image of `service`.
-    pub(crate) fn record_missing_image(&mut self, service: VersionedService, until: SystemTime) {
-        let known = self.missing_images.entry(service).or_insert(until);
-        *known = until.max(*known);
-    }
-
-    /// Forgets the missing images whose time is over.
-    pub(crate) fn expire_missing_images(&mut self, now: SystemTime) {
-        self.missing_images.retain(|_, until| now < *until);
-    }
-
-    pub(crate) fn lacks_image(&self, service: &VersionedService) -> bool {
-        self.missing_images.contains_key(service)
+    /// What the node has said about the image of `service`.
+    pub(crate) fn answer(&self, service: &VersionedService) -> Option<Answer> {
+        self.answers.get(service).copied()
     }
 }
 

@@ -1,10 +1,9 @@
 //! Which nodes can have an image that is in no registry (`ContainerSpec.local_image`).
 //!
 //! Our nodes get such an image from each other if it is for their platform. Any other node may have an image of its own
-//! under that name, and a stock engine can't be asked. So it is a last resort until a task shows that it has one, and
-//! `rejections` leaves it out for a while after a task has shown that it has none.
+//! under that name, so `probes` asks it before it gets a task.
 
-pub(crate) mod rejections;
+pub(crate) mod probes;
 
 use std::time::SystemTime;
 
@@ -15,13 +14,9 @@ use swarm_proto::v1::{ContainerSpec, Node, Task, TaskState};
 use swarm_store::Tables;
 
 use crate::demand::{Demand, architecture};
-use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
-use crate::node_filter::{has_platform, suits};
-use crate::nodes::Nodes;
+use crate::node_filter::has_platform;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
-use crate::task::{is_active, is_placed};
-use crate::{filter, successor};
 
 /// An image that is in no registry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,18 +51,19 @@ impl LocalImageNeeds {
     }
 }
 
-/// Refuses a node that can't be sent the image, and has recently said that it has none of that name.
+/// Refuses a node that can't be sent the image, and has none of that name or has not answered in time. A node that
+/// was not asked yet passes, since nothing is placed before it is asked.
 pub(crate) fn check(demand: &Demand, info: &NodeInfo) -> Result<(), Refusal> {
     let Some(image) = &demand.local_image else { return Ok(()) };
     match image.obstacle(&info.node) {
-        Some(obstacle) if info.failures.lacks_image(&demand.service) => {
+        Some(obstacle) if info.failures.answer(&demand.service).is_some_and(|it| !it.has_image) => {
             Err(Refusal::LocalImage(image.name.clone(), obstacle))
         }
         _ => Ok(()),
     }
 }
 
-/// Whether a node is known to have, or to get, an image for the demand. It reads the node's tasks only if the image is
+/// Whether the tables show that a node has, or gets, an image for the demand. It reads the node's tasks only if the image is
 /// in no registry and can't be sent there.
 pub(crate) fn is_available(tables: &Tables, demand: &Demand, node: &Node) -> bool {
     let Some(image) = &demand.local_image else { return true };
@@ -81,32 +77,6 @@ pub(crate) fn is_available(tables: &Tables, demand: &Demand, node: &Node) -> boo
     // The newest task decides, since users load and remove images.
     let findings = tasks.filter_map(|task| Some((created_at(task), found_image(task)?)));
     findings.max().is_some_and(|(_, has_image)| has_image)
-}
-
-/// Whether a waiting task replaces one that occupies its room on a node where the image is available. It then waits for
-/// that node, since a rejection on a last resort would count as a failure of the update.
-pub(crate) fn awaits_room(
-    tables: &Tables,
-    nodes: &Nodes,
-    demand: &Demand,
-    affinity: &ResolvedAffinity,
-    task: &Task,
-) -> bool {
-    if demand.local_image.is_none() {
-        return false;
-    }
-    let mut old_tasks =
-        tables.tasks_by_slot(&task.service_id, task.slot).filter(|it| is_placed(it));
-    old_tasks.any(|old| {
-        let Some(info) = nodes.get(&old.node_id) else { return false };
-        let makes_room = match filter::check(demand, affinity, info) {
-            Err(Refusal::HostPort | Refusal::MaxReplicas | Refusal::ApartFromOwn) => true,
-            // A start-first update does not stop the old task for lack of CPU or memory.
-            Err(Refusal::Resources) => !is_active(old) || successor::link(task).is_some(),
-            _ => false,
-        };
-        makes_room && suits(&demand.needs(), &info.node) && is_available(tables, demand, &info.node)
-    })
 }
 
 /// Whether the task's node had an image for it; `None` if the task doesn't tell.

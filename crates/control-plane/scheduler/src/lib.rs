@@ -46,6 +46,7 @@ mod tests;
 pub use constraint::Constraint;
 pub use demand::PREFERENCES_MAX;
 pub use failures::{FAILURES_MAX, INCIDENT};
+pub use image::probes::is_probe;
 pub use overlay::overlay_refusal;
 pub use scheduler::Scheduler;
 

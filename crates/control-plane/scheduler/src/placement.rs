@@ -11,7 +11,6 @@ use swarm_store::{PORTION, Tables, Write};
 use crate::decision::{ASSIGNED, CONFIRMED, assign, no_suitable_node, refuse, shut_down};
 use crate::demand::Demand;
 use crate::filter;
-use crate::image;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
 use crate::task::is_active;
@@ -72,6 +71,9 @@ impl Scheduler {
                 };
                 let Some(info) = self.nodes.get(&node) else { return true };
                 let demand = Demand::new(task, self.has_stock_manager);
+                if self.probes.ask(now, tables, (task, &demand), [info], writes) {
+                    return true;
+                }
                 let affinity = self.neighbours.resolve(tables, &self.nodes, &demand);
                 let volumes = match filter::admit(tables, &self.uses, &demand, &affinity, info) {
                     Ok(volumes) => volumes,
@@ -130,21 +132,21 @@ impl Scheduler {
         let Some(group) = self.waiting.group(demand) else {
             return PlaceResult { is_complete: true, checks: 0 };
         };
+        if demand.local_image.is_some()
+            && let Some(task) = self.waiting.next(group).and_then(|id| tables.get::<Task>(id))
+            && self.probes.ask(now, tables, (task, demand), self.nodes.values(), writes)
+        {
+            self.explain(now, tables, demand, writes);
+            return PlaceResult { is_complete: true, checks: self.nodes.len() };
+        }
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
-        let mut spread = Spread::new(now, tables, demand, &affinity, &mut self.nodes);
+        let mut spread = Spread::new(now, demand, &affinity, &mut self.nodes);
         while let Some(id) = self.waiting.next(group).cloned() {
             if writes.len() >= PLACED_MAX {
                 return PlaceResult { is_complete: false, checks: spread.checks() };
             }
             if let Some(task) = tables.get::<Task>(&id) {
-                let Some(index) = spread.take(&self.nodes) else {
-                    if image::awaits_room(tables, &self.nodes, demand, &affinity, task) {
-                        self.awaiting_room.insert(demand.clone());
-                    } else if spread.risk_image(&mut self.nodes) {
-                        continue;
-                    }
-                    break;
-                };
+                let Some(index) = spread.take(&self.nodes) else { break };
                 if let Some(info) = self.nodes.at(index) {
                     // Placing tasks frees no volume, so a node that is refused stays refused.
                     let Ok(volumes) =
@@ -184,6 +186,10 @@ impl Scheduler {
         demand: &Arc<Demand>,
         writes: &mut Vec<Write>,
     ) {
+        if self.probes.holds(&self.nodes, demand) {
+            // The orchestrator would take any reason as a sign that the task fits nowhere.
+            return self.mark_stuck(now, tables, demand, "", writes);
+        }
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
         let refusal = |node| filter::admit(tables, &self.uses, demand, &affinity, node).err();
         let reason = match &demand.policy.home {

@@ -15,7 +15,7 @@ use swarm_store::{Change, ControlLoop, Delta, Tables, Write};
 use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
-use crate::image::rejections::Rejections;
+use crate::image::probes::{Probes, is_probe};
 use crate::local_volumes::is_tied;
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
@@ -28,14 +28,14 @@ use crate::task::{is_active, is_placed, observed};
 use crate::volumes::Uses;
 use crate::waiting::Waiting;
 
-/// The scheduler's state. All of it is derived from the tables, except for the recorded failures and rejections.
+/// The scheduler's state. All of it is derived from the tables, except for the recorded failures and the answers to probes.
 #[derive(Debug, Default)]
 pub struct Scheduler {
     pub(crate) nodes: Nodes,
     pub(crate) waiting: Waiting,
     pub(crate) neighbours: Neighbours,
     pub(crate) uses: Uses,
-    rejections: Rejections,
+    pub(crate) probes: Probes,
     /// Tasks with a preassigned node that are not confirmed yet, by node.
     pub(crate) preassigned: BTreeMap<String, BTreeSet<String>>,
     /// Nodes that got such tasks since the last plan.
@@ -50,8 +50,6 @@ pub struct Scheduler {
     has_new_volumes: bool,
     /// Groups that may now have a suitable node, in the order in which they are placed.
     pub(crate) retryable: BTreeSet<(Claim, Arc<Demand>)>,
-    /// Groups that do without a last resort because an old task will make room. Any freed capacity may end that.
-    pub(crate) awaiting_room: BTreeSet<Arc<Demand>>,
     /// When to update stale reasons; `None` means immediately.
     pub(crate) reasons_due: Option<SystemTime>,
     /// Whether overlay networks use Docker's gossip. The demands of waiting tasks depend on it.
@@ -68,8 +66,8 @@ impl ControlLoop for Scheduler {
 
     fn resync(&mut self, now: SystemTime, tables: &Tables) {
         // Failures can't be derived from the tables, so they are kept for nodes that still exist.
-        let Self { nodes: before, rejections, .. } = std::mem::take(self);
-        self.rejections = rejections;
+        let Self { nodes: before, probes, .. } = std::mem::take(self);
+        self.probes = probes.restarted();
         self.has_stock_manager = has_stock_manager(tables);
         for node in tables.iter::<Node>() {
             let failures = before.get(&node.id).map(|info| info.failures.clone());
@@ -79,7 +77,9 @@ impl ControlLoop for Scheduler {
         self.uses = Uses::new(tables);
         for task in tables.iter::<Task>() {
             self.mark_predecessor(tables, task);
-            self.rejections.record(now, &mut self.nodes, task);
+            if is_probe(task) {
+                self.probes.observe_probe(now, tables, &mut self.nodes, task);
+            }
             self.enqueue(tables, task);
         }
     }
@@ -101,7 +101,11 @@ impl ControlLoop for Scheduler {
             self.resync(now, tables);
         }
         let mut writes = Vec::new();
-        self.touched.extend(self.rejections.expire(now, &mut self.nodes));
+        if self.probes.step(now, tables, &mut self.nodes, &mut writes) {
+            self.unchecked.extend(self.preassigned.keys().cloned());
+            let retryable = self.waiting.retryable(|demand| demand.local_image.is_some());
+            self.queue_retries(tables, retryable);
+        }
         let touched = std::mem::take(&mut self.touched);
         if std::mem::take(&mut self.has_new_rules) {
             self.unchecked.extend(self.preassigned.keys().cloned());
@@ -119,13 +123,12 @@ impl ControlLoop for Scheduler {
         if !touched.is_empty() {
             let nodes: Vec<&NodeInfo> =
                 touched.iter().filter_map(|id| self.nodes.get(id)).collect();
-            let mut retryable = self.waiting.retryable(|demand| {
+            let retryable = self.waiting.retryable(|demand| {
                 let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
                 nodes
                     .iter()
                     .any(|node| filter::admit(tables, &self.uses, demand, &affinity, node).is_ok())
             });
-            retryable.extend(std::mem::take(&mut self.awaiting_room));
             self.queue_retries(tables, retryable);
             self.waiting.mark_reasons_stale();
         }
@@ -145,7 +148,7 @@ impl ControlLoop for Scheduler {
     }
 
     fn wakeup(&self) -> Option<SystemTime> {
-        self.reasons_due.into_iter().chain(self.rejections.wakeup()).min()
+        self.reasons_due.into_iter().chain(self.probes.wakeup()).min()
     }
 }
 
@@ -177,6 +180,9 @@ impl Scheduler {
 
     fn observe_task(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Task>) {
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
+        if is_probe(task) {
+            return self.probes.observe_probe(now, tables, &mut self.nodes, task);
+        }
         if is_reason_update(delta) && self.waiting.contains(&task.id) {
             return;
         }
@@ -194,7 +200,7 @@ impl Scheduler {
                 self.nodes.record_failure(&new.node_id, now, VersionedService::of(new));
             }
             if has_failed(delta) {
-                self.rejections.record(now, &mut self.nodes, new);
+                self.probes.observe_failure(now, tables, &mut self.nodes, new);
             }
         }
         if let Some(old) =
@@ -291,7 +297,7 @@ impl Scheduler {
 
 /// The tasks that use capacity on a node.
 fn placed<'a>(tables: &'a Tables, node_id: &str) -> impl Iterator<Item = &'a Arc<Task>> {
-    tables.tasks_by_node(node_id).filter(|task| is_placed(task))
+    tables.tasks_by_node(node_id).filter(|task| is_placed(task) && !is_probe(task))
 }
 
 /// Whether a node may have free capacity that it did not have before: a task left it, or should stop and no longer

@@ -8,19 +8,15 @@
 //! service, then with the others by load, from an index that is always up to date. So a service with three tasks checks
 //! three nodes that fit, not a hundred thousand. A task that must run beside another service is only tried on the nodes
 //! of that service. Within a branch, affinity preferences come before the even spread. Nodes that a task avoids are not
-//! in the tree, and are chosen when the tree has none left. Nodes that may lack an image that is in no registry come
-//! after all these, in a second tree.
+//! in the tree, and are chosen when the tree has none left.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::SystemTime;
 
-use swarm_store::Tables;
-
 use crate::constraint::Label;
 use crate::demand::Demand;
 use crate::filter;
-use crate::image;
 use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
 use crate::nodes::{NodeIndex, Nodes};
@@ -28,11 +24,8 @@ use crate::nodes::{NodeIndex, Nodes};
 /// The nodes that fit one demand, with their load.
 pub(crate) struct Spread<'a> {
     now: SystemTime,
-    tables: &'a Tables,
     demand: &'a Demand,
     affinity: &'a ResolvedAffinity,
-    /// Whether nodes fit that may lack the image.
-    risks_image: bool,
     root: Branch,
     /// The avoided nodes that fit, in the demand's order.
     avoided: BinaryHeap<Reverse<(usize, NodeIndex)>>,
@@ -72,61 +65,42 @@ struct Rank {
 impl<'a> Spread<'a> {
     pub(crate) fn new(
         now: SystemTime,
-        tables: &'a Tables,
         demand: &'a Demand,
         affinity: &'a ResolvedAffinity,
         nodes: &mut Nodes,
     ) -> Self {
         let mut spread = Self {
             now,
-            tables,
             demand,
             affinity,
-            risks_image: false,
             root: Branch::default(),
             avoided: BinaryHeap::new(),
             untried: Untried::None,
             checks: 0,
         };
-        spread.fill(nodes);
-        spread
-    }
-
-    /// Starts over with the nodes that may lack the image, once the others are full. Returns false if that can't help.
-    pub(crate) fn risk_image(&mut self, nodes: &mut Nodes) -> bool {
-        if self.risks_image || self.demand.local_image.is_none() {
-            return false;
-        }
-        self.risks_image = true;
-        self.root = Branch::default();
-        self.fill(nodes);
-        true
-    }
-
-    fn fill(&mut self, nodes: &mut Nodes) {
-        let Self { demand, affinity, .. } = *self;
         if demand.spread.is_empty()
             && let Some(indexes) = affinity.candidates(nodes)
         {
             for (index, info) in
                 indexes.into_iter().filter_map(|index| Some((index, nodes.at(index)?)))
             {
-                self.try_node(index, info);
+                spread.try_node(index, info);
             }
         } else if demand.spread.is_empty() && !affinity.has_preferences() {
             nodes.sort_for(demand);
             let service = &demand.service.service_id;
             for index in nodes.with_service(service) {
                 if let Some(info) = nodes.at(index).filter(|info| info.staying_of(service) > 0) {
-                    self.try_node(index, info);
+                    spread.try_node(index, info);
                 }
             }
-            self.untried = Untried::ByLoad(None);
+            spread.untried = Untried::ByLoad(None);
         } else {
             for (index, info) in nodes.iter() {
-                self.try_node(index, info);
+                spread.try_node(index, info);
             }
         }
+        spread
     }
 
     /// How many nodes were checked so far.
@@ -187,7 +161,7 @@ impl<'a> Spread<'a> {
                 continue;
             }
             self.checks += 1;
-            if filter::check_again(self.demand, self.affinity, info) && self.trusts_image(info) {
+            if filter::check_again(self.demand, self.affinity, info) {
                 return Some(index);
             }
         }
@@ -197,16 +171,12 @@ impl<'a> Spread<'a> {
     fn try_node(&mut self, index: NodeIndex, info: &NodeInfo) {
         self.checks += 1;
         let tasks = info.staying_of(&self.demand.service.service_id);
-        if filter::check(self.demand, self.affinity, info).is_ok() && self.trusts_image(info) {
+        if filter::check(self.demand, self.affinity, info).is_ok() {
             self.offer(index, info, tasks);
         } else if !self.demand.spread.is_empty() {
             // Without preferences, nodes that don't fit have no influence on the choice.
             self.leaf(info, tasks);
         }
-    }
-
-    fn trusts_image(&self, info: &NodeInfo) -> bool {
-        self.risks_image || image::is_available(self.tables, self.demand, &info.node)
     }
 
     /// Adds a node to its heap, and adds `tasks` to the branches above it.

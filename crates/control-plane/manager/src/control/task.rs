@@ -69,6 +69,7 @@ fn admits(tables: &Tables, filters: &Filters, task: &Task) -> bool {
         && contains_number(&filters.desired_states, task.desired_state)
         && (!filters.up_to_date || is_up_to_date(tables, task))
         && !is_leftover(tables, task)
+        && !swarm_scheduler::is_probe(task)
 }
 
 /// Whether the task has ended and its service is gone, so that it is about to be deleted. `docker stack rm

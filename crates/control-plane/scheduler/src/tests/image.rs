@@ -1,4 +1,4 @@
-//! Images that are in no registry: nodes that may lack one are a last resort, and are left out after a rejection.
+//! Images that are in no registry: nodes that can't be sent one are asked for their own before they get a task.
 
 use proptest::prelude::*;
 use swarm_proto::timestamp::from_system_time;
@@ -7,7 +7,7 @@ use swarm_proto::v1::{ContainerSpec, LocalImage, Platform, TaskPolicy};
 
 use super::*;
 use crate::balance::{NodeLoad, next_shift};
-use crate::image::rejections::PAUSE;
+use crate::image::probes::{ASK_AGAIN_AFTER, HOLD_MAX, is_probe};
 use crate::task::is_placed;
 
 const MISSING: &str = "No such image: shop:latest";
@@ -32,8 +32,6 @@ fn world(names: &[impl AsRef<str>]) -> World {
 
 /// Returns a waiting task of `s` with an image for amd64.
 fn shop(id: &str, placement: Placement) -> Task {
-    // Each task has a slot of its own.
-    let slot = id.bytes().fold(0, |slot, byte| (slot << 8) | u64::from(byte));
     let image = LocalImage {
         platform: Some(Platform { architecture: "amd64".into(), os: "linux".into() }),
         ..Default::default()
@@ -48,7 +46,7 @@ fn shop(id: &str, placement: Placement) -> Task {
         placement: Some(placement),
         ..Default::default()
     };
-    Task { spec: Some(spec.into()), slot, ..task(id, "s") }
+    Task { spec: Some(spec.into()), ..task(id, "s") }
 }
 
 fn limit(max_replicas: u64) -> Placement {
@@ -68,116 +66,133 @@ fn report(world: &mut World, task: Task, node: &str, state: TaskState, err: &str
 }
 
 fn counts(world: &World, names: &[impl AsRef<str>]) -> Vec<usize> {
-    let tasks =
-        |name: &str| world.tables.tasks_by_node(name).filter(|task| is_placed(task)).count();
+    let tasks = |name: &str| {
+        world.tables.tasks_by_node(name).filter(|task| is_placed(task) && !is_probe(task)).count()
+    };
     names.iter().map(|name| tasks(name.as_ref())).collect()
 }
 
+/// Plans until nothing is left. `World::settle` does not fit, since a new scheduler would ask the nodes again.
+fn settle(world: &mut World) {
+    for _ in 0..10 {
+        for write in world.scheduler.plan(world.now, &world.tables.clone()) {
+            world.apply(write);
+        }
+    }
+    assert!(!world.scheduler.is_behind());
+    assert_eq!(world.scheduler.plan(world.now, &world.tables), []);
+}
+
+fn probes(world: &World) -> Vec<Task> {
+    world
+        .tables
+        .iter::<Task>()
+        .filter(|task| is_probe(task))
+        .map(|task| Task::clone(task))
+        .collect()
+}
+
+/// Lets the scheduler ask, and the nodes answer. Returns the nodes that were asked.
+fn answer(world: &mut World, has_image: impl Fn(&str) -> bool) -> Vec<String> {
+    settle(world);
+    let asked = probes(world);
+    for probe in &asked {
+        let mut probe = with_state(probe, TaskState::Ready);
+        if !has_image(&probe.node_id) {
+            let state = TaskState::Rejected.into();
+            probe.status = Some(TaskStatus { state, err: MISSING.into(), ..Default::default() });
+        }
+        world.apply(Write::UpdateTask(Box::new(probe)));
+    }
+    settle(world);
+    assert_eq!(probes(world), [], "answered probes are deleted");
+    let mut nodes: Vec<String> = asked.into_iter().map(|probe| probe.node_id).collect();
+    nodes.sort();
+    nodes
+}
+
 #[test]
-fn nodes_that_may_lack_the_image_come_last() {
-    let names = ["arm", "older", "stock", "ours1", "ours2"];
-    for (tasks, max_replicas, expect) in
-        [(6, 0, [0, 0, 0, 3, 3]), (4, 2, [0, 0, 0, 2, 2]), (7, 2, [1, 1, 1, 2, 2])]
+fn tasks_wait_for_the_answers_and_go_to_the_nodes_that_have_the_image() {
+    let names = ["arm", "older", "ours", "stock"];
+    for (holders, expect) in
+        [("", [0, 0, 12, 0]), ("arm", [6, 0, 6, 0]), ("arm older stock", [3; 4])]
     {
         let mut world = world(&names);
-        create(&mut world, (0..tasks).map(|id| shop(&id.to_string(), limit(max_replicas))));
-        world.settle();
-        assert_eq!(counts(&world, &names), expect, "{tasks} tasks");
+        create(&mut world, (0..12).map(|id| shop(&id.to_string(), limit(0))));
+        settle(&mut world);
+        assert_eq!((counts(&world, &names), world.err("0")), (vec![0; 4], ""));
+        assert_eq!(answer(&mut world, |node| holders.contains(node)), ["arm", "older", "stock"]);
+        assert_eq!(counts(&world, &names), expect, "{holders}");
     }
 }
 
 #[test]
-fn the_newest_task_on_a_node_shows_whether_it_has_the_image() {
-    use TaskState::{Complete, Rejected, Shutdown};
-    for (node, history, is_used) in [
-        ("stock", &[(Complete, "")][..], true),
-        ("stock", &[(Shutdown, "")], false),
-        ("stock", &[(Rejected, MISSING), (Complete, "")], true),
-        ("stock", &[(Complete, ""), (Rejected, MISSING)], false),
-        ("stock", &[(Complete, ""), (Rejected, "invalid mount config")], true),
-        ("arm", &[(Complete, "")], true),
-    ] {
-        let mut world = world(&["ours", node]);
-        for (number, (state, err)) in history.iter().enumerate() {
-            report(&mut world, shop(&format!("old{number}"), limit(0)), node, *state, err);
-        }
-        world.now += PAUSE;
-        create(&mut world, ["a", "b"].map(|id| shop(id, limit(0))));
-        world.settle();
-        assert_eq!(counts(&world, &[node]), [usize::from(is_used)], "{node}: {history:?}");
-    }
-}
-
-#[test]
-fn a_node_that_lacks_the_image_is_left_out_for_a_while() {
-    for (node, obstacle) in [
-        ("stock", "stock Docker Engine or older version"),
-        ("older", "stock Docker Engine or older version"),
-        ("arm", "another architecture"),
-    ] {
-        let mut world = world(&[node]);
-        report(&mut world, shop("rejected", limit(0)), node, TaskState::Rejected, MISSING);
-        let until = world.now + PAUSE;
-        let global = Task { node_id: node.into(), ..shop("global", limit(0)) };
-        create(&mut world, [shop("replicated", limit(0)), global]);
-        world.settle();
-        assert_eq!(world.err("replicated"), format!("no suitable node ({PREFIX}: {obstacle})"));
-        assert_eq!(world.err("global"), format!("{PREFIX}: {obstacle}"));
-
-        // The pause outlasts the rejected task.
-        world.apply(Write::DeleteTask("rejected".into()));
-        world.scheduler.resync(world.now, &world.tables);
-        assert_eq!(world.scheduler.plan(until - Duration::from_secs(1), &world.tables), []);
-        assert_eq!(world.scheduler.wakeup(), Some(until));
-        world.now = until;
-        world.settle();
-        assert_eq!(counts(&world, &[node]), [2]);
-    }
-}
-
-#[test]
-fn other_rejections_leave_no_node_out() {
-    let older_version = Task { spec_version: Some(Version { index: 0 }), ..shop("old", limit(0)) };
-    for (case, node, old, err) in [
-        ("the node can be sent the image", "ours", shop("old", limit(0)), MISSING),
-        ("another cause", "stock", shop("old", limit(0)), "invalid mount config"),
-        ("another version", "stock", older_version, MISSING),
-        ("an image from a registry", "stock", task("old", "s"), MISSING),
-    ] {
-        let mut world = world(&[node]);
-        report(&mut world, old, node, TaskState::Rejected, err);
-        create(&mut world, [shop("new", limit(0))]);
-        world.settle();
-        assert_eq!(world.task("new").node_id, node, "{case}");
-    }
-}
-
-#[test]
-fn a_replacement_waits_for_the_room_of_the_old_task() {
-    let needing = |id: &str, gigabytes: i64| {
-        let mut task = Task { slot: 1, ..shop(id, limit(0)) };
-        let resources = task.spec.get_or_insert_default().resources.get_or_insert_default();
-        resources.reservations.get_or_insert_default().memory_bytes = gigabytes << 30;
-        task
-    };
-    for (case, old_desired, others, at_first, at_last) in [
-        ("stop-first", TaskState::Shutdown, 0, "", "ours"),
-        ("the room is not enough", TaskState::Shutdown, 2, "", "stock"),
-        ("start-first", TaskState::Running, 0, "stock", "stock"),
+fn a_node_is_asked_only_if_that_can_matter() {
+    let elsewhere = Placement { constraints: vec!["node.id==ours".into()], ..limit(0) };
+    for (case, new, has_run) in [
+        ("the image is in a registry", task("new", "s"), false),
+        ("the node is excluded", shop("new", elsewhere), false),
+        ("a task has run there", shop("new", limit(0)), true),
     ] {
         let mut world = world(&["ours", "stock"]);
-        let old = Task { desired_state: old_desired.into(), ..needing("old", 2) };
-        report(&mut world, old, "ours", TaskState::Running, "");
-        let other = Task { slot: 2, ..needing("other", others) };
-        report(&mut world, other, "ours", TaskState::Running, "");
-        create(&mut world, [needing("new", 3)]);
-        world.settle();
-        assert_eq!(world.task("new").node_id, at_first, "{case}");
-        world
-            .apply(Write::UpdateTask(Box::new(with_state(world.task("old"), TaskState::Shutdown))));
-        world.settle();
-        assert_eq!(world.task("new").node_id, at_last, "{case}");
+        if has_run {
+            report(&mut world, shop("old", limit(0)), "stock", TaskState::Complete, "");
+        }
+        create(&mut world, [new]);
+        assert!(answer(&mut world, |_| false).is_empty(), "{case}");
+        assert_eq!(world.task("new").node_id, "ours", "{case}");
     }
+}
+
+#[test]
+fn a_node_without_the_image_is_named_and_asked_again() {
+    for (node, obstacle) in
+        [("stock", "stock Docker Engine or older version"), ("arm", "another architecture")]
+    {
+        let mut world = world(&[node]);
+        let global = Task { node_id: node.into(), ..shop("global", limit(0)) };
+        create(&mut world, [shop("replicated", limit(0)), global]);
+        assert_eq!(answer(&mut world, |_| false), [node]);
+        assert_eq!(world.err("replicated"), format!("no suitable node ({PREFIX}: {obstacle})"));
+        assert_eq!(world.err("global"), format!("{PREFIX}: {obstacle}"));
+        world.now += ASK_AGAIN_AFTER / 2;
+        assert!(answer(&mut world, |_| true).is_empty());
+        world.now += ASK_AGAIN_AFTER / 2;
+        assert_eq!(world.scheduler.wakeup(), Some(world.now));
+        assert_eq!(answer(&mut world, |_| true), [node]);
+        assert_eq!(counts(&world, &[node]), [2]);
+
+        // A user removes the image.
+        report(&mut world, shop("rejected", limit(0)), node, TaskState::Rejected, MISSING);
+        create(&mut world, [shop("next", limit(0))]);
+        settle(&mut world);
+        assert!(world.err("next").contains(PREFIX));
+    }
+}
+
+#[test]
+fn a_silent_node_holds_tasks_only_for_a_while_and_may_answer_later() {
+    let mut world = world(&["ours", "stock"]);
+    create(&mut world, ["a", "b"].map(|id| shop(id, limit(1))));
+    settle(&mut world);
+    world.now += HOLD_MAX;
+    assert_eq!(world.scheduler.wakeup(), Some(world.now));
+    settle(&mut world);
+    assert_eq!(counts(&world, &["ours", "stock"]), [1, 0]);
+    answer(&mut world, |_| true);
+    assert_eq!(counts(&world, &["ours", "stock"]), [1, 1]);
+}
+
+#[test]
+fn a_new_leader_replaces_the_probes() {
+    let mut world = world(&["stock"]);
+    create(&mut world, [shop("a", limit(0))]);
+    settle(&mut world);
+    world.now += Duration::from_secs(1);
+    world.scheduler = Scheduler::default();
+    world.scheduler.resync(world.now, &world.tables);
+    assert_eq!(answer(&mut world, |_| true), ["stock"]);
+    assert_eq!(world.task("a").node_id, "stock");
 }
 
 /// The node that rebalancing would move a task to.
@@ -193,7 +208,7 @@ fn destination(world: &World, sample: &Task) -> Option<String> {
 fn rebalancing_needs_a_node_that_surely_has_the_image() {
     let mut world = world(&["ours", "stock"]);
     create(&mut world, ["a", "b", "c"].map(|id| shop(id, limit(0))));
-    world.settle();
+    answer(&mut world, |_| false);
     let sample = shop("sample", limit(0));
     assert_eq!(destination(&world, &sample), None);
     report(&mut world, shop("old", limit(0)), "stock", TaskState::Complete, "");
@@ -204,7 +219,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn sure_nodes_fill_up_first_and_rebalancing_agrees(
+    fn only_nodes_with_the_image_get_tasks_and_rebalancing_agrees(
         nodes in prop::collection::vec((prop::sample::select(&["ours", "arm", "stock"]), 0..3_u8), 1..8),
         batches in prop::collection::vec(1..8_usize, 1..4),
         max_replicas in 0..4_u64,
@@ -219,14 +234,14 @@ proptest! {
         let placement = Placement { preferences, ..limit(max_replicas) };
         for (batch, tasks) in batches.iter().enumerate() {
             create(&mut world, (0..*tasks).map(|id| shop(&format!("{batch} {id}"), placement.clone())));
-            world.settle();
+            answer(&mut world, |node| node.starts_with("arm"));
         }
 
         let tasks: usize = batches.iter().sum();
         let each = if max_replicas == 0 { tasks } else { max_replicas as usize };
-        let sure: Vec<&String> = names.iter().filter(|name| name.starts_with("ours")).collect();
+        let sure: Vec<&String> = names.iter().filter(|name| !name.starts_with("stock")).collect();
         prop_assert_eq!(counts(&world, &sure).iter().sum::<usize>(), tasks.min(each * sure.len()));
-        prop_assert_eq!(counts(&world, &names).iter().sum::<usize>(), tasks.min(each * names.len()));
+        prop_assert_eq!(counts(&world, &names).iter().sum::<usize>(), tasks.min(each * sure.len()));
         prop_assert_eq!(destination(&world, &shop("sample", placement)), None);
     }
 }
