@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_image_tracker::image_request;
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec, TaskState};
+use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskState};
 use swarm_scheduler::successor::link;
 use swarm_store::{PORTION, Tables};
 
@@ -33,7 +33,7 @@ pub(super) enum Fetch {
 /// it one after the other. Withdraws the requests that no update needs any more.
 pub(crate) fn fetch_ahead(plan: &mut Plan, service: &Service, phase: UpdatePhase) {
     let spec = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-    let wanted = spec.filter(|_| phase == UpdatePhase::Updating).and_then(request);
+    let wanted = spec.filter(|_| phase == UpdatePhase::Updating).and_then(image_request);
     let tasks = || plan.tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
     let is_stale = |task: &&Arc<Task>| {
         task.next_image.as_deref().is_some_and(|it| Some(it) != wanted.as_ref())
@@ -130,15 +130,5 @@ fn is_same_image(one: &ImageRequest, other: &ImageRequest) -> bool {
 }
 
 fn request_of(task: &Task) -> Option<ImageRequest> {
-    request(task.spec.as_deref()?)
-}
-
-fn request(spec: &TaskSpec) -> Option<ImageRequest> {
-    let Some(Runtime::Container(container)) = &spec.runtime else { return None };
-    let auth = container.pull_options.as_ref().map(|options| options.registry_auth.clone());
-    Some(ImageRequest {
-        reference: container.image.clone(),
-        registry_auth: auth.unwrap_or_default(),
-        local_image: container.local_image.clone(),
-    })
+    image_request(task.spec.as_deref()?)
 }
