@@ -124,6 +124,14 @@ fn an_image_built_on_a_manager_runs_everywhere_rolls_and_rolls_back() {
     assert!(refused.contains("is being used by a service"), "{refused}");
     manager.docker_line("service rollback --detach s_web").ok();
     everywhere(&first);
+    manager.docker_line("service update --detach --container-label-add later s_web").ok();
+    let later =
+        await_output(manager, &["ps", "--quiet", "--filter", "label=later"], |ids| !ids.is_empty());
+    assert_eq!(
+        manager.inspect(&later, "{{.Image}}"),
+        first,
+        "another change must not undo the rollback"
+    );
 }
 
 #[test]
@@ -315,4 +323,51 @@ fn a_full_node_removes_only_fetched_images_that_nothing_names() {
     wait_until(PATIENCE, "the unnamed image to go", || (!has(worker, &ids[1])).then_some(()));
     assert!([&own, &ids[0], &ids[2], &ids[3]].iter().all(|id| has(worker, id)));
     assert!(ids.iter().all(|id| has(manager, id)), "the manager has built them");
+}
+
+#[test]
+#[ignore = "long: a variant of the short tests"]
+fn a_build_is_deployed_through_any_manager() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm_of(2, 1);
+    let other = &cluster[1];
+    let everywhere =
+        |id: &str| cluster.daemons().iter().for_each(|node| await_image(node, "web", id));
+    let first = build(&cluster[0], SHOP, "1");
+    create(
+        other,
+        "web",
+        "--mode global --constraint node.hostname!=node3 --update-parallelism 0",
+        SHOP,
+    );
+    await_image(other, "web", &first);
+    let second = build(&cluster[0], SHOP, "2");
+    other.docker_line("service update --detach --constraint-rm node.hostname!=node3 web").ok();
+    everywhere(&first);
+    other.docker_line(&format!("service update --detach --image {SHOP} web")).ok();
+    everywhere(&second);
+}
+
+#[test]
+#[ignore = "long: a variant of the short tests"]
+fn a_service_that_loses_its_digest_while_the_registry_is_down_keeps_its_image() {
+    if !(can_run() && require_command("docker-registry")) {
+        return;
+    }
+    let cluster = Cluster::swarm_with(1, 2, &[ON_REGISTRY]);
+    let manager = &cluster[0];
+    let outside = Daemon::start(cluster.lab().host("registry"), &[ON_REGISTRY]);
+    start_registry(outside.host(), 5000, None);
+    let (name, id) = publish(&outside, 5000, "1");
+    create(manager, "web", "--mode global --constraint node.hostname==node2", &name);
+    await_image(&cluster[1], "web", &id);
+
+    outside.host().drop_packets("tcp dport 5000 reject with tcp reset");
+    manager.docker_line(&format!("service update --detach --image {name} web")).ok();
+    let state = ["service", "inspect", "--format", "{{.UpdateStatus.State}}", "web"];
+    await_output(manager, &state, |state| state == "completed");
+    manager.docker_line("service update --detach --constraint-rm node.hostname==node2 web").ok();
+    cluster.daemons().iter().for_each(|node| await_image(node, "web", &id));
 }

@@ -31,6 +31,8 @@ pub(crate) struct Claim {
     pub(crate) may_use_registry: bool,
     /// Until then it waits for a holder to appear, if it has no other source.
     pub(crate) hopes_until: Instant,
+    /// See `Source::last_digest`.
+    pub(crate) last_digest: String,
     pub(crate) state: ClaimState,
 }
 
@@ -104,7 +106,8 @@ impl Claims {
                     free.push(holder);
                 }
                 claim.state = ClaimState::Reading { holder: holder.clone(), since: now };
-                answers.push((*ticket, Source { holder: Some(holder.clone()) }));
+                answers
+                    .push((*ticket, Source { holder: Some(holder.clone()), ..Source::default() }));
                 continue;
             }
             if holders.keys().any(suits) || !running.readers.is_empty() {
@@ -119,7 +122,8 @@ impl Claims {
             } else {
                 continue;
             }
-            answers.push((*ticket, Source { holder: None }));
+            answers
+                .push((*ticket, Source { holder: None, last_digest: claim.last_digest.clone() }));
         }
         answers
     }

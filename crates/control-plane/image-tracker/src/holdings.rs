@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_proto::images::{Holder, Inventory, StoredImage};
+use swarm_docker_values::reference::Reference;
+use swarm_proto::images::{Build, Holder, Inventory, StoredImage};
 use swarm_proto::v1::{Node, NodeRole, node_status};
 use swarm_store::Tables;
 
@@ -53,6 +54,27 @@ impl Holdings {
 
     pub(crate) fn has(&self, node_id: &str, image_id: &str) -> bool {
         self.index.get(image_id).is_some_and(|nodes| nodes.contains_key(node_id))
+    }
+
+    /// The newest image that a user has put under this name on a manager, and that has not come from its registry.
+    pub(crate) fn newest_build(&self, tables: &Tables, name: &Reference) -> Option<Build> {
+        let digest_prefix = format!("{}@", name.name_only());
+        let is_build = |image: &StoredImage| {
+            !image.is_fetched
+                && !image.names.iter().any(|it| it.reference.starts_with(&digest_prefix))
+        };
+        let on_managers = self
+            .index
+            .get(&name.key())?
+            .iter()
+            .filter(|(node_id, _)| live_node(tables, node_id).is_some_and(is_manager));
+        let builds = on_managers.map(|(_, image)| image).filter(|image| is_build(image));
+        let newest = builds.max_by_key(|image| image.tagged_at_nanos)?;
+        Some(Build {
+            id: newest.id.clone(),
+            architecture: newest.architecture.clone(),
+            tagged_at_nanos: newest.tagged_at_nanos,
+        })
     }
 
     /// The nodes that are up and may serve the image, by their IDs.

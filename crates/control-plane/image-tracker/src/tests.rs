@@ -114,7 +114,13 @@ fn spec(image: &str, auth: &str) -> TaskSpec {
 /// The image `ID`, as a task with these credentials has pulled it.
 fn pulled(auth: &str) -> StoredImage {
     let names = [PINNED, TAG].map(|name| Name { reference: name.into(), is_proven: true });
-    StoredImage { id: ID.into(), names: names.into(), is_fetched: true, grants: vec![grant(auth)] }
+    StoredImage {
+        id: ID.into(),
+        names: names.into(),
+        is_fetched: true,
+        grants: vec![grant(auth)],
+        ..built()
+    }
 }
 
 fn built() -> StoredImage {
@@ -296,4 +302,21 @@ fn an_image_is_needed_while_a_current_or_previous_specification_names_it() {
         world.has("w1", built());
         assert!(world.tracker.duties(&world.tables, world.now)["w1"].unnamed_ids.is_empty());
     }
+}
+
+#[test]
+fn a_name_stands_for_the_newest_build_on_a_manager() {
+    let mut world = World::new(&["m1", "m2", "m3", "w1"], &spec(TAG, ""));
+    let build = |id: &str, tagged_at_nanos| StoredImage {
+        id: id.into(),
+        names: vec![Name { reference: TAG.into(), is_proven: false }],
+        tagged_at_nanos,
+        ..built()
+    };
+    world.has("w1", build("a worker's", 4));
+    world.has("m3", StoredImage { is_fetched: false, tagged_at_nanos: 3, ..pulled("") });
+    assert_eq!(world.tracker.find_build(&world.tables, TAG), None);
+    world.has("m1", build("new", 2));
+    world.has("m2", build("old", 1));
+    assert_eq!(world.tracker.find_build(&world.tables, TAG).expect("a build").id, "new");
 }

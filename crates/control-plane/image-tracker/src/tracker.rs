@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use swarm_proto::images::{Duties, Inventory, LocateRequest, Source};
+use swarm_docker_values::reference::Reference;
+use swarm_proto::images::{Build, Duties, Inventory, LocateRequest, Source};
 use swarm_store::Tables;
 
 use crate::claims::{Claim, ClaimState, Claims, Sends, Ticket};
 use crate::duties::Spares;
 use crate::holdings::{Holdings, live_node};
-use crate::want::{Refusal, Wanted, wanted};
+use crate::want::{Refusal, Wanted, last_digest, wanted};
 
 /// Nodes find a new leader within this time. Until then, it may not know the holders of an image.
 const GATHERING: Duration = Duration::from_secs(3);
@@ -50,6 +51,11 @@ impl Tracker {
         self.holdings.remove(node_id);
     }
 
+    /// The newest image that was built or loaded under this name on a manager.
+    pub fn find_build(&self, tables: &Tables, name: &str) -> Option<Build> {
+        self.holdings.newest_build(tables, &Reference::parse(name).ok()?)
+    }
+
     /// Adds a request for a source. It stays open until [`end`](Self::end).
     pub fn ask(
         &mut self,
@@ -73,7 +79,10 @@ impl Tracker {
         } else {
             self.leads_since.map_or(now, |since| since + GATHERING)
         };
+        let is_bare_tag = request.is_registry_excluded && request.digest.is_empty();
+        let last_digest = is_bare_tag.then(|| last_digest(tables, &request)).flatten();
         let claim = Claim {
+            last_digest: last_digest.unwrap_or_default(),
             node_id: node_id.to_owned(),
             excluded_node_ids: request.excluded_node_ids,
             may_use_registry: !is_local && !request.is_registry_excluded,

@@ -5,7 +5,7 @@ use swarm_docker_values::reference::Reference;
 use swarm_proto::images::LocateRequest;
 use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{ImageRequest, Node, Task, TaskSpec, TaskState};
+use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec, TaskState};
 use swarm_store::Tables;
 
 /// An image that a node may have. Nodes that want the same one share its sources.
@@ -54,6 +54,32 @@ pub fn image_request(spec: &TaskSpec) -> Option<ImageRequest> {
         reference: container.image.clone(),
         registry_auth: auth.unwrap_or_default(),
         local_image: container.local_image.clone(),
+    })
+}
+
+/// The digest with which the service of a task last named the task's tag. A client removes the digest if it updates the
+/// service while the registry is down.
+pub(crate) fn last_digest(tables: &Tables, request: &LocateRequest) -> Option<String> {
+    let (Purpose::TaskId(id) | Purpose::PredecessorId(id)) = request.purpose.as_ref()? else {
+        return None;
+    };
+    let task = tables.get::<Task>(id)?;
+    let wanted = match request.purpose {
+        Some(Purpose::TaskId(_)) => image_request(task.spec.as_ref()?)?,
+        _ => ImageRequest::clone(task.next_image.as_ref()?),
+    };
+    let digest_in = |spec: &TaskSpec| {
+        let earlier = image_request(spec)?;
+        let (name, digest) = earlier.reference.split_once('@')?;
+        (name == wanted.reference).then(|| digest.to_owned())
+    };
+    let previous = tables.get::<Service>(&task.service_id)?.previous_spec.as_ref();
+    previous.and_then(|spec| digest_in(spec.task.as_ref()?)).or_else(|| {
+        // Later updates have replaced that specification, but finished tasks may still have it.
+        let tasks = tables.tasks_by_service(&task.service_id);
+        let found =
+            tasks.filter_map(|it| Some((it.spec_version?.index, digest_in(it.spec.as_ref()?)?)));
+        Some(found.max()?.1)
     })
 }
 

@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_image_tracker::{Refusal, Ticket, Tracker};
-use swarm_proto::images::{Duties, Inventory, LocateRequest, Source, images_server};
+use swarm_proto::images::{
+    Build, Duties, FindBuildRequest, Inventory, LocateRequest, Source, images_server,
+};
 use swarm_store::{Kind, Store};
 use tokio::sync::{Notify, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
@@ -190,6 +192,17 @@ impl images_server::Images for Images {
             Some((Ok(next), duties))
         });
         Ok(Response::new(duties.boxed()))
+    }
+
+    async fn find_build(
+        &self,
+        request: Request<FindBuildRequest>,
+    ) -> Result<Response<Build>, Status> {
+        let tables = self.store.view();
+        authorizer(&tables)?.require_caller(&request, &[Role::Manager])?;
+        let found =
+            self.shared.state.lock().tracker.find_build(&tables, &request.get_ref().reference);
+        Ok(Response::new(found.unwrap_or_default()))
     }
 
     async fn locate(

@@ -47,6 +47,13 @@ impl Limits {
         let left = self.patience.saturating_sub(self.waited);
         let limited = async { tokio::time::timeout(left, work).await };
         let count = match self.runtime.block_on(self.cancel.run_until_cancelled(limited)) {
+            // The TLS library's text for this is written for programmers.
+            Some(Ok(Err(error))) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(io::Error::new(
+                    error.kind(),
+                    "the other node has closed the connection",
+                ));
+            }
             Some(Ok(outcome)) => outcome?,
             Some(Err(_)) => {
                 let why = format!("the other node has stalled for {} s", self.patience.as_secs());

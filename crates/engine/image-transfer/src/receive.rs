@@ -85,6 +85,8 @@ impl Receiver {
         if let Some(digest) = expected.digest.as_ref().filter(|_| is_proven) {
             self.store.note_manifests(&image.id, digest, &description.manifests);
         }
+        let name = expected.names.last().map_or_else(|| image.id.to_string(), Reference::familiar);
+        self.store.publish_as("pull", &name, &image, &name);
         Ok(image)
     }
 

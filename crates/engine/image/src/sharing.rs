@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_base::error::Result;
 use swarm_docker_values::digest::Digest;
+use swarm_docker_values::timestamp;
 
 use super::index::Record;
 use super::store::ImageStore;
@@ -24,6 +25,10 @@ pub struct Listed {
     pub is_kept: bool,
     /// See [`ImageStore::note_grant`].
     pub grants: Vec<String>,
+    /// The architecture that its config names.
+    pub architecture: String,
+    /// When it last got a name, since 1970; 0 if it never did.
+    pub tagged_at_nanos: u64,
 }
 
 impl ImageStore {
@@ -49,6 +54,8 @@ impl ImageStore {
             is_fetched: record.is_fetched,
             is_kept: record.is_kept,
             grants: record.grants.clone(),
+            architecture: state.images[id].file.architecture.clone(),
+            tagged_at_nanos: record.last_tagged.as_deref().and_then(timestamp::parse).unwrap_or(0),
         };
         present.map(listed).collect()
     }

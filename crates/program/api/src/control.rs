@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_proto::Channel;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
+use swarm_proto::images::images_client::ImagesClient;
 use swarm_proto::v1;
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::logs_client::LogsClient;
@@ -34,6 +35,10 @@ impl ApiState {
     pub(crate) fn endpoints(&self) -> Result<EndpointsClient<Channel>, ApiError> {
         let client = EndpointsClient::new(self.cluster.control()?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    pub(crate) fn images(&self) -> Result<ImagesClient<Channel>, ApiError> {
+        Ok(ImagesClient::new(self.cluster.control()?))
     }
 
     pub(crate) fn logs(&self) -> Result<LogsClient<Channel>, ApiError> {

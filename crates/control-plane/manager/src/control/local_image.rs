@@ -1,26 +1,40 @@
 //! Decides which image a service gets if its name stands for one that no registry has.
 //!
-//! With every request, the client's manager says which image has the name there. A service keeps the image that it has
-//! unless the client asks for the new one, or its tasks are replaced anyway. So scaling never rolls out a new build.
+//! With every request, the client's manager offers the image that has the name now. The service takes it if the client
+//! asks for that. If its tasks are replaced anyway, it also takes an image that is newer than any it has had. So scaling
+//! never rolls out a build, and no other change undoes a rollback.
 
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, LocalImage, ServiceSpec, TaskSpec};
 
-/// Replaces the manager's offer in `spec` with the decision. `current` is the specification that `spec` replaces.
-pub(super) fn settle(spec: &mut ServiceSpec, current: Option<&ServiceSpec>) {
+/// Replaces the manager's offer in `spec` with the decision. `current` is the specification that `spec` replaces, and
+/// `newest_nanos` the service's `image_tagged_at_nanos`.
+pub(super) fn settle(
+    spec: &mut ServiceSpec,
+    current: Option<&ServiceSpec>,
+    newest_nanos: &mut u64,
+) {
     let Some(task) = spec.task.as_deref_mut() else { return };
     let Some(Runtime::Container(new)) = &mut task.runtime else { return };
     let offer = new.local_image.take();
     let current = current.and_then(|spec| spec.task.as_deref());
     let old = current.and_then(container).filter(|old| old.image == new.image);
-    let is_requested = offer.as_ref().is_some_and(|offer| offer.is_requested);
-    let is_same = current.is_some_and(|current| runs_the_same(task, current));
+    let is_replaced = current.is_none_or(|current| !runs_the_same(task, current));
+    let is_taken = |offer: &LocalImage| {
+        let is_newer = offer.id.is_empty() || offer.tagged_at_nanos > *newest_nanos;
+        offer.is_requested || (is_replaced && is_newer)
+    };
     let chosen = match old {
-        Some(old) if offer.is_none() || (is_same && !is_requested) => old.local_image.clone(),
-        _ => offer.filter(|offer| !offer.id.is_empty()),
+        Some(old) if !offer.as_ref().is_some_and(is_taken) => old.local_image.clone(),
+        _ => {
+            let earlier = if old.is_some() { *newest_nanos } else { 0 };
+            *newest_nanos = offer.as_ref().map_or(0, |offer| offer.tagged_at_nanos).max(earlier);
+            offer.filter(|offer| !offer.id.is_empty())
+        }
     };
     if let Some(Runtime::Container(new)) = &mut task.runtime {
-        new.local_image = chosen.map(|chosen| LocalImage { is_requested: false, ..chosen });
+        new.local_image =
+            chosen.map(|chosen| LocalImage { is_requested: false, tagged_at_nanos: 0, ..chosen });
     }
 }
 
@@ -54,7 +68,7 @@ mod tests {
         let local_image = id.map(|id| LocalImage {
             id: id.trim_end_matches('!').to_owned(),
             is_requested: id.ends_with('!'),
-            platform: None,
+            ..LocalImage::default()
         });
         let container = ContainerSpec { image: name.to_owned(), local_image, ..Default::default() };
         let runtime = Some(Runtime::Container(container));
@@ -74,10 +88,24 @@ mod tests {
             ("forced on a manager without it", Some("shop=1"), "shop", 1, "shop=1"),
             ("forced after a push", Some("shop=1"), "shop=", 1, "shop"),
             ("scaled after a push", Some("shop=1"), "shop=", 0, "shop=1"),
+            ("forced on a manager with an older one", Some("shop=1"), "shop=0", 1, "shop=1"),
+            ("forced after a rollback", Some("shop=1"), "shop=2", 1, "shop=1"),
+            ("built again after a rollback", Some("shop=1"), "shop=3", 1, "shop=3"),
+            ("deployed after a rollback", Some("shop=1"), "shop=2!", 0, "shop=2"),
             ("another name", Some("shop=1"), "nginx", 0, "nginx"),
         ] {
             let mut settled = spec(sent, force);
-            settle(&mut settled, current.map(|image| spec(image, 0)).as_ref());
+            let Some(Runtime::Container(sent)) =
+                &mut settled.task.as_mut().expect("a task").runtime
+            else {
+                unreachable!()
+            };
+            if let Some(offer) = &mut sent.local_image {
+                // A higher ID was built later.
+                offer.tagged_at_nanos = offer.id.parse().unwrap_or(0);
+            }
+            let mut newest = if case.ends_with("rollback") { 2 } else { 1 };
+            settle(&mut settled, current.map(|image| spec(image, 0)).as_ref(), &mut newest);
             assert_eq!(settled, spec(expect, force), "{case}");
         }
     }

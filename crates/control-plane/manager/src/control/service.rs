@@ -69,13 +69,15 @@ pub(super) async fn create(
             });
             let mut spec = spec.clone();
             versions::renew(transaction, &mut spec, None);
-            local_image::settle(&mut spec, None);
+            let mut image_tagged_at_nanos = 0;
+            local_image::settle(&mut spec, None, &mut image_tagged_at_nanos);
             let service = Service {
                 id: id.clone(),
                 spec: Some(spec),
                 spec_version: Some(Version::default()),
                 spec_replaced_at: Some(Version::default()),
                 job_status,
+                image_tagged_at_nanos,
                 ..Service::default()
             };
             check_ingress(transaction, &service, None)?;
@@ -113,8 +115,14 @@ pub(super) async fn update(
                 transaction.get::<Service>(id).ok_or_else(|| not_found("service", id))?.clone();
             check_change(transaction, &current, &spec)?;
             check_version(&current, version.index)?;
-            local_image::settle(&mut spec, current.spec.as_ref());
             let mut service = Service::clone(&current);
+            if !rollback {
+                local_image::settle(
+                    &mut spec,
+                    current.spec.as_ref(),
+                    &mut service.image_tagged_at_nanos,
+                );
+            }
             if cron::runs_job(current.spec.as_ref(), &spec, rollback) {
                 begin_next_job(&mut service, transaction);
             }

@@ -324,6 +324,7 @@ async fn creates_a_service() {
                                             },
                                         ),
                                         is_requested: false,
+                                        tagged_at_nanos: 0,
                                     },
                                 ),
                             },

@@ -3,7 +3,7 @@
 //! 1. the image that the service has recorded: a registry's digest, or the ID of an image from a manager;
 //! 2. the node's own image of that name, brought up to date if it came from a registry;
 //! 3. the registry's image of that name;
-//! 4. a manager's image of that name.
+//! 4. a manager's image of that name, or the one that the service last had under it.
 //!
 //! An image that the node already has is used whatever its registry does; see `docs/decisions/0003`.
 
@@ -150,7 +150,7 @@ impl TaskImages {
         } else {
             match self.registries.look_up_for_task(&pull).await {
                 Ok((digest, accepted)) => search().pinned(&accepted, &digest).await?,
-                Err(error) => return search().tagged(&error).await,
+                Err(error) => return search().tagged(&pull, error).await,
             }
         };
         let store = self.store.clone();

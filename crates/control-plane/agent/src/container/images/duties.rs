@@ -199,11 +199,19 @@ fn inventory(store: &ImageStore) -> Inventory {
     all.sort_by_key(|image| (!image.is_kept && !image.is_fetched, image.names.is_empty()));
     let mut names_left = NAMES_MAX;
     let mut images = Vec::new();
-    for Listed { id, mut names, is_fetched, grants, .. } in all.into_iter().take(IMAGES_MAX) {
+    for image in all.into_iter().take(IMAGES_MAX) {
+        let Listed { id, mut names, is_fetched, grants, architecture, tagged_at_nanos, .. } = image;
         names.truncate(names_left);
         names_left -= names.len();
         let names = names.into_iter().map(|reference| name(store, &id, reference)).collect();
-        images.push(StoredImage { id: id.to_string(), names, is_fetched, grants });
+        images.push(StoredImage {
+            id: id.to_string(),
+            names,
+            is_fetched,
+            grants,
+            architecture,
+            tagged_at_nanos,
+        });
     }
     Inventory { images }
 }

@@ -101,14 +101,23 @@ impl Search {
 
     /// Gets the image with this digest from another node, or from its registry.
     pub(super) async fn pinned(
+        self,
+        pull: &PullRequest,
+        digest: &Digest,
+    ) -> Result<Fetched, FetchError> {
+        self.by_digest(pull, digest, None).await
+    }
+
+    /// The registry is not asked if it has failed already.
+    async fn by_digest(
         mut self,
         pull: &PullRequest,
         digest: &Digest,
+        mut registry_failure: Option<Error>,
     ) -> Result<Fetched, FetchError> {
         self.request.digest = digest.to_string();
         let mut names = vec![pull.reference.with_digest(digest.clone())];
         names.extend(pull.reference.digest().is_none().then(|| pull.reference.clone()));
-        let mut registry_failure = None;
         loop {
             let turn = self.turn().await;
             if turn.holder.is_none() && registry_failure.is_some() && self.begin_round().await {
@@ -131,17 +140,28 @@ impl Search {
         }
     }
 
-    /// Gets the image that a manager has under a tag, after its registry has failed with `error`. The image gets no
-    /// name here, so that the next task asks again.
-    pub(super) async fn tagged(mut self, error: &Error) -> Result<Fetched, FetchError> {
+    /// Gets the image of a tag after its registry has failed with `error`: the one that a manager has under the tag, or
+    /// else the one that the service last had. The tag is not set here, so that the next task asks again.
+    pub(super) async fn tagged(
+        mut self,
+        pull: &PullRequest,
+        error: Error,
+    ) -> Result<Fetched, FetchError> {
         self.request.is_registry_excluded = true;
-        loop {
+        let last_digest = loop {
             let turn = self.turn().await;
-            let Some(holder) = &turn.holder else { return Err(self.failed(error)) };
+            let Some(holder) = &turn.holder else { break turn.last_digest };
             if let Some(fetched) = self.read_offered(holder, None, Vec::new()).await {
                 return Ok(fetched);
             }
+        };
+        let Ok(digest) = Digest::parse(&last_digest) else { return Err(self.failed(&error)) };
+        let pull =
+            PullRequest { reference: pull.reference.with_digest(digest.clone()), ..pull.clone() };
+        if let Some(id) = self.images.store.owner_of(&pull.reference) {
+            return Ok(Fetched { id, source: String::new() });
         }
+        self.by_digest(&pull, &digest, Some(error)).await
     }
 
     /// The next source of a registry's image. Without a leader, that is the registry.

@@ -33,6 +33,8 @@ pub(super) struct Tracker(pub(super) watch::Sender<Link>);
 pub(super) struct Turn {
     /// `None` for the registry, or if there is no source.
     pub(super) holder: Option<Holder>,
+    /// See `Source::last_digest`.
+    pub(super) last_digest: String,
     call: Option<Streaming<Source>>,
 }
 
@@ -48,7 +50,7 @@ pub(super) enum LocateError {
 impl Turn {
     /// The answer if there is nobody to ask.
     pub(super) fn alone() -> Self {
-        Self { holder: None, call: None }
+        Self { holder: None, last_digest: String::new(), call: None }
     }
 
     /// Frees the source after the image has arrived.
@@ -77,9 +79,11 @@ impl Tracker {
                 let mut call =
                     ImagesClient::new(channel).locate(request.clone()).await?.into_inner();
                 let source = call.message().await?;
-                Ok::<_, tonic::Status>(
-                    source.map(|it| Turn { holder: it.holder, call: Some(call) }),
-                )
+                Ok::<_, tonic::Status>(source.map(|it| Turn {
+                    holder: it.holder,
+                    last_digest: it.last_digest,
+                    call: Some(call),
+                }))
             };
             let answer = tokio::select! {
                 answer = ask => answer,
