@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown, symlink};
 
 use swarm_base::ErrorClass;
-use swarm_engine::volume::{CreateVolume, VolumeStore};
+use swarm_engine::volume::{CreateVolume, SlotMark, VolumeStore};
 use tempfile::TempDir;
 
 fn store() -> (TempDir, VolumeStore) {
@@ -78,6 +78,23 @@ fn invalid_requests_create_nothing() {
     store.create(named("../evil")).expect_err("outside");
     assert!(store.list(&HashMap::new(), &no_users).expect("list").is_empty());
     assert_eq!(std::fs::read_dir(root.path()).expect("read").count(), 1, "only scratch");
+}
+
+#[test]
+fn the_volume_of_a_slot_is_removed_only_by_name() {
+    let (_root, store) = store();
+    store.create(named("data")).expect("create");
+    let mark = SlotMark {
+        slot: "db.1".into(),
+        copy_id: "c".into(),
+        name: "data".into(),
+        received_count: 0,
+    };
+    store.mark("data", mark).expect("mark");
+    let all = [("all".to_owned(), vec!["true".to_owned()])].into();
+    let pruned = store.prune(&all, &no_users, &no_users).expect("prune");
+    assert_eq!(pruned.volumes_deleted, Some(Vec::new()));
+    store.remove("data", false, &no_users).expect("remove");
 }
 
 #[test]

@@ -9,8 +9,8 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, CWD, Timespec, Timestamps, XattrFlags, getxattr, listxattr, readlinkat, removexattr,
-    setxattr, utimensat,
+    AtFlags, CWD, Timespec, Timestamps, XattrFlags, getxattr, listxattr, listxattr_query,
+    readlinkat, removexattr, setxattr, utimensat,
 };
 use rustix::io::Errno;
 use swarm_files::root::through_proc;
@@ -46,7 +46,11 @@ pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) ->
     chown(&path, Some(entry.uid), Some(entry.gid))?;
     // The file may have attributes from an earlier pass, or access lists from its directory.
     for name in names(&path)? {
-        removexattr(&path, name)?;
+        match removexattr(&path, name) {
+            // XFS lists an access list under two names.
+            Err(Errno::NODATA) => {}
+            removed => removed?,
+        }
     }
     for attribute in attributes.extended.iter().filter(|attribute| attribute.name != SELINUX) {
         setxattr(&path, &*attribute.name, &attribute.value, XattrFlags::empty())?;
@@ -67,8 +71,8 @@ pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
 }
 
 fn names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
-    // Most files have none, which an empty buffer is enough to learn.
-    if matches!(listxattr(path, &mut [0_u8; 0][..]), Ok(0) | Err(Errno::OPNOTSUPP)) {
+    // Most files have none, and need no buffer. With an empty one, `listxattr` would always return 0.
+    if matches!(listxattr_query(path), Ok(0) | Err(Errno::OPNOTSUPP)) {
         return Ok(Vec::new());
     }
     let mut list = vec![0; XATTR_BYTES_MAX];

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{FileType, XattrFlags, lremovexattr, lsetxattr};
+use rustix::fs::{FileType, XattrFlags, lgetxattr, lremovexattr, lsetxattr};
 use tempfile::TempDir;
 
 use crate::error::Result;
@@ -109,6 +109,48 @@ fn everything_arrives_and_later_passes_send_only_changes() {
     assert!(pair.pass(Pass::Final).expect("a pass") < 300 << 10);
     pair.assert_equal();
     assert!(blocks("large") * 512 < 7 << 20);
+}
+
+#[test]
+fn extended_attributes_access_lists_and_capabilities_arrive() {
+    /// `user::rw- user:70:rw- group::--- mask::rw- other::---`
+    const ACL: &[u8] = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x06\0\x46\0\0\0\
+        \x04\0\0\0\xff\xff\xff\xff\x10\0\x06\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
+    /// `cap_net_raw=ep`
+    const CAPABILITY: &[u8] = b"\x01\0\0\x02\0\x20\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+    let Some(pair) = Pair::new() else { return };
+    pair.change("mkdir d; echo x > d/plain; echo x > acl; ln -s acl link; head -c 8M /dev/urandom > large; chown 7 large");
+    let all: [(&str, &str, &[u8]); 7] = [
+        ("large", "user.removed", b"\0\xff"),
+        ("large", "user.empty", b""),
+        ("large", "security.capability", CAPABILITY),
+        ("acl", "system.posix_acl_access", ACL),
+        ("d", "system.posix_acl_default", ACL),
+        ("link", "trusted.link", b"link"),
+        (".", "user.root", b"root"),
+    ];
+    let copied = |path: &str, name: &str| {
+        let mut value = [0; 64];
+        let length = lgetxattr(pair.replica.data().join(path), name, &mut value[..]).ok()?;
+        Some(value[..length].to_vec())
+    };
+    let check = |pass, expected: &[(&str, &str, &[u8])]| {
+        for (path, name, value) in expected {
+            lsetxattr(pair.source.join(path), *name, value, XattrFlags::empty()).expect(name);
+        }
+        pair.pass(pass).expect("a pass");
+        for (path, name, value) in expected {
+            assert_eq!(copied(path, name).as_deref(), Some(*value), "{name}");
+        }
+        assert_eq!(copied("d/plain", "system.posix_acl_access"), None, "inherited");
+    };
+    check(Pass::Live, &all);
+
+    // A write clears the capability on both nodes.
+    pair.change("echo patch | dd of=large conv=notrunc");
+    lremovexattr(pair.source.join("large"), "user.removed").expect("removed");
+    check(Pass::Final, &all[1..]);
+    assert_eq!(copied("large", "user.removed"), None);
 }
 
 #[test]

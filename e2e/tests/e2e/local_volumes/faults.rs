@@ -177,6 +177,39 @@ fn full_disks_stop_no_task_and_lose_no_write() {
 }
 
 #[test]
+#[ignore = "long: waits for a move to fail"]
+fn a_rollback_of_the_label_after_the_handover_keeps_the_data() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(2);
+    cluster[1].stop();
+    let directory = cluster[1].data_root().join("volumes");
+    let mount = format!("mount -t tmpfs -o size=10m tmpfs {}", directory.display());
+    cluster[1].host().strict_shell(&mount).ok();
+    cluster[1].restart();
+    let manager = &cluster[0];
+    // Only the final pass finds more than fits.
+    let script =
+        "trap 'head -c 20000000 /dev/urandom >/data/large; exit' TERM; while :; do sleep 0.1; done";
+    let flags = format!(
+        "{MOUNT} --constraint node.role==manager --stop-grace-period 30s --update-failure-action rollback"
+    );
+    create_script_service(manager, "db", &words(&flags), script).ok();
+    await_node(&cluster, |index| index == 0);
+    in_task(manager, "echo kept > /data/file");
+
+    update(
+        manager,
+        "--label-add swarm.volumes=move --constraint-rm node.role==manager --constraint-add node.role==worker",
+    );
+    await_task_error(manager, "db", "No space left on device");
+    await_node(&cluster, |index| index == 0);
+    assert_eq!(in_task(manager, "test -s /data/large; cat /data/file"), "kept");
+    assert_eq!(volumes(manager), ["data"]);
+}
+
+#[test]
 #[ignore = "long: waits for a node to count as down"]
 fn data_that_was_given_up_or_removed_is_not_replaced_silently() {
     if !can_run() {
@@ -202,7 +235,8 @@ fn data_that_was_given_up_or_removed_is_not_replaced_silently() {
     await_node(&cluster, |index| index == first);
     let home = &cluster[first];
     assert_eq!(in_task(home, "cat /data/file"), "current");
-    assert_eq!(volumes(home).len(), 2);
+    let names = volumes(home);
+    assert!(names.len() == 2 && names[1].starts_with("data.given-up-"), "{names:?}");
 
     update(manager, "--replicas 0");
     await_output(home, &["volume", "rm", "data"], |said| said == "data");

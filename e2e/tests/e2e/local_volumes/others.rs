@@ -111,6 +111,38 @@ fn a_move_leaves_other_volumes_and_containers_alone() {
 }
 
 #[test]
+#[ignore = "long: three services"]
+fn services_that_shared_a_moved_volume_say_so() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(2);
+    let manager = &cluster[0];
+    let flags = format!("{} --constraint node.role==manager", super::MOUNT);
+    create_idle_service(manager, "plain", &words(&flags));
+    create_idle_service(manager, "tied", &words(&format!("{flags} --label swarm.volumes=move")));
+    await_running(manager, "plain", 1);
+    await_running(manager, "tied", 1);
+    // This gives the slot a higher epoch than that of `db`, as earlier moves would.
+    let tasks = manager.docker_line("service ps --quiet --no-trunc tied").ok();
+    manager.docker_line(&format!("service update --detach --no-resolve-image --label-add swarm.volumes.give-up={tasks} tied")).ok();
+    manager
+        .docker_line("service update --no-resolve-image --update-monitor 100ms --force tied")
+        .ok();
+    manager.docker_line("service scale --detach plain=0 tied=0").ok();
+    await_output(manager, &["ps", "--all", "--quiet"], str::is_empty);
+    create(manager, "--label swarm.volumes=move --constraint node.role==manager");
+    await_node(&cluster, |index| index == 0);
+    update(manager, "--constraint-rm node.role==manager --constraint-add node.role==worker");
+    await_node(&cluster, |index| index == 1);
+
+    manager.docker_line("service scale --detach tied=1").ok();
+    await_task_error(manager, "tied", "volume data with the slot's data is missing");
+    manager.docker_line("service scale --detach plain=1").ok();
+    await_task_error(manager, "plain", "a move has left the earlier one as data.old-");
+}
+
+#[test]
 #[ignore = "long: a variant of the short test of moves"]
 fn each_replica_takes_its_own_volumes() {
     if !can_run() {

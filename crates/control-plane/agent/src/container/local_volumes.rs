@@ -6,7 +6,8 @@
 //! | name | meaning |
 //! |---|---|
 //! | `NAME` | tasks mount it |
-//! | `NAME.old-COPY.EPOCH` | it was handed over in this epoch, or has made way for a newer copy |
+//! | `NAME.old-COPY.EPOCH` | it was handed over in this epoch |
+//! | `NAME.given-up-COPY.EPOCH` | it has made way for another copy, and its data is nowhere else |
 //! | `NAME.new-COPY.EPOCH` | it has arrived completely, and no task has mounted it yet |
 //!
 //! So a handover begins with a rename, which is atomic and needs no space, and no container finds the old copy by

@@ -1,8 +1,9 @@
-//! The status text of a task that keeps running for the image of its successor.
+//! The status text of a task that keeps running for the image or the data of its successor.
 
 use std::time::SystemTime;
 
 use swarm_proto::v1::{Node, Task, TaskState};
+use swarm_scheduler::local_volumes::is_copying;
 
 use super::Handover;
 use crate::plan::Plan;
@@ -20,7 +21,8 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     let description = plan.tables.get::<Node>(node_id).and_then(|node| node.description.as_ref());
     let name = description.map_or(node_id, |description| &description.hostname);
     let limit = until.map(|at| format!(", or until {}", clock(plan.now, at))).unwrap_or_default();
-    let text = format!("{PREFIX}{name} has the image of the next task{limit}");
+    let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
+    let text = format!("{PREFIX}{name} has {awaited}{limit}");
     let current = err(old);
     if current != text && (current.is_empty() || current.starts_with(PREFIX)) {
         plan.update_task(&old.id, |old| old.status.get_or_insert_default().err = text);

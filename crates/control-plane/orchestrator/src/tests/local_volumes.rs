@@ -185,6 +185,18 @@ impl Model {
             .expect("a record")
     }
 
+    /// The tasks that should run, the one that does first.
+    fn wanted(&self) -> Vec<Arc<Task>> {
+        let all = self.world.tables.iter::<Task>();
+        let mut tasks: Vec<_> = all.filter(|task| is_runnable(task)).cloned().collect();
+        tasks.sort_by_key(|task| !is_running(task));
+        tasks
+    }
+
+    fn first_error(&self) -> String {
+        self.wanted()[0].status.clone().unwrap_or_default().err
+    }
+
     fn running_on(&self) -> Vec<&str> {
         self.world.running().into_keys().collect()
     }
@@ -203,6 +215,40 @@ fn the_old_task_runs_until_its_successor_has_caught_up() {
     assert_eq!((model.running_on().len(), &*model.record().node_id), (0, "swarm1"));
     model.apply(&Event::Agent(1));
     assert_eq!(model.record().node_id, "swarm2");
+}
+
+#[test]
+fn a_slot_says_that_its_node_is_drained() {
+    let mut model = Model::new("keep");
+    model.apply(&Event::Availability(0, Availability::Drain));
+    model.settle();
+    assert!(model.first_error().contains("the node is drained"), "{}", model.first_error());
+}
+
+#[test]
+fn a_move_names_the_way_out_only_while_the_old_node_is_down() {
+    let mut model = Model::new("move");
+    model.apply(&Event::Availability(0, Availability::Drain));
+    model.apply(&Event::Seconds(60));
+    model.apply(&Event::Agent(1));
+    assert_eq!(model.first_error(), "");
+    model.apply(&Event::Down(0));
+    assert!(model.first_error().contains("swarm.volumes.give-up="), "{}", model.first_error());
+    model.apply(&Event::Up(0));
+    assert_eq!(model.first_error(), "");
+}
+
+#[test]
+fn the_old_task_of_an_update_says_that_it_waits_for_the_data() {
+    let mut model = Model::new("move");
+    model.world.update("db", |spec| {
+        spec.update = None;
+        let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+        placement.constraints = vec!["node.id==swarm2".into()];
+    });
+    model.world.plan();
+    model.apply(&Event::Seconds(60));
+    assert_eq!(model.first_error(), "runs until swarm2 has a copy of its data");
 }
 
 #[test]

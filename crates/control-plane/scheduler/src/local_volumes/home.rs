@@ -1,11 +1,15 @@
 //! The one node that a task may get, because that node has the task's data.
 
+use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::volume_order::Step;
-use swarm_proto::v1::{Node, Task};
+use swarm_proto::v1::{Node, SlotData, Task};
 use swarm_task_labels::volumes::GIVE_UP;
 
 use crate::refusal::Refusal;
+
+/// How an explanation begins.
+const PREFIX: &str = "waiting for node ";
 
 /// Where a waiting task's data is.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,12 +23,15 @@ impl Home {
     /// `None` if the task may get any node.
     pub(crate) fn of(task: &Task) -> Option<Self> {
         let order = task.local_volumes.as_ref().filter(|it| it.step() == Step::PlaceWithData)?;
-        let data = order.data.as_ref()?;
-        Some(Self {
+        order.data.as_ref().map(Self::from_record)
+    }
+
+    fn from_record(data: &SlotData) -> Self {
+        Self {
             node_id: data.node_id.clone(),
             hostname: data.hostname.clone(),
             copy_id: data.copy_id.clone(),
-        })
+        }
     }
 
     /// Why the task waits. `node` is the one with the data, unless it was removed.
@@ -34,17 +41,41 @@ impl Home {
         let why = match (node, refusal) {
             (None, _) => format!("the node was removed; {give_up}"),
             (Some(node), _) if is_down(node) => format!("the node is down; {give_up}"),
+            (Some(node), _) if is_drained(node) => "the node is drained".to_owned(),
             (_, Some(Refusal::NotReady) | None) => "the node takes no new tasks".to_owned(),
             (_, Some(refusal)) => refusal.text_for("that node"),
         };
-        format!("waiting for node {}, which has its data: {why}", self.hostname)
+        format!("{PREFIX}{}, which has its data: {why}", self.hostname)
     }
+}
+
+/// Tells a task that has caught up that the `node` with its data is lost, or takes that back. Its own node can't know.
+/// `None` if the task's text is right.
+pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
+    let mut status = task.status.clone()?;
+    let home = Home::from_record(data);
+    if node.is_none_or(is_down) {
+        // The task's node names the label too when it has failed to connect.
+        if status.err.contains(GIVE_UP) {
+            return None;
+        }
+        status.err = home.explain(node, None);
+    } else if status.err.starts_with(PREFIX) {
+        status.err.clear();
+    } else {
+        return None;
+    }
+    Some(Task { status: Some(status), ..task.clone() })
 }
 
 /// Whether a node follows the orders for local volumes.
 pub(crate) fn tracks_volumes(node: &Node) -> bool {
     let policy = node.description.as_ref().and_then(|it| it.task_policy.as_ref());
     policy.is_some_and(|policy| policy.tracks_volumes)
+}
+
+pub(super) fn is_drained(node: &Node) -> bool {
+    node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
 }
 
 pub(super) fn is_down(node: &Node) -> bool {

@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::from_system_time;
-use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{
@@ -13,8 +12,8 @@ use swarm_store::{Object as _, Tables, Write};
 use swarm_task_labels::VolumePolicy;
 use swarm_task_labels::volumes::GIVE_UP;
 
-use super::home::{is_down, tracks_volumes};
-use super::{is_tied, names, record, report};
+use super::home::{is_down, is_drained, tracks_volumes, with_news};
+use super::{has_caught_up, is_tied, names, record, report};
 use crate::constraint;
 use crate::node_filter::is_ready;
 use crate::task::{is_active, is_placed, observed};
@@ -73,10 +72,13 @@ impl<'a> Slot<'a> {
         for task in self.wanted().filter(|task| !is_running(task)) {
             let updated = if is_tied(task) {
                 match self.step(task, data) {
+                    Some(Step::Copy) if has_caught_up(task) => self
+                        .with_order(task, Step::Copy, data)
+                        .or_else(|| with_news(task, data?, self.home(data?))),
                     Some(step) => self.with_order(task, step, data),
                     None => Some(rejected(now, task, data)),
                 }
-            } else if data.is_some_and(|data| self.may_lack_data(task, data)) {
+            } else if data.is_some_and(|data| needs_record(task, data)) {
                 self.with_order(task, Step::Observe, data)
             } else {
                 None
@@ -219,22 +221,15 @@ impl<'a> Slot<'a> {
     /// Whether the slot should take its data from its node: that is drained or excluded by constraints, and can send.
     fn may_leave(&self, data: &SlotData) -> bool {
         let Some(node) = self.home(data) else { return false };
-        let is_drained =
-            node.spec.as_ref().is_some_and(|it| it.availability() == Availability::Drain);
         let spec = self.service.spec.as_ref().and_then(|spec| spec.task.as_ref());
         let placement = spec.and_then(|spec| spec.placement.as_ref());
         let constraints = placement.and_then(|it| constraint::parse(&it.constraints).ok());
         let mut constraints = constraints.unwrap_or_default();
         constraints.retain(|constraint| constraint.affinity_term().is_none());
         policy(self.service) == Some(VolumePolicy::Move)
-            && (is_drained || !constraint::matches(&constraints, node))
+            && (is_drained(node) || !constraint::matches(&constraints, node))
             && !is_down(node)
             && tracks_volumes(node)
-    }
-
-    /// Whether a task without the label may start on another node than the one with its data.
-    fn may_lack_data(&self, task: &Task, data: &SlotData) -> bool {
-        task.local_volumes.is_none() && task.node_id != data.node_id && has_data(data)
     }
 
     /// The task with this order; `None` if it has the order already.
@@ -262,6 +257,15 @@ pub(super) fn policy(service: &Service) -> Option<VolumePolicy> {
 /// Whether a task may have written to the slot's volumes.
 pub(super) fn has_data(data: &SlotData) -> bool {
     !data.node_id.is_empty() && (data.is_marked || !data.volume_names.is_empty())
+}
+
+/// Whether a task without the label lacks the record: it may start on another node than the one with its data, or a
+/// handover has begun or ended since it got the record, so that the volumes may have other names.
+fn needs_record(task: &Task, data: &SlotData) -> bool {
+    match task.local_volumes.as_ref().and_then(|order| order.data.as_ref()) {
+        Some(known) => known.epoch != data.epoch || known.receiver_task_id != data.receiver_task_id,
+        None => task.node_id != data.node_id && has_data(data),
+    }
 }
 
 fn cancel_handover(data: &mut SlotData) {

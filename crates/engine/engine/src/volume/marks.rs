@@ -43,11 +43,13 @@ pub struct VolumeState {
 }
 
 impl VolumeStore {
-    /// The volumes that have a mark of this slot, or one of these names.
+    /// The volumes that have a mark of this slot, or that have or had one of these names.
     pub fn of_slot(&self, slot: &str, names: &[String]) -> Vec<VolumeState> {
         let volumes = self.volumes();
         let matching = volumes.iter().filter(|(name, volume)| {
-            names.contains(name) || volume.record.marks.iter().any(|mark| mark.slot == slot)
+            let mut marks = volume.record.marks.iter();
+            names.contains(name)
+                || marks.any(|mark| mark.slot == slot || names.contains(&mark.name))
         });
         let states = matching.map(|(name, volume)| VolumeState {
             name: name.clone(),
@@ -58,6 +60,11 @@ impl VolumeStore {
             data: self.data(name),
         });
         states.collect()
+    }
+
+    /// Whether a volume may be the current copy of a slot's data. Only the leader knows whether it is.
+    pub(super) fn is_marked(&self, name: &str) -> bool {
+        self.volumes().get(name).is_some_and(|volume| !volume.record.marks.is_empty())
     }
 
     /// Gives a volume a mark, in place of an earlier one of the same slot. Waits for the disk.

@@ -12,7 +12,7 @@ use super::store::{ANONYMOUS_LABEL, VolumeStore, VolumeUsers};
 impl VolumeStore {
     /// Removes volumes that no container refers to: the anonymous ones, or with `all=true` every one. `known` returns a
     /// volume's users as of a moment ago; `users` returns the current ones and is called only for volumes about to be
-    /// removed.
+    /// removed. Volumes with the mark of a slot stay: a slot that waits or moves has no container.
     pub fn prune(
         &self,
         filters: &Filters,
@@ -27,7 +27,7 @@ impl VolumeStore {
             let wanted = (all || volume.labels.contains_key(ANONYMOUS_LABEL))
                 && values(filters, "label").iter().all(|label| has_label(&volume.labels, label))
                 && !values(filters, "label!").iter().any(|label| has_label(&volume.labels, label));
-            if !wanted || !known(&volume.name).is_empty() {
+            if !wanted || self.is_marked(&volume.name) || !known(&volume.name).is_empty() {
                 continue;
             }
             let size = size_of(&self.data(&volume.name)).unwrap_or(0);

@@ -82,6 +82,8 @@ impl Incoming {
         if lacks_one || names.len() != headers.len() || names.len() > VOLUMES_MAX {
             return Err(VolumeError::UnexpectedVolumes);
         }
+        // Not earlier, since the text would hide why the sender has refused the last attempt.
+        progress(0);
         self.replicas.retain(|name, _| names.contains(name));
         for header in &headers {
             if !self.replicas.contains_key(&header.name) {

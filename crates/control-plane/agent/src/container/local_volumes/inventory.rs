@@ -5,12 +5,14 @@ use swarm_engine::volume::{SlotMark, VolumeState};
 use super::Order;
 use super::error::VolumeError;
 
-/// The part of a name for a volume that was handed over or has made way.
+/// The part of a name for a volume that was handed over.
 pub(super) const OLD: &str = "old";
+/// The part of a name for a volume that has made way. It was never handed over, so no other copy has its data.
+const GIVEN_UP: &str = "given-up";
 /// The part of a name for a volume that has arrived.
 pub(super) const NEW: &str = "new";
 
-/// The volumes that have a mark of the order's slot, or one of its names.
+/// The volumes that have a mark of the order's slot, or that have or had one of its names.
 pub(super) struct Inventory<'a> {
     pub(super) order: &'a Order,
     pub(super) volumes: Vec<VolumeState>,
@@ -36,6 +38,14 @@ pub(super) fn epoch_of(volume: &VolumeState, name: &str, kind: &str) -> Option<u
     rest.rsplit_once('.')?.1.parse().ok()
 }
 
+/// Whether a volume has its name from the slot of this mark, and not from another slot that shares it.
+fn is_named_by(volume: &VolumeState, mark: &SlotMark) -> bool {
+    // A copy that is given up keeps the first part of its ID.
+    let id = mark.copy_id.split('-').next().unwrap_or_default();
+    let has_alias = |kind: &&str| volume.name.starts_with(&format!("{}.{kind}-{id}", mark.name));
+    volume.name == mark.name || [OLD, NEW].iter().any(has_alias)
+}
+
 impl Inventory<'_> {
     /// The volumes of the current copy, each with the name under which tasks mount it.
     ///
@@ -47,7 +57,9 @@ impl Inventory<'_> {
         let data = &self.order.data;
         let mut found = Vec::new();
         for (volume, mark) in self.marked() {
-            if mark.copy_id == data.copy_id || data.former_copy_ids.contains(&mark.copy_id) {
+            let is_current =
+                mark.copy_id == data.copy_id || data.former_copy_ids.contains(&mark.copy_id);
+            if is_current && is_named_by(volume, mark) {
                 found.push((&*mark.name, volume));
             }
         }
@@ -87,7 +99,7 @@ impl Inventory<'_> {
             if let Some(stale) = self.stale_occupant(name)? {
                 preparation
                     .renames
-                    .push((name.clone(), alias(name, OLD, &stale.copy_id, data.epoch)));
+                    .push((name.clone(), alias(name, GIVEN_UP, &stale.copy_id, data.epoch)));
             }
             match own {
                 Some(volume) => preparation.renames.push((volume.name.clone(), name.clone())),
@@ -98,6 +110,25 @@ impl Inventory<'_> {
             }
         }
         Ok(preparation)
+    }
+
+    /// The renames for a task without the label: it gets what a move has set aside of the current copy, and otherwise
+    /// whatever has the name.
+    pub(super) fn restoration(&self) -> Result<Preparation, VolumeError> {
+        let current = self.current(&[])?;
+        let is_aside =
+            |name: &&String| current.iter().any(|(own, it)| own == *name && it.name != *own);
+        let mounted_names = self.order.mounted_names.iter().filter(is_aside).cloned().collect();
+        let order = Order { mounted_names, ..self.order.clone() };
+        Inventory { order: &order, volumes: self.volumes.clone() }.preparation()
+    }
+
+    /// The volume that had this name until a move renamed it, if no slot has marked the one that has the name now.
+    pub(super) fn renamed(&self, name: &str) -> Option<&VolumeState> {
+        self.named(name).filter(|volume| volume.marks.is_empty())?;
+        let earlier =
+            self.volumes.iter().filter(|it| it.marks.iter().any(|mark| mark.name == name));
+        earlier.max_by_key(|volume| epoch_of(volume, name, NEW).or(epoch_of(volume, name, OLD)))
     }
 
     /// The mark of the earlier copy that has this name; `None` if the name is free.
@@ -184,6 +215,33 @@ mod tests {
         Order { data, mounted_names: vec!["data".into()], needs_data: kind == "marked" }
     }
 
+    #[track_caller]
+    fn check(
+        kind: &str,
+        volumes: &str,
+        expect: &str,
+        decide: fn(&Inventory<'_>) -> Result<Preparation, VolumeError>,
+    ) {
+        let order = order(kind);
+        let inventory =
+            Inventory { order: &order, volumes: volumes.split_whitespace().map(volume).collect() };
+        match decide(&inventory) {
+            Ok(Preparation { renames, lost_names }) => {
+                let renames = renames.iter().map(|(from, to)| format!("{from}>{to}"));
+                let lost = lost_names.iter().map(|name| format!("lost {name}"));
+                assert_eq!(
+                    renames.chain(lost).collect::<Vec<_>>().join(" "),
+                    expect,
+                    "{kind}: {volumes}"
+                );
+            }
+            Err(error) => assert!(
+                !expect.is_empty() && error.to_string().contains(expect),
+                "{kind}: {volumes}: {error}"
+            ),
+        }
+    }
+
     #[test]
     fn a_task_gets_the_current_copy_or_none() {
         for (kind, volumes, expect) in [
@@ -194,34 +252,33 @@ mod tests {
             ("marked", "data.old-a.1:a", "missing"),
             ("marked", "data.old-c.4:c", "data.old-c.4>data"),
             ("marked", "data.old-c.5:c", "handed over"),
-            ("marked", "data.new-c.4:c data:a", "data>data.old-a.5 data.new-c.4>data"),
+            // Another slot has moved the volume away.
+            ("marked", "data.old-x.0:c", "missing"),
+            ("given up", "data.old-b.4:b", "data.old-b.4>data"),
+            ("marked", "data.new-c.4:c data:a", "data>data.given-up-a.5 data.new-c.4>data"),
             ("marked", "data.new-c.4:c data", "another volume named data"),
             ("redeployed", "", "lost data"),
             ("redeployed", "data", ""),
             ("given up", "data:b", ""),
-            ("given up", "data:a", "data>data.old-a.5 lost data"),
+            ("given up", "data:a", "data>data.given-up-a.5 lost data"),
             ("unmarked", "data:a", ""),
         ] {
-            let order = order(kind);
-            let inventory = Inventory {
-                order: &order,
-                volumes: volumes.split_whitespace().map(volume).collect(),
-            };
-            match inventory.preparation() {
-                Ok(Preparation { renames, lost_names }) => {
-                    let renames = renames.iter().map(|(from, to)| format!("{from}>{to}"));
-                    let lost = lost_names.iter().map(|name| format!("lost {name}"));
-                    assert_eq!(
-                        renames.chain(lost).collect::<Vec<_>>().join(" "),
-                        expect,
-                        "{kind}: {volumes}"
-                    );
-                }
-                Err(error) => assert!(
-                    !expect.is_empty() && error.to_string().contains(expect),
-                    "{kind}: {volumes}: {error}"
-                ),
-            }
+            check(kind, volumes, expect, |inventory| inventory.preparation());
+        }
+    }
+
+    #[test]
+    fn a_task_without_the_label_gets_the_current_copy_if_it_is_here() {
+        for (kind, volumes, expect) in [
+            ("unmarked", "data.old-c.4:c", "data.old-c.4>data"),
+            ("unmarked", "data.old-c.5:c", "handed over"),
+            ("marked", "data.new-c.4:c data.old-a.1:a", "data.new-c.4>data"),
+            ("marked", "data.new-c.4:c data", "another volume named data"),
+            ("marked", "data.old-x.0:c", ""),
+            ("marked", "data:a", ""),
+            ("marked", "", ""),
+        ] {
+            check(kind, volumes, expect, |inventory| inventory.restoration());
         }
     }
 

@@ -75,7 +75,6 @@ impl Move {
         let receiving = tokio::task::spawn_blocking(move || {
             volumes.make_room(&order, &task_id)?;
             let mut progress = progress(remarks, &order.data.hostname);
-            progress(0);
             if pass == Pass::Final {
                 incoming.take_over(&volumes, &order, &task_id, &mut wire, &mut progress)
             } else {

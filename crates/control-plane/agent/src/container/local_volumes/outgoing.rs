@@ -15,7 +15,7 @@ use super::error::VolumeError;
 use super::inventory::{OLD, alias, epoch_of};
 use super::{LocalVolumes, Order, PATIENCE, RELEASE_INTERVAL};
 
-/// How long a pass waits for containers to release the volumes, before it tells the receiver which one has not. A task
+/// How long the final pass waits for containers to release the volumes, before it tells the receiver which one has not. A task
 /// that the leader has rejected counts as stopped while its container has its grace period, 10 s by default.
 const RELEASE_MAX: Duration = Duration::from_secs(12);
 
@@ -50,7 +50,9 @@ impl LocalVolumes {
         loop {
             let work = if pass == Pass::Final { Self::hand_over } else { Self::show };
             match self.change(&lock, order, work).await {
-                Err(VolumeError::InUse { .. }) if Instant::now() < deadline => {
+                Err(VolumeError::InUse { .. })
+                    if pass == Pass::Final && Instant::now() < deadline =>
+                {
                     tokio::time::sleep(RELEASE_INTERVAL).await;
                 }
                 sources => return sources,

@@ -67,7 +67,7 @@ impl SlotVolumes {
     /// Brings the slot's data to this node if it is elsewhere, and gives the volumes their names.
     pub(crate) async fn prepare(&self) -> Result<Option<Reservation>, ControllerError> {
         if !self.is_tied {
-            return Ok(None);
+            return self.restore().await;
         }
         let (step, order) = self.order();
         let stage = self.report().map(|report| report.stage());
@@ -79,11 +79,8 @@ impl SlotVolumes {
                 self.reserve(order).await.map(Some)
             }
             Step::Copy if stage == Some(Stage::CaughtUp) => {
-                self.wait(format!(
-                    "waiting for the task on {hostname} to stop; {}",
-                    way_out(&order)
-                ))
-                .await
+                // If that node is lost, the leader says so.
+                self.wait(format!("waiting for the task on {hostname} to stop")).await
             }
             Step::Copy => {
                 self.moving
@@ -108,7 +105,7 @@ impl SlotVolumes {
         &self,
         reservation: Option<&Reservation>,
     ) -> Result<(), ControllerError> {
-        let Some(Reservation { lock, order }) = reservation else {
+        let Some(Reservation { lock, order }) = reservation.filter(|_| self.is_tied) else {
             self.observe();
             return Ok(());
         };
@@ -124,7 +121,7 @@ impl SlotVolumes {
         container: &str,
     ) -> Result<Option<Reservation>, ControllerError> {
         if !self.is_tied {
-            return Ok(None);
+            return self.restore().await;
         }
         loop {
             let (step, order) = self.order();
@@ -158,12 +155,23 @@ impl SlotVolumes {
         Ok(Reservation { lock, order })
     }
 
-    /// Says so if a task without the label finds empty volumes while another node has the data of its slot.
+    /// Gives a task without the label the current copy, if that is on this node. The label may have gone during a move.
+    async fn restore(&self) -> Result<Option<Reservation>, ControllerError> {
+        let (_, order) = self.order();
+        if order.data.node_id != self.node_id {
+            return Ok(None);
+        }
+        if !order.data.receiver_task_id.is_empty() {
+            return self.wait_for_leader().await;
+        }
+        let lock = self.volumes.lock(&order.data.slot).await;
+        self.volumes.change(&lock, &order, restore_names).await.map_err(temporary)?;
+        Ok(Some(Reservation { lock, order }))
+    }
+
+    /// Says so if a task without the label finds empty volumes while its data is elsewhere.
     fn observe(&self) {
         let (_, order) = self.order();
-        if order.data.node_id.is_empty() || order.data.node_id == self.node_id {
-            return;
-        }
         let inventory = self.volumes.inventory(&order);
         let is_empty = |name: &&String| {
             let volume = inventory.named(name).filter(|volume| !volume.has_options);
@@ -172,7 +180,15 @@ impl SlotVolumes {
             })
         };
         let names: Vec<String> = order.expected_names().filter(is_empty).cloned().collect();
-        if !names.is_empty() {
+        if order.data.node_id == self.node_id {
+            for (name, earlier) in names.iter().filter_map(|it| Some((it, inventory.renamed(it)?)))
+            {
+                let alias = &earlier.name;
+                self.remarks.notice(format!(
+                    "starts on an empty volume {name}: a move has left the earlier one as {alias}"
+                ));
+            }
+        } else if !names.is_empty() {
             let hostname = &order.data.hostname;
             let list = names.join(", ");
             self.remarks
@@ -214,10 +230,16 @@ impl SlotVolumes {
 /// Gives the volumes of the current copy the names that the task mounts. Returns those that are lost.
 fn name_volumes(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeError> {
     let preparation = volumes.inventory(order).preparation()?;
-    for (from, to) in &preparation.renames {
-        volumes.store().rename(from, to)?;
-    }
+    rename(volumes, &preparation.renames)?;
     Ok(preparation.lost_names)
+}
+
+fn restore_names(volumes: &LocalVolumes, order: &Order) -> Result<(), VolumeError> {
+    rename(volumes, &volumes.inventory(order).restoration()?.renames)
+}
+
+fn rename(volumes: &LocalVolumes, renames: &[(String, String)]) -> Result<(), VolumeError> {
+    Ok(renames.iter().try_for_each(|(from, to)| volumes.store().rename(from, to))?)
 }
 
 /// Marks the volumes of the current copy. Returns the names of those that the task mounts.
@@ -249,11 +271,10 @@ fn move_failed(step: Step, order: &Order, error: &VolumeError) -> ControllerErro
     }
     let mut reason = format!("waiting for its data from {hostname}: {error}");
     if matches!(error, VolumeError::Peer(_)) {
-        reason = format!("{reason}; {}", way_out(order));
+        reason = format!(
+            "{reason}; if that node is lost, add the label {GIVE_UP}={}",
+            order.data.copy_id
+        );
     }
     ControllerError::Temporary(reason)
-}
-
-fn way_out(order: &Order) -> String {
-    format!("if that node is lost, add the label {GIVE_UP}={}", order.data.copy_id)
 }
