@@ -16,7 +16,7 @@ use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::node_ca_server::{NodeCa, NodeCaServer};
 use swarm_proto::v1::*;
 use swarm_transport::{
-    CertificateRequest, Credentials, OTHER_ROOT, Renewer, claimed_at, connect, connect_raft,
+    CertificateRequest, Credentials, Lanes, OTHER_ROOT, Renewer, claimed_at, connect, connect_raft,
     download_root_ca, manager_at, request_certificate, require, serve,
 };
 use tokio::net::TcpListener;
@@ -115,7 +115,7 @@ async fn manager() -> (Authority, TlsMaterials, SocketAddr) {
         listener,
         materials.clone(),
         routes,
-        swarm_transport::Lanes::default(),
+        Lanes::default(),
         std::future::pending(),
     ));
     (authority, materials, addr)
@@ -244,7 +244,7 @@ async fn foreign_and_expired_certificates_are_refused() {
         listener,
         recently_expired,
         Routes::default(),
-        None,
+        Lanes::default(),
         std::future::pending(),
     ));
     let refused = unlock_key(addr, Credentials::Joining(root)).await.unwrap_err();
@@ -297,13 +297,10 @@ async fn a_channel_reconnects_by_itself() {
         };
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let routes = Routes::new(CaServer::new(authority.clone()));
-        let server = tokio::spawn(serve(
-            socket,
-            materials.clone(),
-            routes,
-            swarm_transport::Lanes::default(),
-            async { drop(stopped.await) },
-        ));
+        let server =
+            tokio::spawn(serve(socket, materials.clone(), routes, Lanes::default(), async {
+                drop(stopped.await)
+            }));
         // After a restart, the first call may still fail because the old connection ended.
         while client.get_unlock_key(GetUnlockKeyRequest {}).await.is_err() {
             tokio::task::yield_now().await;
@@ -364,7 +361,7 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
             listener,
             materials,
             routes,
-            swarm_transport::Lanes { express: runtime, peers: None },
+            Lanes { express: runtime, peers: None },
             std::future::pending(),
         ));
         addr
