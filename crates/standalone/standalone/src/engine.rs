@@ -104,13 +104,35 @@ impl Engine {
         options: EngineOptions,
         events: Arc<EventHub>,
     ) -> Watched {
-        let engine = Arc::new(Self {
+        Self::new(entry, options).start(events)
+    }
+
+    /// Watches an engine that only the store knows of. Its report is applied first, since the first read of the engine
+    /// compares with it to find the containers that ended with the engine.
+    pub(crate) fn watch_recalled(
+        entry: &HostPort,
+        options: EngineOptions,
+        events: Arc<EventHub>,
+        told: Report,
+    ) -> Watched {
+        let engine = Self::new(entry, options);
+        engine.set_member(false);
+        engine.recall(told);
+        engine.start(events)
+    }
+
+    fn new(entry: &HostPort, options: EngineOptions) -> Self {
+        Self {
             target: Target::new(entry.to_string(), options.tls.clone())
                 .obeying(options.leadership.clone()),
             options,
             picture: Mutex::new(Picture::blank()),
             is_member: AtomicBool::new(true),
-        });
+        }
+    }
+
+    fn start(self, events: Arc<EventHub>) -> Watched {
+        let engine = Arc::new(self);
         let task = tokio::spawn(watch::run(engine.clone(), events));
         Watched { engine, _task: AbortOnDropHandle::new(task) }
     }

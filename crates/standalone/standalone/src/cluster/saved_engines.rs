@@ -213,9 +213,12 @@ impl Cluster {
                 Some(watched) => watched.engine.recall(told),
                 None => {
                     // The engine joins the pool as soon as discovery lists it.
-                    let watched = Engine::watch(&entry, self.options.clone(), self.events.clone());
-                    watched.engine.set_member(false);
-                    watched.engine.recall(told);
+                    let watched = Engine::watch_recalled(
+                        &entry,
+                        self.options.clone(),
+                        self.events.clone(),
+                        told,
+                    );
                     departed.insert(addr, watched);
                 }
             }
