@@ -19,7 +19,7 @@ docker_at() {
   timeout --foreground 300 docker --host "unix://$1" "${@:2}"
 }
 
-# install_node FILE: installs a package of the state directory, and starts the daemon, as docs/guide/install.md says.
+# install_node FILE: installs a package of the state directory, and starts the daemon, as docs/guide/start/install.md says.
 install_node() {
   install_package "$1"
   configure_node

@@ -29,7 +29,7 @@ upgrade() {
   eventually prints Ready docker node ls --format '{{.Status}}'
 }
 
-# The safe order of docs/guide/restarts.md.
+# The safe order of docs/guide/operations/upgrade.md.
 docker swarm update --dispatcher-heartbeat 1m
 containers=$(other_containers)
 start_load "$machine_address"

@@ -27,6 +27,19 @@ pub(crate) fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     found
 }
 
+/// Returns the pages in the guide's directories, each with a name such as `operations/nodes`.
+pub(crate) fn guide_pages() -> Vec<(String, PathBuf)> {
+    let guide = repository().join("docs/guide");
+    let mut pages = Vec::new();
+    for path in files(&guide, "md") {
+        let name = path.strip_prefix(&guide).expect("a page of the guide").with_extension("");
+        if name != Path::new("README") {
+            pages.push((name.to_string_lossy().into_owned(), path));
+        }
+    }
+    pages
+}
+
 fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(repository().join(path)).expect("read a file")
 }
@@ -66,7 +79,9 @@ fn anchors(path: &Path) -> Vec<String> {
 fn links_and_anchors_resolve() {
     let root = repository();
     let mut documents = files(&root.join("docs"), "md");
-    let others = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "examples/voting-app/README.md"];
+    documents.extend(files(&root.join("examples"), "md"));
+    let others =
+        ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "machines/README.md"];
     documents.extend(others.map(|path| root.join(path)));
     let mut broken = Vec::new();
     for document in documents {
@@ -96,9 +111,8 @@ fn the_tests_of_advisories_exist() {
 #[test]
 fn the_index_has_every_page_of_the_guide() {
     let index = read("docs/guide/README.md");
-    for page in files(&repository().join("docs/guide"), "md") {
-        let name = page.file_name().expect("a name").to_string_lossy();
-        assert!(name == "README.md" || index.contains(&format!("]({name})")), "{name} is missing");
+    for (name, _) in guide_pages() {
+        assert!(index.contains(&format!("]({name}.md)")), "{name} is missing");
     }
 }
 
@@ -112,13 +126,13 @@ fn every_flag_and_key_of_the_daemon_is_listed() {
         r#"(?m)^    \("([\w-]+)", "[\w-]+"\),"#,
         &read("crates/program/daemon/src/config_file.rs"),
     );
-    let listed = find(r#"`(?:--|")?([\w-]+)"#, &read("docs/guide/daemon.md"));
+    let listed = find(r#"`(?:--|")?([\w-]+)"#, &read("docs/guide/reference/daemon.md"));
     let missing: Vec<_> = flags
         .iter()
         .chain(&keys)
         .filter(|it| !["help", "version"].contains(&it.as_str()) && !listed.contains(it))
         .collect();
-    assert!(missing.is_empty(), "docs/guide/daemon.md lacks {missing:?}");
+    assert!(missing.is_empty(), "docs/guide/reference/daemon.md lacks {missing:?}");
 }
 
 #[test]
@@ -130,14 +144,18 @@ fn every_label_is_listed() {
         "crates/control-plane/task-labels/src",
     ];
     let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
-    let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/labels.md"));
-    assert_eq!(listed.into_iter().collect::<BTreeSet<_>>(), known, "docs/guide/labels.md");
+    let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/reference/labels.md"));
+    assert_eq!(
+        listed.into_iter().collect::<BTreeSet<_>>(),
+        known,
+        "docs/guide/reference/labels.md"
+    );
 }
 
 #[test]
 fn every_endpoint_is_listed() {
     let mut listed: Vec<String> = Vec::new();
-    for path in find(r"`(?:[A-Z]+ )?(…?/[^` ]+)`", &read("docs/guide/api.md")) {
+    for path in find(r"`(?:[A-Z]+ )?(…?/[^` ]+)`", &read("docs/guide/reference/api.md")) {
         // `…` stands for the path before, without its last part.
         let before = listed.last().and_then(|last| last.rsplit_once('/')).unwrap_or_default().0;
         listed.push(path.replace('…', before));
@@ -148,5 +166,5 @@ fn every_endpoint_is_listed() {
     };
     let mut missing = find_in_code(r#"\.route\(\s*"(/[^"]+)""#, &["crates/program/api/src"]);
     missing.retain(|route| !is_listed(route));
-    assert!(missing.is_empty(), "docs/guide/api.md lacks {missing:?}");
+    assert!(missing.is_empty(), "docs/guide/reference/api.md lacks {missing:?}");
 }

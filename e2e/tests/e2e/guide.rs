@@ -1,7 +1,7 @@
 //! Runs the commands of the README and the user guide, page by page, and compares their output with what the page shows.
 //!
-//! Each page gets new machines, which its scene in `tests/data/guide` prepares. `GUIDE_PAGES` names the pages to run,
-//! or is `all`. Without it, the pages run whose scene says `short`.
+//! Each page gets new machines, which its scene in `tests/data/guide` prepares. `GUIDE_PAGES` names the pages or
+//! directories to run, or is `all`. Without it, the pages run whose scene says `short`.
 
 #![expect(clippy::print_stdout, reason = "the test prints what it runs, and why it skips the rest")]
 
@@ -16,7 +16,7 @@ use std::time::Instant;
 use swarm_e2e::can_run;
 use swarm_testkit::optional;
 
-use crate::documents::{files, repository};
+use crate::documents::{guide_pages, repository};
 use page::Command;
 use scene::{Cue, Scene, Step};
 use shell::Site;
@@ -29,21 +29,20 @@ fn commands_do_what_the_pages_say() {
     let wanted = std::env::var("GUIDE_PAGES").unwrap_or_default();
     let wanted: Vec<&str> = wanted.split_whitespace().collect();
     let mut scenes = scene::read_all(&repository().join("e2e/tests/data/guide"));
-    let mut pages = files(&repository().join("docs/guide"), "md");
-    pages.push(repository().join("README.md"));
+    let mut pages = guide_pages();
+    pages.push(("README".to_owned(), repository().join("README.md")));
     let mut count = 0;
     let mut failures = Vec::new();
-    for path in pages {
+    for (name, path) in pages {
         let commands = page::commands(&fs::read_to_string(&path).expect("read a page"));
         if commands.is_empty() {
             continue;
         }
-        let name = path.file_stem().expect("a file name").to_string_lossy();
-        let scene = scenes.remove(&*name).unwrap_or_else(Scene::usual);
+        let scene = scenes.remove(&name).unwrap_or_else(Scene::usual);
         let is_wanted = match wanted[..] {
             [] => scene.is_short,
             ["all"] => true,
-            _ => wanted.contains(&&*name),
+            _ => name.split('/').chain([name.as_str()]).any(|part| wanted.contains(&part)),
         };
         if !is_wanted {
             continue;
@@ -53,7 +52,7 @@ fn commands_do_what_the_pages_say() {
         let start = Instant::now();
         if let Err(failure) = play(&path, &commands, &scene) {
             println!("FAILED: {failure}");
-            failures.push(name.into_owned());
+            failures.push(name);
         }
         println!("   {:.0?}", start.elapsed());
     }

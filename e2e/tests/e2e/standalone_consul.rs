@@ -18,7 +18,7 @@ use crate::standalone_ha::{Process, await_primary};
 use crate::tls::make_certificates;
 
 /// The page with the ACL policy.
-const GUIDE: &str = include_str!("../../../docs/guide/standalone-stores.md");
+const GUIDE: &str = include_str!("../../../docs/guide/standalone/stores.md");
 
 /// Waits until the replica has taken over from a primary that can't reach the store, and checks that the primary has
 /// stepped down before.

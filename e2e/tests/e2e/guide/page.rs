@@ -7,7 +7,7 @@ const VARYING: &str = r"(?x)
     \ ?(\.\.\.|…)\ ?
     | \d{4}-\d\d-\d\dT[\d:.]+Z | \d\d:\d\d:\d\d | \d+\ (second|minute)s?
     | SWM(TKN|KEY)-\S+ | \b[a-z0-9]{25}\b | \b[0-9a-f]{64}\b | ^[a-z0-9]{12}\x20
-    | \b[\d.]+\ (bytes|kB|GB) | \b0\.1\.0\b";
+    | \b[\d.]+\ (bytes|kB|GB) | \b0\.2\.0\b";
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Command {
