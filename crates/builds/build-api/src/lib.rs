@@ -3,6 +3,14 @@
 //! The buildx plugin speaks BuildKit's gRPC API (`grpc`). Other clients send `POST /build` (`post`). BuildKit's clients
 //! also open a `session`, over which the daemon calls them for directories (`fsutil`), secrets and credentials. Both
 //! ways end in a request to the builder and an `export` of its result.
+//!
+//! # Invariants
+//!
+//! - A transfer never writes outside its copy, follows no link and opens no device.
+//! - A transfer keeps 8 bytes in memory for each entry of the directories that it is in. The rest waits in a temporary
+//!   file.
+//! - An option that would change the result is honoured or refused by name. The exception is a source policy for a remote
+//!   context, because the plugin names a policy session for such a context even if there is no policy.
 
 mod cache;
 mod export;

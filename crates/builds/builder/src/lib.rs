@@ -3,6 +3,19 @@
 //! [`Builder`] is the entry point. A build is a `job`: `frontend` reads the Dockerfile and has it planned, and `solver`
 //! runs the steps, which are in `run`, `copy` and `source`. Each step yields `files`. The outcome is a [`Built`], which
 //! can be exported. This crate knows no protocol: a [`Client`] and [`Progress`] stand for the other side.
+//!
+//! # The cache
+//!
+//! A step yields a *snapshot*: the upper directory of an overlay. An image with snapshots on top is a `Stack`.
+//!
+//! - A step's key is the digest of the stack below it, its operation, and the content of the files that it reads. A stack
+//!   is identified by the random IDs of its snapshots, since a command that runs again may produce other files.
+//! - Only exported snapshots become layers. Their directories move into the image store, which *pins* them for the cache.
+//!   Hard links would be simpler, but programs see the number of links, and `gzip` refuses files with several.
+//! - `portable` is the cache that travels: a list of steps and layers in the field `swarm.cache.v1` of an image's config.
+//!   An imported layer is pinned like an exported one, and is used only on top of the very layers that it was made on.
+//! - `cache::maintenance` runs a second after a build. It applies the limits and flushes the disk, so no build waits for
+//!   the disk except to store an image. After a reboot, the entries that were not flushed are dropped.
 
 mod builder;
 mod built;

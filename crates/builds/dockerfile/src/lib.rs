@@ -5,6 +5,18 @@
 //! ```
 //!
 //! Mirrors BuildKit's Dockerfile front end, with its messages, titles and history entries.
+//!
+//! `planner::survey` finds the stages that the target needs, and `planner::stage` turns their instructions into the nodes
+//! of `graph`. `expand` replaces variables. `settings` applies the instructions that change the config, and `change`
+//! offers those instructions to `docker commit` and `docker import`. `patterns`, `wildcard` and the modifiers of
+//! variables share the matcher in `glob`.
+//!
+//! # Invariants
+//!
+//! - A plan has no variables and no relative paths. A node refers to earlier nodes only, and the output needs every node.
+//! - Each layer of the result has exactly one entry in the history.
+//! - Everything that can grow faster than the file is charged to one `Budget`. Only nested `${…}` recurses, to a fixed
+//!   depth.
 
 mod budget;
 mod change;

@@ -8,6 +8,16 @@
 //! The control service allocates a network in the transaction that creates it, so that it can refuse the request.
 //! Everything else is the work of the control loop. Nothing is stored apart from the objects themselves: what is in use
 //! follows from the tables. Pure: no I/O, no clock. Mirrors SwarmKit's package `manager/allocator`.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `endpoint`, `ports` | give services their virtual IPs and published ports |
+//! | `task`, `attachment` | give tasks and attached containers their addresses, with copies of their networks |
+//! | `numbers` | gives nodes their numbers |
+//! | `stock` | gives stock engines their addresses, and puts a notice on their tasks when no stock manager is left |
+//! | `addresses`, `holdings`, `pool` | count what the stored objects hold, and hand out the rest in turn |
+//! | `reuse` | decides when a released address is free again. The dispatcher reports what the nodes have applied (`Store::note_followed`), and the driver passes that version in (`ControlLoop::observe_followers`). |
+//! | `waiting` | keeps what could not be allocated until the cause changes. A waiting task has the reason in its status. |
 
 mod addresses;
 mod allocator;

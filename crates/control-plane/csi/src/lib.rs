@@ -9,6 +9,10 @@
 //! leader in the store, the node on its disk. Their successors repeat the call. Deliberately not here: which task gets
 //! which volume, and when a volume leaves a node (`swarm_scheduler::volumes`). Mirrors SwarmKit's packages `manager/csi`
 //! and `agent/csi`.
+//!
+//! A driver makes one call at a time for each volume, with a backoff for each call. `discovery` finds the sockets of
+//! plugins, and `plugin` connects anew for each operation. `tests` runs both cores with the scheduler's loops under
+//! random faults, and the end-to-end tests have a plugin that records every breach of CSI's contract.
 
 mod controller;
 mod convert;

@@ -38,6 +38,17 @@
 //!   count as a sign of life.
 //!
 //! Nodes that are down are remembered for 24 hours. Then their unfinished tasks become ORPHANED.
+//!
+//! # Modules
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `core`, `clones` | decide which nodes are alive, and tell a cloned machine from a restarted node |
+//! | `assignments`, `affected_nodes` | compute what a node must be told, and which nodes a commit concerns |
+//! | `leadership`, `heartbeats` | run one term of the leader, and connect that term to the crate `heartbeat` |
+//! | `absences_service` | stores an announced restart or shutdown in the node's status, where the scheduler, the publisher and the next leader find it |
+//! | `endpoints`, `publishing`, `endpoints_service` | the pure core, the driver and the gRPC service that publish endpoints. The first commit after a pause is published at once, and later commits together. |
+//! | `check` | serves `swarm network check` |
 
 mod absences_service;
 mod affected_nodes;

@@ -9,6 +9,33 @@
 //!
 //! The crates `orchestrator`, `allocator` and `scheduler` make the decisions. The crate `node` starts and stops the
 //! manager. Mirrors SwarmKit's package `manager`.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `start`, `term` | start a manager in stages, and run the leader's duties |
+//! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
+//! | `control` | the Control service: validates, reads and changes the cluster's objects |
+//! | `control_driver` | runs the control loops, which nothing else does |
+//! | `attachments` | attaches a node's own containers to overlay networks |
+//! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
+//! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
+//! | `node_ca` | signs certificates, and moves the nodes to a new root |
+//! | `log_broker`, `tunnels`, `images`, `load` | pass on the logs of tasks, streams to other nodes, requests for images, and reports of load |
+//! | `group` | exchanges Raft messages with the other managers, and lets managers join and leave |
+//! | `role_manager`, `roles` | make roles and Raft members match what is desired |
+//! | `raft_senders`, `removal` | decide whose Raft messages count, and whether this manager was removed |
+//! | `log_keys` | encrypts the log, and follows the cluster's lock |
+//! | `backup` | writes the state to files, and creates new clusters from such files |
+//! | `changes` | reports the cluster's changes to the node's daemon, for `docker events` |
+//!
+//! # Invariants
+//!
+//! - A member counts as reachable if it answers with its own certificate, whoever else has its address.
+//! - A client's change that is too large for a stock manager to receive is refused (`Store::update_for_client`).
+//! - A new manager's Raft ID is on its disk before another manager learns the ID, so that a lost answer loses no vote.
+//! - If a manager with the same identity answers at this manager's old address, the data is a copy, and this manager
+//!   does not start.
+//! - A backup is checked completely before anything is created from it.
 
 mod attachments;
 mod backup;

@@ -6,6 +6,18 @@
 //!
 //! The crates `manager` and `agent` implement those components; the crate `api` handles requests.
 //! Mirrors SwarmKit's package `node` and moby's `daemon/cluster`.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `init`, `join`, `reattach`, `leave`, `unlock`, `recovery` | the user's commands on the handle [`Node`]; `options` defines their options and the node's status |
+//! | `membership` | what runs while the node is a member |
+//! | `manager_supervisor` | starts and stops the manager when the certificate's role changes, and restarts a manager whose log has failed |
+//! | `address_watch`, `address_moves`, `listen_host` | follow the machine's addresses, and resolve a host name in `--listen-addr` |
+//! | `cluster_identity` | keeps the node from following another swarm with the same ID |
+//! | `log_removal` | removes a Raft log together with its keys |
+//!
+//! `state.json` is written before a membership starts. The file records a forced new cluster until that cluster is
+//! complete, so that the node can finish the work after a crash.
 
 mod address_moves;
 mod address_watch;

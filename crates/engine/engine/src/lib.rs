@@ -4,6 +4,30 @@
 //! (`swarm-shim`), so containers outlive the daemon, and a new daemon adopts those that still run. The engine uses the
 //! types of the Docker Engine API (`bollard_stubs::models`), so that the API and the engine need no third set of names
 //! between them. Images are in `swarm-image`, and kernel networking is in `swarm-network`.
+//!
+//! [`Engine`] has the operations on containers and plugins, one file each. The engine hands out `Networks`, `Volumes` and
+//! the `ImageStore`, which know containers only through `NetworkUsers`, `MountedBy` and `ImageUsers`.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `container` | creates, starts, serves and removes containers; its header lists the groups of operations |
+//! | `network` | keeps the node's networks by name: definitions, subnets and options |
+//! | `lessor` | gets addresses on overlay networks for containers that are not tasks; a task comes with its addresses |
+//! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
+//! | `plugin` | finds plugins, and supervises the managed ones |
+//! | `build` | gives the builder overlays of open directories |
+//! | `api_socket` | keeps a socket of the API alive for the containers that mount it |
+//! | `base_layer` | has the files that Docker adds to every container, such as `/.dockerenv` |
+//! | `offline` | lets the crate `takeover` write records while no daemon runs |
+//!
+//! # Invariants
+//!
+//! - Only the kernel records that a container is paused.
+//! - If a shim dies during a launch, this daemon or the next one ends what the shim had created.
+//! - A copy (`docker cp`, `export`) reaches files through descriptors only, and holds no lock while it waits for its
+//!   client.
+//! - Mounting a volume holds only that volume's lock, since the volume's server may be away.
+//! - A call to a plugin has a time limit, and holds no lock but those of its own volume and container.
 
 mod api_socket;
 mod base_layer;

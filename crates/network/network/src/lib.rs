@@ -8,6 +8,13 @@
 //! command ([`nft`]). [`ipam`] and [`ports`] choose a container's address and ports, but configure nothing. A process
 //! per container copies the traffic of ports published on IPv6 ([`proxy`]). The crate `overlay` builds
 //! networks that span nodes from the same parts.
+//!
+//! `lan` attaches containers with macvlan and ipvlan links, and `firewall` protects our interfaces from other firewalls.
+//! All our bridges are in one link group, by which the rules of each bridge keep the other bridges out.
+//!
+//! The firewall's thread wakes on notifications from nftables, and polls iptables-legacy. The thread runs no program
+//! while the rules are right, and deletes only our own rules and jumps to `DOCKER-USER`. A jump to the user's rules
+//! precedes our accept rules, from the same transaction on.
 
 pub mod addresses;
 pub mod advertise;

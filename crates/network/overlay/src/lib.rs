@@ -9,6 +9,18 @@
 //! Each network has a *router* on each node that needs it: a network namespace with a VXLAN device and one link to
 //! each container. Its packet rules never change; only the elements of their maps do. `view`, `liveness` and `plan` are pure.
 //! `docs/decisions/0005-overlay-networks.md` describes the path of a packet.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `overlays` | the handle [`Overlays`]: the agent passes it the managers' frames, and the engine attaches containers |
+//! | `view` | keeps the result of all frames, and knows which parts of a network a frame has outdated |
+//! | `plan` | computes the routes, neighbours, elements of sets and DNS records of each part, and the packet rules |
+//! | `liveness`, `suspensions` | decide which nodes don't answer, and which tasks have ended according to their nodes (decision 7) |
+//! | `own_routing` | decides what a container needs after it has changed its own addresses or routes |
+//! | `probe`, `path_check` | the frames that routers exchange, and the probes of `swarm network check` |
+//! | `kernel` | sets up routers, links to containers, the host's side of ingress, the filter of VXLAN, and WireGuard |
+//! | `state` | makes the kernel follow the plan, retries networks that failed, and compares both for `swarm network check` |
+//! | `journal`, `local` | the files from which the next daemon continues |
 
 mod definition;
 mod error;

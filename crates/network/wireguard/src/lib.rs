@@ -8,6 +8,13 @@
 //!
 //! One process serves all peers of a node. It outlives the daemon, so traffic flows while the daemon restarts. `peers`
 //! does no I/O. The protocol itself is boringtun's.
+//!
+//! # Invariants
+//!
+//! - A new configuration keeps the session of every peer whose key stays.
+//! - A datagram causes no key computation unless its MAC has this node's public key, or it has the index of a session.
+//!   The exception is a datagram from the host of a peer without a session. Such a datagram starts one handshake, since
+//!   the peer may hold the keys of a process that has died.
 
 mod config;
 mod device;

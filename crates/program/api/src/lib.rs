@@ -8,6 +8,9 @@
 //! Every resource has a directory with the same layout: `routes.rs` defines its routes, and `handlers.rs` implements
 //! them. `convert/` converts Docker's JSON to SwarmKit's messages and back, and `http/` has what all handlers share.
 //! Mirrors moby's `daemon/server` and `daemon/cluster`, API versions 1.24 to 1.51.
+//!
+//! A resource's `versions.rs` has what differs between API versions. `http::completion` runs every request that changes
+//! something to its end, even if the client leaves. `remote` serves requests about tasks on other nodes through tunnels.
 
 pub mod cluster;
 pub mod engine_backend;

@@ -1,4 +1,14 @@
 //! `swarm daemon`: connects the engine, the node and the API, and runs until it gets a signal.
+//!
+//! | modules | what they do |
+//! |---|---|
+//! | `cluster`, `engine` | implement the API's `Cluster` with a `Node`, and its `EngineBackend` with an `Engine` |
+//! | `flags`, `config_file`, `reload` | read dockerd's flags, convert `daemon.json` to flags, and apply changes at SIGHUP |
+//! | `access`, `listen` | decide who may connect |
+//! | `directories`, `root_lock` | protect the data from other users and from a second daemon |
+//! | `docker_paths` | provides dockerd's socket and volume directory while there is no dockerd |
+//! | `shutdown` | decides whether the daemon ends alone or with its machine, and has the steps for a machine's shutdown |
+//! | `systemd` | has everything that the daemon knows about systemd |
 
 mod access;
 mod address;

@@ -10,6 +10,13 @@
 //!
 //! Mirrors Interlock 0.3 (`--swarm-url … --plugin haproxy start`, `INTERLOCK_DATA`, `HAPROXY_*`) with the labels
 //! `interlock.*` of its successor.
+//!
+//! # Invariants
+//!
+//! - HAProxy never runs with a configuration that it has not checked.
+//! - A container's text enters the configuration as one word or one line, or not at all.
+//! - A container changes only the backends of its own host names and path.
+//! - No backend is removed because a cluster does not know yet what runs (`state::readiness`).
 
 mod accepted;
 mod bisect;
