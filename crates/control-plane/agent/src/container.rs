@@ -16,6 +16,7 @@ mod generic;
 mod images;
 mod local_volumes;
 mod mounts;
+mod needs;
 mod networks;
 mod optional;
 mod plugins;

@@ -79,7 +79,7 @@ pub trait Controller: Send + Sync {
         Ok(())
     }
 
-    /// Called when the task has ended, and its container no longer needs its cluster volumes.
+    /// Called when the task has ended, and no longer needs its container, its image or its volumes.
     fn release(&self) {}
 
     /// Takes the order for local volumes from the task's newest version. Called before each operation.

@@ -20,6 +20,7 @@ use crate::config::EngineConfig;
 use crate::container::exec::exec_instance::Execs;
 use crate::container::{Container, ContainerId, Registry};
 use crate::lessor::Leases;
+use crate::needs::Needs;
 use crate::network::Networks;
 use crate::plugin::Plugins;
 use crate::volume::Volumes;
@@ -41,6 +42,7 @@ pub(crate) struct Inner {
     pub(crate) events: EventBus,
     pub(crate) networks: Networks,
     pub(crate) leases: Leases,
+    pub(crate) needs: Needs,
     /// Set once the running containers are known.
     pub(crate) dns: OnceLock<swarm_dns::Supervisor>,
     pub(crate) cgroups: CgroupLayout,

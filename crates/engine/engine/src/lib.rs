@@ -13,6 +13,7 @@
 //! | `container` | creates, starts, serves and removes containers; its header lists the groups of operations |
 //! | `network` | keeps the node's networks by name: definitions, subnets and options |
 //! | `lessor` | gets addresses on overlay networks for containers that are not tasks; a task comes with its addresses |
+//! | `needs` | keeps prunes away from the containers, images and volumes that live tasks need |
 //! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
 //! | `plugin` | finds plugins, and supervises the managed ones |
 //! | `build` | gives the builder overlays of open directories |
@@ -40,6 +41,7 @@ mod engine;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod lessor;
+mod needs;
 pub mod network;
 pub mod offline;
 mod open;
@@ -65,3 +67,4 @@ pub use container::status::usage::Usage;
 pub use defaults::ContainerDefaults;
 pub use engine::Engine;
 pub use lessor::{Lease, LeaseRequest, Lessor};
+pub use needs::{Need, TaskNeeds};

@@ -17,6 +17,7 @@ use crate::base_layer;
 use crate::config::EngineConfig;
 use crate::container::Registry;
 use crate::engine::{Engine, Inner};
+use crate::needs::Needs;
 use crate::network::Networks;
 use crate::plugin::Plugins;
 use crate::volume::Volumes;
@@ -48,7 +49,9 @@ impl Engine {
         let cgroups = CgroupLayout::detect().map_err(io_error("reading cgroup mounts"))?;
         let containers = Arc::new(Mutex::new(Registry::default()));
         let plugins = Arc::new(Plugins::open(&config)?);
-        let volumes = Volumes::open(&config, &events, plugins.clone(), containers.clone())?;
+        let needs = Needs::default();
+        let volumes =
+            Volumes::open(&config, &events, plugins.clone(), containers.clone(), needs.clone())?;
         let networks = Networks::open(&config, bridge, events.clone(), containers.clone()).await?;
         let inner = Inner {
             reloaded: Mutex::new(Arc::new(config.clone())),
@@ -60,6 +63,7 @@ impl Engine {
             events,
             networks,
             leases: Default::default(),
+            needs,
             dns: OnceLock::new(),
             limit_support: LimitSupport::detect(&cgroups),
             cgroups,

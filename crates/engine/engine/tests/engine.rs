@@ -930,6 +930,18 @@ async fn names_and_prefixes_resolve() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_image_is_in_use_while_a_task_without_a_container_needs_it() {
+    let Some(fixture) = Fixture::open().await else { return };
+    let name = body_true().image.expect("an image");
+    let id = fixture.engine.images().resolve(&name).expect("an image").id.clone();
+    let needs = fixture.engine.task_needs();
+    needs.add(swarm_engine::Need::Image(name));
+    assert_eq!(fixture.engine.image_users_and_tasks(&id).len(), 1);
+    needs.end();
+    assert!(fixture.engine.image_users_and_tasks(&id).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn creates_a_container_for_the_requested_platform() {
     let Some(fixture) = Fixture::open().await else { return };
     let own = Platform::host();

@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use swarm_base::ErrorClass;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{
-    Engine, LogOptions, LogSource, MemoryFile, StopOptions, Verdict, WaitCondition,
+    Engine, LogOptions, LogSource, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition,
 };
 use swarm_image_tracker::image_request;
 use swarm_overlay::Overlays;
@@ -33,7 +33,7 @@ use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
 use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes};
 use super::spec::{container_name, create_body, published_ports};
-use super::{access, files, networks, readiness};
+use super::{access, files, needs, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink};
 use crate::dependencies::Dependencies;
 use crate::remarks::Remarks;
@@ -50,6 +50,7 @@ pub(crate) struct ContainerController {
     name: String,
     machine: Machine,
     dependencies: Arc<Dependencies>,
+    needs: TaskNeeds,
     volumes: TaskVolumes,
     /// `None` if the leader has no orders for the task's local volumes.
     slot_volumes: Option<Box<SlotVolumes>>,
@@ -81,6 +82,7 @@ impl ContainerController {
         let template_error = expand(&mut task, machine).err();
         let name = container_name(&task);
         Self {
+            needs: needs::declare(&engine, &task),
             engine,
             overlays,
             images,
@@ -254,10 +256,14 @@ impl Controller for ContainerController {
         remarks: &Remarks,
     ) -> Result<(), ControllerError> {
         let purpose = Purpose::PredecessorId(self.task.id.clone());
-        self.images.fetch(purpose, request, remarks).await.map(drop)
+        needs::add_image(&self.needs, request);
+        let image = self.images.fetch(purpose, request, remarks).await?;
+        self.needs.add(Need::Image(image.id));
+        Ok(())
     }
 
     fn release(&self) {
+        self.needs.end();
         self.volumes.release(&self.task);
         self.slot_volumes.iter().for_each(|volumes| volumes.release());
     }
@@ -455,6 +461,8 @@ impl ContainerController {
         let request = self.task.spec.as_deref().and_then(image_request).unwrap_or_default();
         let purpose = Purpose::TaskId(self.task.id.clone());
         let image = self.images.fetch(purpose, &request, &self.remarks).await?;
+        // The image may have come without its name, or lose it before the container is created.
+        self.needs.add(Need::Image(image.id.clone()));
         self.remarks.image(image.clone());
         Ok(image.id)
     }

@@ -12,6 +12,7 @@ use swarm_events::EventBus;
 use super::plugin::PluginVolumes;
 use super::store::VolumeStore;
 use crate::config::EngineConfig;
+use crate::needs::{Need, Needs};
 use crate::plugin::Plugins;
 
 /// The volumes of this node: local ones, and those of plugins.
@@ -20,6 +21,7 @@ pub struct Volumes {
     pub(crate) of_plugins: PluginVolumes,
     pub(super) plugins: Arc<Plugins>,
     pub(super) users: Arc<dyn MountedBy>,
+    needs: Needs,
 }
 
 /// All that volumes need to know about containers.
@@ -38,9 +40,10 @@ impl Volumes {
         events: &EventBus,
         plugins: Arc<Plugins>,
         users: Arc<dyn MountedBy>,
+        needs: Needs,
     ) -> Result<Self> {
         let local = VolumeStore::open(&config.data_root.join("volumes"))?.with_events(events);
-        Ok(Self { local, of_plugins: PluginVolumes::open(config), plugins, users })
+        Ok(Self { local, of_plugins: PluginVolumes::open(config), plugins, users, needs })
     }
 
     /// The volumes of the driver `local`.
@@ -64,8 +67,16 @@ impl Volumes {
         self.local.disk_usage(&self.users_of_each())
     }
 
-    /// Removes the local volumes that pass the filters and that no container mounts.
+    /// Removes the local volumes that pass the filters, that no container mounts and that no live task needs.
     pub fn prune(&self, filters: &Filters) -> Result<VolumePruneResponse> {
-        self.local.prune(filters, &self.users_of_each(), &|name| self.users(name))
+        self.local.prune(filters, &self.users_of_each(), &|name| self.users_and_tasks(name))
+    }
+
+    fn users_and_tasks(&self, volume: &str) -> Vec<String> {
+        let mut users = self.users(volume);
+        if self.needs.contains(&Need::Volume(volume.to_owned())) {
+            users.push("a task".to_owned());
+        }
+        users
     }
 }

@@ -7,6 +7,7 @@ use swarm_docker_values::filter::PruneSelection;
 use crate::container::Status;
 use crate::container::status::selection::ListOptions;
 use crate::engine::Engine;
+use crate::needs::Need;
 
 /// The result of pruning containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,14 +19,17 @@ pub struct PruneReport {
 }
 
 impl Engine {
-    /// Removes every container that doesn't run and passes the filters (`until`, `label`, `label!`).
+    /// Removes every container that doesn't run and passes the filters (`until`, `label`, `label!`), except those of
+    /// live tasks.
     pub async fn prune(&self, options: &ListOptions) -> Result<PruneReport> {
         let selection = PruneSelection::new(&options.filters)?;
         let mut report = PruneReport::default();
         for container in self.containers() {
             let record = container.record();
             let stopped = matches!(record.state.status, Status::Created | Status::Exited);
+            let need = Need::Container(record.name.trim_start_matches('/').to_owned());
             if !stopped
+                || self.inner.needs.contains(&need)
                 || !selection.admits(&record.created, &record.config.labels.unwrap_or_default())
             {
                 continue;

@@ -1,0 +1,120 @@
+//! What the node's live tasks need, so that no prune removes it.
+//!
+//! A running container protects its image and its volumes. A task needs them earlier, while it waits for its image or
+//! for its predecessor, and it needs its stopped container until it has read the exit status. Only prunes and the
+//! automatic cleanup of images look here: a user who names an object may remove it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use swarm_image::{Digest, ImageUser};
+
+use crate::engine::Engine;
+
+/// An object that a task needs. It may not exist yet.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// A container, by its name.
+    Container(String),
+    /// An image, by its name or its ID.
+    Image(String),
+    /// A volume, by its name.
+    Volume(String),
+}
+
+/// The needs of one task. They end when this is dropped.
+#[derive(Debug)]
+pub struct TaskNeeds {
+    all: Needs,
+    /// `None` once the task has ended.
+    own: Mutex<Option<BTreeSet<Need>>>,
+}
+
+/// How many tasks have each need. Clones share the numbers.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Needs(Arc<Mutex<BTreeMap<Need, usize>>>);
+
+impl TaskNeeds {
+    /// Adds a need, unless the task has ended.
+    pub fn add(&self, need: Need) {
+        // Held until the count is right, so that `end` does not come in between.
+        let mut own = self.own.lock();
+        if own.as_mut().is_some_and(|own| own.insert(need.clone())) {
+            *self.all.0.lock().entry(need).or_default() += 1;
+        }
+    }
+
+    /// Ends all needs of the task.
+    pub fn end(&self) {
+        let own = self.own.lock().take();
+        let mut all = self.all.0.lock();
+        for need in own.into_iter().flatten() {
+            if let Some(count) = all.remove(&need).filter(|count| *count > 1) {
+                all.insert(need, count - 1);
+            }
+        }
+    }
+}
+
+impl Drop for TaskNeeds {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl Needs {
+    pub(crate) fn contains(&self, need: &Need) -> bool {
+        self.0.lock().contains_key(need)
+    }
+
+    fn of_task(&self) -> TaskNeeds {
+        TaskNeeds { all: self.clone(), own: Mutex::new(Some(BTreeSet::new())) }
+    }
+
+    fn images(&self) -> Vec<String> {
+        let all = self.0.lock();
+        let names = all.keys().filter_map(|need| match need {
+            Need::Image(name) => Some(name.clone()),
+            Need::Container(_) | Need::Volume(_) => None,
+        });
+        names.collect()
+    }
+}
+
+impl Engine {
+    /// The needs of a new task; none so far.
+    pub fn task_needs(&self) -> TaskNeeds {
+        self.inner.needs.of_task()
+    }
+
+    /// Like [`image_users`](Self::image_users), for a prune: live tasks count even if they have no container yet.
+    pub fn image_users_and_tasks(&self, image: &Digest) -> Vec<ImageUser> {
+        let is_it = |name: &String| self.images().resolve(name).is_ok_and(|it| it.id == *image);
+        let is_needed = self.inner.needs.images().iter().any(is_it);
+        let mut users = self.image_users(image);
+        users.extend(is_needed.then(|| ImageUser { container: String::new(), running: false }));
+        users
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_need_ends_with_its_last_task() {
+        let all = Needs::default();
+        let need = Need::Volume("data".to_owned());
+        let old = all.of_task();
+        let new = all.of_task();
+        for task in [&old, &old, &new] {
+            task.add(need.clone());
+        }
+        old.end();
+        assert!(all.contains(&need));
+        drop(new);
+        old.add(need.clone());
+        assert!(!all.contains(&need));
+    }
+}
