@@ -33,6 +33,8 @@ pub(crate) struct Claim {
     pub(crate) hopes_until: Instant,
     /// See `Source::last_digest`.
     pub(crate) last_digest: String,
+    /// See `Source::named_at_nanos`.
+    pub(crate) named_at_nanos: u64,
     pub(crate) state: ClaimState,
 }
 
@@ -122,8 +124,12 @@ impl Claims {
             } else {
                 continue;
             }
-            answers
-                .push((*ticket, Source { holder: None, last_digest: claim.last_digest.clone() }));
+            let source = Source {
+                holder: None,
+                last_digest: claim.last_digest.clone(),
+                named_at_nanos: claim.named_at_nanos,
+            };
+            answers.push((*ticket, source));
         }
         answers
     }

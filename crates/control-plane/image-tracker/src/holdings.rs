@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_docker_values::reference::Reference;
-use swarm_proto::images::{Build, Holder, Inventory, StoredImage};
+use swarm_proto::images::{Holder, Inventory, StoredImage};
 use swarm_proto::v1::{Node, NodeRole, node_status};
 use swarm_store::Tables;
 
@@ -35,9 +34,11 @@ impl Holdings {
         self.nodes.insert(node_id.to_owned(), images);
     }
 
-    pub(crate) fn remove(&mut self, node_id: &str) {
-        for image in self.nodes.remove(node_id).unwrap_or_default() {
-            for key in keys(&image) {
+    /// Removes the images of a node, and returns them.
+    pub(crate) fn remove(&mut self, node_id: &str) -> Vec<Arc<StoredImage>> {
+        let images = self.nodes.remove(node_id).unwrap_or_default();
+        for image in &images {
+            for key in keys(image) {
                 let Some(nodes) = self.index.get_mut(key) else { continue };
                 nodes.remove(node_id);
                 if nodes.is_empty() {
@@ -45,6 +46,7 @@ impl Holdings {
                 }
             }
         }
+        images
     }
 
     /// Each node's ID with its images.
@@ -56,25 +58,26 @@ impl Holdings {
         self.index.get(image_id).is_some_and(|nodes| nodes.contains_key(node_id))
     }
 
-    /// The newest image that a user has put under this name on a manager, and that has not come from its registry.
-    pub(crate) fn newest_build(&self, tables: &Tables, name: &Reference) -> Option<Build> {
-        let digest_prefix = format!("{}@", name.name_only());
-        let is_build = |image: &StoredImage| {
-            !image.is_fetched
-                && !image.names.iter().any(|it| it.reference.starts_with(&digest_prefix))
-        };
-        let on_managers = self
-            .index
-            .get(&name.key())?
-            .iter()
-            .filter(|(node_id, _)| live_node(tables, node_id).is_some_and(is_manager));
-        let builds = on_managers.map(|(_, image)| image).filter(|image| is_build(image));
-        let newest = builds.max_by_key(|image| image.tagged_at_nanos)?;
-        Some(Build {
-            id: newest.id.clone(),
-            architecture: newest.architecture.clone(),
-            tagged_at_nanos: newest.tagged_at_nanos,
-        })
+    pub(crate) fn has_node(&self, node_id: &str) -> bool {
+        self.nodes.contains_key(node_id)
+    }
+
+    /// The IDs of the nodes that have an image under this ID or name, each with its image.
+    pub(crate) fn everywhere<'a>(
+        &'a self,
+        key: &str,
+    ) -> impl Iterator<Item = (&'a String, &'a StoredImage)> + use<'a> {
+        self.index.get(key).into_iter().flatten().map(|(node_id, image)| (node_id, &**image))
+    }
+
+    /// Like [`everywhere`](Self::everywhere), for the nodes that are up.
+    pub(crate) fn on_live_nodes<'a>(
+        &'a self,
+        tables: &'a Tables,
+        key: &str,
+    ) -> impl Iterator<Item = (&'a Node, &'a StoredImage)> + use<'a> {
+        self.everywhere(key)
+            .filter_map(|(node_id, image)| Some((live_node(tables, node_id)?, image)))
     }
 
     /// The nodes that are up and may serve the image, by their IDs.

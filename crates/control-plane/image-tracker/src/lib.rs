@@ -7,15 +7,19 @@
 //!
 //! Nothing of this is stored: nodes send their inventories to every new leader. `want` decides what a node may ask for,
 //! `holdings` who may serve it, `claims` who fetches from where and when, and `duties` where spare copies go.
+//! `builds` finds the build that a name stands for, and `named` reads what a service remembers about names.
 
+mod builds;
 mod claims;
 mod duties;
 mod holdings;
+mod named;
 #[cfg(test)]
 mod tests;
 mod tracker;
 mod want;
 
 pub use claims::Ticket;
+pub use named::{named_images, tag_of};
 pub use tracker::Tracker;
 pub use want::{Refusal, grant, image_request};

@@ -8,8 +8,8 @@ use swarm_proto::images::{Inventory, LocateRequest, Name, StoredImage};
 use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
-    Annotations, ContainerSpec, LocalImage, Node, NodeRole, Service, ServiceSpec, Task, TaskSpec,
-    TaskState, TaskStatus,
+    Annotations, ContainerSpec, LocalImage, NamedImage, Node, NodeRole, Service, ServiceSpec, Task,
+    TaskSpec, TaskState, TaskStatus,
 };
 use swarm_store::Tables;
 
@@ -113,7 +113,11 @@ fn spec(image: &str, auth: &str) -> TaskSpec {
 
 /// The image `ID`, as a task with these credentials has pulled it.
 fn pulled(auth: &str) -> StoredImage {
-    let names = [PINNED, TAG].map(|name| Name { reference: name.into(), is_proven: true });
+    let names = [PINNED, TAG].map(|name| Name {
+        reference: name.into(),
+        is_proven: true,
+        tagged_at_nanos: 0,
+    });
     StoredImage {
         id: ID.into(),
         names: names.into(),
@@ -131,7 +135,7 @@ fn built() -> StoredImage {
 fn a_holder_serves_only_services_that_could_get_the_image() {
     let by_user = || StoredImage { is_fetched: false, grants: Vec::new(), ..pulled("") };
     let unproven = || StoredImage {
-        names: vec![Name { reference: PINNED.into(), is_proven: false }],
+        names: vec![Name { reference: PINNED.into(), is_proven: false, tagged_at_nanos: 0 }],
         ..pulled("")
     };
     for (case, holder, image, name, auth, is_served) in [
@@ -304,19 +308,72 @@ fn an_image_is_needed_while_a_current_or_previous_specification_names_it() {
     }
 }
 
+/// A build that got the name `TAG` at this time, and another name much later.
+fn build(id: &str, tagged_at_nanos: u64) -> StoredImage {
+    StoredImage {
+        id: id.into(),
+        names: vec![Name { reference: TAG.into(), is_proven: false, tagged_at_nanos }],
+        tagged_at_nanos: 100 - tagged_at_nanos,
+        ..built()
+    }
+}
+
+fn copy_of(id: &str) -> StoredImage {
+    StoredImage { id: id.into(), is_fetched: true, ..StoredImage::default() }
+}
+
+/// The ID that `TAG` stands for, and the time of a newer build that is out of reach.
+fn found(world: &mut World) -> (String, u64) {
+    world.tracker.duties(&world.tables, world.now);
+    let build = world.tracker.find_build(&world.tables, TAG);
+    (build.id, build.lost_at_nanos)
+}
+
 #[test]
 fn a_name_stands_for_the_newest_build_on_a_manager() {
     let mut world = World::new(&["m1", "m2", "m3", "w1"], &spec(TAG, ""));
-    let build = |id: &str, tagged_at_nanos| StoredImage {
-        id: id.into(),
-        names: vec![Name { reference: TAG.into(), is_proven: false }],
-        tagged_at_nanos,
-        ..built()
-    };
     world.has("w1", build("a worker's", 4));
     world.has("m3", StoredImage { is_fetched: false, tagged_at_nanos: 3, ..pulled("") });
-    assert_eq!(world.tracker.find_build(&world.tables, TAG), None);
+    assert_eq!(found(&mut world), (String::new(), 0));
+    assert!(world.tracker.find_build(&world.tables, TAG).is_pulled);
     world.has("m1", build("new", 2));
     world.has("m2", build("old", 1));
-    assert_eq!(world.tracker.find_build(&world.tables, TAG).expect("a build").id, "new");
+    assert_eq!(found(&mut world), ("new".into(), 0));
+}
+
+#[test]
+fn the_loss_of_a_builder_does_not_give_the_name_to_a_leftover() {
+    let mut world = World::new(&["m1", "m2", "w1"], &spec(TAG, ""));
+    world.has("m1", build("new", 2));
+    world.has("m2", build("old", 1));
+    world.tracker.forget("m1");
+    assert_eq!(found(&mut world), ("new".into(), 2));
+    world.has("w1", copy_of("new"));
+    assert_eq!(found(&mut world), ("new".into(), 0));
+    // It has returned, and a user has removed the build.
+    world.tracker.report("m1", Inventory::default());
+    assert_eq!(found(&mut world), ("old".into(), 0));
+}
+
+#[test]
+fn a_new_leader_learns_from_services_which_copy_has_a_name() {
+    let mut world = World::new(&["m1", "m2", "w1"], &spec(TAG, ""));
+    let named = NamedImage {
+        name: TAG.into(),
+        build: Some(LocalImage { id: "new".into(), ..LocalImage::default() }),
+        named_at_nanos: 2,
+        ..NamedImage::default()
+    };
+    let annotations = Some(Annotations { name: "web".into(), ..Annotations::default() });
+    let spec = Some(ServiceSpec { annotations, ..ServiceSpec::default() });
+    let service = Service { id: "s".into(), spec, named_images: vec![named], ..Service::default() };
+    world.tables.create(service).expect("a service");
+    world.has("m2", build("old", 1));
+    world.has("w1", copy_of("new"));
+    assert_eq!(found(&mut world), ("new".into(), 0));
+    world.tables.delete::<Service>("s").expect("a service");
+    assert_eq!(found(&mut world), ("new".into(), 0));
+    // The builder is back, and a user has removed the name.
+    world.has("m1", StoredImage { is_fetched: false, ..copy_of("new") });
+    assert_eq!(found(&mut world), ("old".into(), 0));
 }

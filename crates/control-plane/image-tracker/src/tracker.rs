@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use swarm_docker_values::reference::Reference;
 use swarm_proto::images::{Build, Duties, Inventory, LocateRequest, Source};
 use swarm_store::Tables;
 
+use crate::builds::{Builds, silent_managers};
 use crate::claims::{Claim, ClaimState, Claims, Sends, Ticket};
 use crate::duties::Spares;
 use crate::holdings::{Holdings, live_node};
-use crate::want::{Refusal, Wanted, last_digest, wanted};
+use crate::want::{Refusal, Wanted, last_digest, named_at_nanos, wanted};
 
 /// Nodes find a new leader within this time. Until then, it may not know the holders of an image.
 const GATHERING: Duration = Duration::from_secs(3);
@@ -25,6 +25,7 @@ const EXCLUDED_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub struct Tracker {
     holdings: Holdings,
+    builds: Builds,
     claims: BTreeMap<Wanted, Claims>,
     /// The open requests of each node.
     tickets: BTreeMap<String, BTreeMap<Ticket, Wanted>>,
@@ -44,16 +45,24 @@ impl Tracker {
     /// Replaces the inventory of a node.
     pub fn report(&mut self, node_id: &str, inventory: Inventory) {
         self.holdings.replace(node_id, inventory);
+        self.builds.note_return(node_id);
     }
 
     /// Forgets the inventory of a node that no longer follows.
     pub fn forget(&mut self, node_id: &str) {
-        self.holdings.remove(node_id);
+        let images = self.holdings.remove(node_id);
+        self.builds.note_departure(node_id, images);
     }
 
-    /// The newest image that was built or loaded under this name on a manager.
-    pub fn find_build(&self, tables: &Tables, name: &str) -> Option<Build> {
-        self.holdings.newest_build(tables, &Reference::parse(name).ok()?)
+    /// The newest image that was built or loaded under this name on a manager, or a manager's image with this ID.
+    pub fn find_build(&self, tables: &Tables, reference: &str) -> Build {
+        self.builds.find(tables, &self.holdings, reference)
+    }
+
+    /// Whether managers are probably about to send their first inventory to this new leader.
+    pub fn awaits_managers(&self, tables: &Tables, now: Instant) -> bool {
+        self.leads_since.is_some_and(|since| now < since + GATHERING)
+            && silent_managers(tables, &self.holdings).any(|it| live_node(tables, &it.id).is_some())
     }
 
     /// Adds a request for a source. It stays open until [`end`](Self::end).
@@ -83,6 +92,7 @@ impl Tracker {
         let last_digest = is_bare_tag.then(|| last_digest(tables, &request)).flatten();
         let claim = Claim {
             last_digest: last_digest.unwrap_or_default(),
+            named_at_nanos: named_at_nanos(tables, &request).unwrap_or(0),
             node_id: node_id.to_owned(),
             excluded_node_ids: request.excluded_node_ids,
             may_use_registry: !is_local && !request.is_registry_excluded,
@@ -134,6 +144,7 @@ impl Tracker {
 
     /// The duties of all nodes that have reported, by their IDs.
     pub fn duties(&mut self, tables: &Tables, now: Instant) -> BTreeMap<String, Duties> {
+        self.builds.update(tables, &self.holdings);
         self.sends.retain(|(node_id, image_id), _| self.holdings.has(node_id, image_id));
         let fetchers = |wanted: &Wanted| -> BTreeSet<String> {
             let claims = self.claims.get(wanted).into_iter().flat_map(|claims| claims.all.values());

@@ -8,6 +8,8 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec, TaskState};
 use swarm_store::Tables;
 
+use crate::named::{named_images, tag_of};
+
 /// An image that a node may have. Nodes that want the same one share its sources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wanted {
@@ -60,14 +62,7 @@ pub fn image_request(spec: &TaskSpec) -> Option<ImageRequest> {
 /// The digest with which the service of a task last named the task's tag. A client removes the digest if it updates the
 /// service while the registry is down.
 pub(crate) fn last_digest(tables: &Tables, request: &LocateRequest) -> Option<String> {
-    let (Purpose::TaskId(id) | Purpose::PredecessorId(id)) = request.purpose.as_ref()? else {
-        return None;
-    };
-    let task = tables.get::<Task>(id)?;
-    let wanted = match request.purpose {
-        Some(Purpose::TaskId(_)) => image_request(task.spec.as_ref()?)?,
-        _ => ImageRequest::clone(task.next_image.as_ref()?),
-    };
+    let (task, wanted) = asking_task(tables, request)?;
     let digest_in = |spec: &TaskSpec| {
         let earlier = image_request(spec)?;
         let (name, digest) = earlier.reference.split_once('@')?;
@@ -81,6 +76,30 @@ pub(crate) fn last_digest(tables: &Tables, request: &LocateRequest) -> Option<St
             tasks.filter_map(|it| Some((it.spec_version?.index, digest_in(it.spec.as_ref()?)?)));
         Some(found.max()?.1)
     })
+}
+
+/// When the newest build that the service of a task has had got the name of the task's build.
+pub(crate) fn named_at_nanos(tables: &Tables, request: &LocateRequest) -> Option<u64> {
+    let (task, wanted) = asking_task(tables, request)?;
+    let name = wanted.local_image.is_some().then(|| tag_of(&wanted.reference))?;
+    let all = named_images(tables.get::<Service>(&task.service_id)?);
+    all.iter().find(|named| named.name == name).map(|named| named.named_at_nanos)
+}
+
+/// The task for which a node asks, and the image that it asks for.
+fn asking_task<'a>(
+    tables: &'a Tables,
+    request: &LocateRequest,
+) -> Option<(&'a Task, ImageRequest)> {
+    let (Purpose::TaskId(id) | Purpose::PredecessorId(id)) = request.purpose.as_ref()? else {
+        return None;
+    };
+    let task = tables.get::<Task>(id)?;
+    let wanted = match request.purpose {
+        Some(Purpose::TaskId(_)) => image_request(task.spec.as_ref()?)?,
+        _ => ImageRequest::clone(task.next_image.as_ref()?),
+    };
+    Some((task, wanted))
 }
 
 pub(crate) fn architecture(node: &Node) -> &str {

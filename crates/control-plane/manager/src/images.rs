@@ -24,6 +24,10 @@ const RECHECK: Duration = Duration::from_millis(500);
 const PAUSE_FACTOR: u32 = 20;
 /// The shortest pause between two rounds of duties, which are never urgent.
 const DUTIES_PAUSE_MIN: Duration = Duration::from_millis(50);
+/// How long a new leader waits for the inventories of the other managers before it names a build, and how often it
+/// looks. The caller gives up after 3 seconds.
+const MANAGERS_WAIT_MAX: Duration = Duration::from_secs(1);
+const MANAGERS_RECHECK: Duration = Duration::from_millis(50);
 
 /// The service. Clones share it.
 #[derive(Clone)]
@@ -126,6 +130,10 @@ impl Images {
         }
     }
 
+    fn awaits_managers(&self) -> bool {
+        self.shared.state.lock().tracker.awaits_managers(&self.store.view(), Instant::now())
+    }
+
     fn caller<T>(&self, request: &Request<T>) -> Result<String, Status> {
         let authorizer = authorizer(&self.store.view())?;
         Ok(authorizer.require_caller(request, &[Role::Worker, Role::Manager])?.node_id)
@@ -198,11 +206,14 @@ impl images_server::Images for Images {
         &self,
         request: Request<FindBuildRequest>,
     ) -> Result<Response<Build>, Status> {
-        let tables = self.store.view();
-        authorizer(&tables)?.require_caller(&request, &[Role::Manager])?;
-        let found =
-            self.shared.state.lock().tracker.find_build(&tables, &request.get_ref().reference);
-        Ok(Response::new(found.unwrap_or_default()))
+        authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
+        let deadline = Instant::now() + MANAGERS_WAIT_MAX;
+        while Instant::now() < deadline && self.awaits_managers() {
+            tokio::time::sleep(MANAGERS_RECHECK).await;
+        }
+        let reference = &request.get_ref().reference;
+        let found = self.shared.state.lock().tracker.find_build(&self.store.view(), reference);
+        Ok(Response::new(found))
     }
 
     async fn locate(

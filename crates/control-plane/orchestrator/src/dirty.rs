@@ -1,12 +1,41 @@
-//! Whether a task still matches its service's specification.
+//! Whether a task still matches its service's specification, and so whether a change of a service replaces its tasks.
 //!
-//! Mirrors `IsTaskDirty` of SwarmKit's `manager/orchestrator/task.go`.
+//! Mirrors `IsTaskDirty` of SwarmKit's `manager/orchestrator/task.go`. Unlike there, the order of a list is no change
+//! unless it has a meaning, and neither is another spelling of the image's name.
 
+use swarm_docker_values::reference::Reference;
+use swarm_proto::order;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{Node, Placement, Service, Task, TaskSpec, TaskState};
+use swarm_proto::v1::{
+    Annotations, EndpointSpec, Node, Placement, Service, ServiceSpec, Task, TaskSpec, TaskState,
+};
 use swarm_scheduler::constraint;
 
 use crate::task::observed;
+
+/// The parts of a service's specification that its tasks are made from.
+struct Template<'a> {
+    task: Option<&'a TaskSpec>,
+    annotations: Option<&'a Annotations>,
+    endpoint: Option<&'a EndpointSpec>,
+}
+
+/// How two templates differ.
+#[derive(Default, PartialEq)]
+struct Difference {
+    /// It matters to tasks on nodes that the new placement excludes.
+    in_placement: bool,
+    /// It matters to tasks that don't have their image yet.
+    in_credentials: bool,
+    /// It matters to every task.
+    in_substance: bool,
+}
+
+/// Whether a service that goes from `old` to `new` replaces even the tasks that run on suitable nodes.
+#[must_use]
+pub fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    Difference::between(&Template::of(Some(old)), &Template::of(Some(new))).in_substance
+}
 
 /// Whether `task`, which runs on `node`, differs from the specification of `service` so that it must be replaced.
 #[must_use]
@@ -14,36 +43,16 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if service.spec_version.is_some() && service.spec_version == task.spec_version {
         return false;
     }
-    if has_other_labels(service, task) {
-        return true;
-    }
-    let mut wanted = service.spec.as_ref().and_then(|spec| spec.task.clone()).unwrap_or_default();
-    let actual = &task.spec.clone().unwrap_or_default();
-    if only_placement_differs(&wanted, actual)
-        && node.is_some_and(|node| suits(wanted.placement.as_ref(), node))
-    {
-        return false;
-    }
-    if has_pulled(task) {
-        ignore_pull_options(&mut wanted, actual);
-    }
-    let wanted_endpoint = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
-    wanted != *actual
-        || task.endpoint.as_ref().is_some_and(|endpoint| endpoint.spec.as_ref() != wanted_endpoint)
+    let difference = Difference::of_task(service, task);
+    difference.in_substance
+        || (difference.in_credentials && !has_pulled(task))
+        || (difference.in_placement && !node.is_some_and(|node| suits(placement(service), node)))
 }
 
 /// Whether the service's specification has changed since `task` was created, regardless of the task's node and state.
 pub(crate) fn is_outdated(service: &Service, task: &Task) -> bool {
-    if service.spec_version == task.spec_version {
-        return false;
-    }
-    let none = TaskSpec::default();
-    let wanted = service.spec.as_ref();
-    let wanted_task = wanted.and_then(|spec| spec.task.as_deref()).unwrap_or(&none);
-    let wanted_endpoint = wanted.and_then(|spec| spec.endpoint.as_ref());
-    wanted_task != task.spec.as_deref().unwrap_or(&none)
-        || has_other_labels(service, task)
-        || task.endpoint.as_ref().is_some_and(|it| it.spec.as_ref() != wanted_endpoint)
+    service.spec_version != task.spec_version
+        && Difference::of_task(service, task) != Difference::default()
 }
 
 /// Whether `node` meets the constraints of a placement. Malformed constraints are refused when a service is created.
@@ -57,21 +66,75 @@ pub(crate) fn placement(service: &Service) -> Option<&Placement> {
     service.spec.as_ref()?.task.as_ref()?.placement.as_ref()
 }
 
-/// Whether the labels differ that the task's node applies to it.
-fn has_other_labels(service: &Service, task: &Task) -> bool {
-    let wanted = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-    swarm_task_labels::differ(task.service_annotations.as_ref(), wanted)
-}
-
 /// Whether a service's tasks mount cluster volumes.
 pub(crate) fn has_cluster_volumes(service: &Service) -> bool {
     let task = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
     task.is_some_and(|task| swarm_scheduler::volumes::cluster_mounts(task).next().is_some())
 }
 
-fn only_placement_differs(wanted: &TaskSpec, actual: &TaskSpec) -> bool {
-    wanted.placement != actual.placement
-        && TaskSpec { placement: actual.placement.clone(), ..wanted.clone() } == *actual
+impl<'a> Template<'a> {
+    fn of(spec: Option<&'a ServiceSpec>) -> Self {
+        Self {
+            task: spec.and_then(|spec| spec.task.as_deref()),
+            annotations: spec.and_then(|spec| spec.annotations.as_ref()),
+            endpoint: spec.and_then(|spec| spec.endpoint.as_ref()),
+        }
+    }
+}
+
+impl Difference {
+    fn of_task(service: &Service, task: &Task) -> Self {
+        let wanted = Template::of(service.spec.as_ref());
+        let actual = Template {
+            task: task.spec.as_deref(),
+            annotations: task.service_annotations.as_ref(),
+            // A task that has no endpoint yet gets the service's.
+            endpoint: task.endpoint.as_ref().map_or(wanted.endpoint, |it| it.spec.as_ref()),
+        };
+        Self::between(&actual, &wanted)
+    }
+
+    fn between(old: &Template<'_>, new: &Template<'_>) -> Self {
+        let none = TaskSpec::default();
+        let mut difference = Self::of_specs(old.task.unwrap_or(&none), new.task.unwrap_or(&none));
+        let mut endpoint = new.endpoint.cloned();
+        if let Some((endpoint, old)) = endpoint.as_mut().zip(old.endpoint) {
+            order::keep_in_endpoint(endpoint, old);
+        }
+        difference.in_substance |= endpoint.as_ref() != old.endpoint
+            || swarm_task_labels::differ(old.annotations, new.annotations);
+        difference
+    }
+
+    fn of_specs(old: &TaskSpec, new: &TaskSpec) -> Self {
+        let mut difference = Self::default();
+        if old == new {
+            return difference;
+        }
+        // Whatever is accounted for is made equal in this copy, so that the rest remains.
+        let mut rest = new.clone();
+        order::keep_in_task(&mut rest, old);
+        difference.in_placement = rest.placement != old.placement;
+        rest.placement.clone_from(&old.placement);
+        if let (Some(Runtime::Container(rest)), Some(Runtime::Container(old))) =
+            (&mut rest.runtime, &old.runtime)
+        {
+            difference.in_credentials = rest.pull_options != old.pull_options;
+            rest.pull_options.clone_from(&old.pull_options);
+            if is_respelled(&old.image, &rest.image) {
+                rest.image.clone_from(&old.image);
+            }
+        }
+        difference.in_substance = rest != *old;
+        difference
+    }
+}
+
+/// Whether two names differ only in what is implied. With any update, the `docker` command turns `shop` and
+/// `docker.io/library/shop` into `shop:latest`.
+fn is_respelled(old: &str, new: &str) -> bool {
+    let parse = |name| Reference::parse(name).ok().map(Reference::or_latest);
+    old != new && parse(old).is_some_and(|old| Some(old) == parse(new))
 }
 
 /// Whether the task has its image already: then new registry credentials alone are no reason to replace it.
@@ -80,19 +143,11 @@ fn has_pulled(task: &Task) -> bool {
         && (TaskState::Ready as i32..=TaskState::Running as i32).contains(&observed(task))
 }
 
-fn ignore_pull_options(wanted: &mut TaskSpec, actual: &TaskSpec) {
-    if let (Some(Runtime::Container(wanted)), Some(Runtime::Container(actual))) =
-        (&mut wanted.runtime, &actual.runtime)
-    {
-        wanted.pull_options = actual.pull_options.clone();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use swarm_proto::v1::container_spec::PullOptions;
     use swarm_proto::v1::{
-        ContainerSpec, Endpoint, EndpointSpec, ServiceSpec, TaskStatus, Version,
+        ContainerSpec, Endpoint, Mount, NetworkAttachmentConfig, PortConfig, TaskStatus, Version,
     };
 
     use super::*;
@@ -158,6 +213,101 @@ mod tests {
                 ..Default::default()
             };
             let node = Node { id: "n".into(), ..Default::default() };
+            assert_eq!(is_dirty(&service, &task, Some(&node)), expect, "{case}");
+        }
+    }
+
+    fn task_of(spec: &mut ServiceSpec) -> &mut TaskSpec {
+        spec.task.as_mut().expect("a task")
+    }
+
+    fn container_of(spec: &mut ServiceSpec) -> &mut ContainerSpec {
+        match &mut task_of(spec).runtime {
+            Some(Runtime::Container(container)) => container,
+            _ => panic!("the spec is a container's"),
+        }
+    }
+
+    fn ports_of(spec: &mut ServiceSpec) -> &mut Vec<PortConfig> {
+        &mut spec.endpoint.get_or_insert_default().ports
+    }
+
+    /// A service with two entries in its lists.
+    fn with_lists() -> ServiceSpec {
+        let task = spec("shop", "", &["node.id!=a", "node.id!=b"]);
+        let mut spec = ServiceSpec { task: Some(task.into()), ..Default::default() };
+        for (name, target_port) in [("a", 1), ("b", 2)] {
+            ports_of(&mut spec).push(PortConfig { target_port, ..Default::default() });
+            let network = NetworkAttachmentConfig { target: name.into(), ..Default::default() };
+            task_of(&mut spec).networks.push(network);
+            let container = container_of(&mut spec);
+            container.mounts.push(Mount { target: name.into(), ..Default::default() });
+            container.env.push(format!("{name}=1"));
+            container.hosts.push(format!("10.0.0.1 {name}"));
+            container.groups.push(name.into());
+            container.args.push(name.into());
+            container.dns_config.get_or_insert_default().search.push(name.into());
+        }
+        spec
+    }
+
+    #[test]
+    fn a_change_replaces_tasks_exactly_if_it_makes_running_ones_dirty() {
+        type Change = fn(&mut ServiceSpec);
+        let cases: [(&str, Change, bool); 13] = [
+            ("order of mounts", |it| container_of(it).mounts.reverse(), false),
+            ("order of variables", |it| container_of(it).env.reverse(), false),
+            ("order of hosts", |it| container_of(it).hosts.reverse(), false),
+            ("order of groups", |it| container_of(it).groups.reverse(), false),
+            ("order of networks", |it| task_of(it).networks.reverse(), false),
+            ("order of ports", |it| ports_of(it).reverse(), false),
+            ("spelling", |it| container_of(it).image = "shop:latest".into(), false),
+            (
+                "placement and credentials",
+                |it| {
+                    task_of(it).placement = None;
+                    container_of(it).pull_options = None;
+                },
+                false,
+            ),
+            ("order of arguments", |it| container_of(it).args.reverse(), true),
+            (
+                "order of search domains",
+                |it| container_of(it).dns_config.get_or_insert_default().search.reverse(),
+                true,
+            ),
+            ("a port", |it| ports_of(it).truncate(1), true),
+            (
+                "placement and a port",
+                |it| {
+                    task_of(it).placement = None;
+                    ports_of(it).truncate(1);
+                },
+                true,
+            ),
+            (
+                "a label that nodes apply",
+                |it| {
+                    let labels = &mut it.annotations.get_or_insert_default().labels;
+                    labels.insert("swarm.privileged".into(), "true".into());
+                },
+                true,
+            ),
+        ];
+        let old = with_lists();
+        let task = Task {
+            spec: old.task.clone(),
+            endpoint: Some(Endpoint { spec: old.endpoint.clone(), ..Default::default() }),
+            desired_state: TaskState::Running as i32,
+            status: Some(TaskStatus { state: TaskState::Running as i32, ..Default::default() }),
+            ..Default::default()
+        };
+        let node = Node { id: "n".into(), ..Default::default() };
+        for (case, change, expect) in cases {
+            let mut new = old.clone();
+            change(&mut new);
+            assert_eq!(replaces_tasks(&old, &new), expect, "{case}");
+            let service = Service { spec: Some(new), ..Default::default() };
             assert_eq!(is_dirty(&service, &task, Some(&node)), expect, "{case}");
         }
     }

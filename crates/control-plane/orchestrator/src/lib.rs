@@ -42,7 +42,7 @@ pub mod versions;
 mod tests;
 
 pub use cron::Cron;
-pub use dirty::is_dirty;
+pub use dirty::{is_dirty, replaces_tasks};
 pub use enforcer::Enforcer;
 pub use orchestrator::Orchestrator;
 pub use reaper::Reaper;

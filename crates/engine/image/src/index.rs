@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
+use swarm_docker_values::timestamp;
 use swarm_files::record_file;
 
 use super::platform::Platform;
@@ -31,6 +32,9 @@ pub(crate) struct Record {
     /// When it was last tagged here (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_tagged: Option<String>,
+    /// When it got each of its tags, in nanoseconds since 1970. For a tag that is missing, `last_tagged` counts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) named_at: BTreeMap<String, u64>,
     /// Platforms that registries offered it for, although its config names another one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) platforms: Vec<Platform>,
@@ -92,11 +96,33 @@ impl Index {
 
     /// Gives an image a name; returns the image that had the name before.
     pub(crate) fn set(&mut self, reference: &Reference, image: &Digest) -> Option<Digest> {
-        self.references.insert(reference.key(), image.clone())
+        let before = self.unset(reference);
+        if reference.digest().is_none()
+            && let Some(record) = self.images.get_mut(image)
+        {
+            let now = timestamp::parse(&timestamp::now()).unwrap_or(0);
+            record.named_at.insert(reference.key(), now);
+        }
+        self.references.insert(reference.key(), image.clone());
+        before
+    }
+
+    /// When the image that has this name got it, since 1970; 0 if that is not known.
+    pub(crate) fn named_at_nanos(&self, key: &str) -> u64 {
+        let Some(record) = self.references.get(key).and_then(|id| self.images.get(id)) else {
+            return 0;
+        };
+        let last_tagged = || record.last_tagged.as_deref().and_then(timestamp::parse);
+        record.named_at.get(key).copied().or_else(last_tagged).unwrap_or(0)
     }
 
     pub(crate) fn unset(&mut self, reference: &Reference) -> Option<Digest> {
-        self.references.remove(&reference.key())
+        let key = reference.key();
+        let image = self.references.remove(&key)?;
+        if let Some(record) = self.images.get_mut(&image) {
+            record.named_at.remove(&key);
+        }
+        Some(image)
     }
 
     /// The names of an image, in order.

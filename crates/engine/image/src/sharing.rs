@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_base::error::Result;
 use swarm_docker_values::digest::Digest;
+use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
 
 use super::index::Record;
@@ -58,6 +59,11 @@ impl ImageStore {
             tagged_at_nanos: record.last_tagged.as_deref().and_then(timestamp::parse).unwrap_or(0),
         };
         present.map(listed).collect()
+    }
+
+    /// When the image that has this name got it, since 1970; 0 if that is not known. Other names don't change it.
+    pub fn named_at_nanos(&self, name: &str) -> u64 {
+        Reference::parse(name).map_or(0, |name| self.state().index.named_at_nanos(&name.key()))
     }
 
     /// The IDs of the fetched images.

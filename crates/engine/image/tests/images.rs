@@ -496,6 +496,19 @@ fn an_image_is_removed_with_its_last_tag() {
 }
 
 #[test]
+fn each_name_has_a_time_of_its_own() {
+    let (_root, store) = store();
+    load(&store, &docker_archive(&[Layer::new().file("a", b"1")], &["app:1"])).expect("load");
+    let first = store.named_at_nanos("app:1");
+    let tag = |name| store.tag("app:1", &Reference::parse(name).expect("a name")).expect("tag");
+    tag("app:backup");
+    assert_eq!(store.named_at_nanos("app:1"), first);
+    assert!(store.named_at_nanos("app:backup") > first);
+    tag("app:1");
+    assert!(store.named_at_nanos("app:1") > store.named_at_nanos("app:backup"));
+}
+
+#[test]
 fn prunes_untagged_and_unused_images() {
     let (_root, store) = store();
     load(&store, &docker_archive(&[Layer::new().file("a", b"12345")], &["app:1"])).expect("load");

@@ -254,6 +254,8 @@ pub trait EngineBackend:
     async fn list_images(&self, options: ListImages) -> EngineResult<Vec<ImageSummary>>;
     /// Disk usage of images, with the number of containers that use them.
     async fn image_usage(&self) -> EngineResult<ImageUsage>;
+    /// When the image that has this name got it, since 1970; 0 if that is not known.
+    fn image_named_at_nanos(&self, name: &str) -> u64;
     /// The details of an image, which must match the platform if one is given.
     async fn inspect_image(
         &self,

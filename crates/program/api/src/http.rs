@@ -3,6 +3,7 @@
 //! This module knows no resources.
 
 pub(crate) mod body;
+pub(crate) mod client;
 pub(crate) mod completion;
 pub(crate) mod detach_keys;
 pub(crate) mod hijack;

@@ -1,25 +1,46 @@
-//! Images that were built or loaded on a manager, and that no registry has.
+//! Finds out what the name of a service's image stands for. The leader decides which image the service gets.
 //!
-//! A service records the ID of such an image, so that all its tasks run the same one. The request alone does not show
-//! whether the user wants a new build: `docker stack deploy` and `docker service scale` send the same name. But the
-//! `docker` command asks `/distribution` first whenever it wants the newest image, and appends the digest that it gets.
-//! So it gets the image's ID as the digest, which [`offer`] removes again.
+//! A service records the ID of an image that was built or loaded on a manager, so that all its tasks run the same one.
+//! The request alone does not show whether the user wants a new build: `docker stack deploy` and `docker service scale`
+//! send the same name. But the `docker` command asks `/distribution` first whenever it wants the newest image, and appends
+//! the digest that it gets. So it gets the image's ID as the digest, which [`offer`] removes again.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bollard_stubs::models::{DistributionInspect, ImageInspect, OciDescriptor};
 use http::HeaderMap;
-use http::header::USER_AGENT;
 use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
-use swarm_proto::images::FindBuildRequest;
-use swarm_proto::v1::{ContainerSpec, LocalImage, Platform};
+use swarm_proto::images::{Build, FindBuildRequest};
+use swarm_proto::v1::image_lookup::Registry;
+use swarm_proto::v1::{ContainerSpec, ImageLookup, LocalImage, Platform};
+use tonic::Code;
 
+use crate::distribution::lookup::{ask, verdict};
+use crate::http::client::is_docker;
 use crate::state::ApiState;
 
 const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 /// How long the leader may take to say what other managers have. Without it, the request fails later anyway.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a registry gets to confirm the tag of a service that has its digest. This is longer than a client's lookup,
+/// or a distant registry could never deploy.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the managers have under a name.
+#[derive(Default)]
+struct Found {
+    /// Its ID is empty if it has come from a registry.
+    image: Option<LocalImage>,
+    /// See `ImageLookup`.
+    is_incomplete: bool,
+    is_pulled: bool,
+    /// The hostnames of the managers that could not be asked.
+    silent_managers: Vec<String>,
+}
+
+/// The leader has not answered.
+struct LeaderSilent;
 
 /// The answer of `/distribution` for a name that its registry has not resolved. Other clients than the `docker` command
 /// may want to know whether the registry has the image, so they get none.
@@ -28,11 +49,13 @@ pub(crate) async fn describe(
     name: &str,
     headers: &HeaderMap,
 ) -> Option<DistributionInspect> {
-    let is_docker = headers.get(USER_AGENT)?.as_bytes().starts_with(b"Docker-Client/");
-    if !is_docker || name.contains('@') || state.control().is_err() {
+    if !is_docker(headers) || state.control().is_err() {
         return None;
     }
-    let image = find(state, name).await.filter(|image| !image.id.is_empty())?;
+    let image = match name.split_once('@') {
+        Some((_, id)) => with_id(state, id).await?,
+        None => find(state, name).await.image.filter(|image| !image.id.is_empty())?,
+    };
     let descriptor = OciDescriptor {
         media_type: Some(CONFIG_TYPE.to_owned()),
         digest: Some(image.id),
@@ -42,57 +65,156 @@ pub(crate) async fn describe(
     Some(DistributionInspect { descriptor, platforms: Vec::new() })
 }
 
-/// Tells the leader which image has the container's name. The leader decides whether the service gets it.
-pub(crate) async fn offer(state: &ApiState, container: &mut ContainerSpec) {
-    let Some((name, digest)) = container.image.split_once('@') else {
-        container.local_image = find(state, &container.image).await;
-        return;
+/// Tells the leader what the container's name stands for, and returns a warning for the client. `current` is the
+/// container that the service has.
+pub(crate) async fn offer(
+    state: &ApiState,
+    container: &mut ContainerSpec,
+    current: Option<&ContainerSpec>,
+    headers: &HeaderMap,
+) -> Option<String> {
+    let sent = container.image.clone();
+    let failure_of_sent = state.failed_lookups.take(&sent, Instant::now());
+    let mut lookup = ImageLookup::default();
+    let (found, failure) = match sent.split_once('@') {
+        None => (find(state, &sent).await, failure_of_sent),
+        // Most updates send the digest that the service has.
+        Some(_) if current.is_some_and(|current| current.image == sent) => return None,
+        Some((name, id)) => {
+            let mut found = find(state, name).await;
+            let named = found.image.take().filter(|image| image.id == id);
+            // The user has typed the ID if the client has looked it up, and not the bare name.
+            let failure = match failure_of_sent {
+                Some(_) => None,
+                None => state.failed_lookups.take(name, Instant::now()),
+            };
+            lookup.is_by_id = failure_of_sent.is_some() || (failure.is_none() && named.is_none());
+            // The name may have moved to another build since the client has asked.
+            let image = match named {
+                Some(image) => Some(image),
+                None => with_id(state, id).await,
+            };
+            // After a failed lookup, the digest is an ID even if the leader has fallen silent since it named it.
+            if image.is_none() && !(failure.is_some() && found.is_incomplete) {
+                return None;
+            }
+            found.image = image.map(|image| LocalImage { is_requested: true, ..image });
+            name.clone_into(&mut container.image);
+            (found, failure)
+        }
     };
-    // The name may have moved to another build since the client has asked, so the ID is tried first.
-    let image = match state.engine.inspect_image(digest, None).await {
-        Ok(image) => Some(local(image)),
-        Err(_) => on_other_manager(state, name).await,
-    };
-    if let Some(image) = image.filter(|image| image.id == digest) {
-        container.local_image = Some(LocalImage { is_requested: true, ..image });
-        container.image = name.to_owned();
+
+    lookup.wants_digest = failure.is_some();
+    lookup.set_registry(failure.unwrap_or(Registry::NotAsked));
+    // The `docker` command sends a bare tag without a lookup only if the user has said not to ask the registry.
+    let may_ask = !lookup.is_by_id && (lookup.wants_digest || !is_docker(headers));
+    if may_ask && current.is_some_and(|current| pins(current, &container.image)) {
+        ask_registry(state, container, &mut lookup).await;
+    }
+    lookup.is_incomplete = found.is_incomplete;
+    lookup.is_pulled = found.is_pulled;
+    let is_requested = !lookup.is_by_id && found.image.as_ref().is_some_and(|it| it.is_requested);
+    container.local_image = found.image;
+    container.image_lookup = Some(Box::new(lookup));
+    (is_requested && !found.silent_managers.is_empty()).then(|| {
+        let managers = found.silent_managers.join(", ");
+        format!("these managers can't be asked for a newer {}: {managers}", container.image)
+    })
+}
+
+/// Whether the container has a registry's digest for this tag.
+fn pins(container: &ContainerSpec, tag: &str) -> bool {
+    let key = |name| Reference::parse(name).ok().map(|it| it.key());
+    container.image.split_once('@').is_some_and(|(own, _)| key(own) == key(tag))
+}
+
+/// Asks with the service's credentials, which a client's lookup lacks unless it sends them again.
+async fn ask_registry(state: &ApiState, container: &ContainerSpec, lookup: &mut ImageLookup) {
+    let auth = container.pull_options.as_ref().map_or("", |options| &options.registry_auth);
+    match ask(state, &container.image, auth, REGISTRY_TIMEOUT).await {
+        Ok(found) => {
+            lookup.set_registry(Registry::HasTag);
+            lookup.digest = found.descriptor.digest.unwrap_or_default();
+        }
+        Err(error) => {
+            tracing::warn!(image = container.image, %error, "the registry has not resolved the tag of a service");
+            lookup.set_registry(verdict(&error));
+        }
     }
 }
 
-/// This manager's image of that name, or else another manager's. Its ID is empty if it has come from a registry.
-async fn find(state: &ApiState, name: &str) -> Option<LocalImage> {
-    match state.engine.inspect_image(name, None).await {
-        Ok(image) if is_from_registry(name, &image) => Some(LocalImage::default()),
-        Ok(image) => Some(local(image)),
-        Err(_) => on_other_manager(state, name).await,
+/// The image that got the name last, on this manager or on another one.
+async fn find(state: &ApiState, name: &str) -> Found {
+    let own = own_image(state, name).await;
+    let Ok(mut build) = ask_leader(state, name).await else {
+        return Found { image: own, is_incomplete: true, ..Found::default() };
+    };
+    // The leader hears of this manager's changes a moment later, so a tie goes to the image here.
+    let others_nanos = build.tagged_at_nanos.max(build.lost_at_nanos);
+    let is_newest = |own: &LocalImage| {
+        own.tagged_at_nanos >= others_nanos || (own.id == build.id && build.lost_at_nanos == 0)
+    };
+    let own = own
+        .filter(is_newest)
+        .map(|own| LocalImage { tagged_at_nanos: own.tagged_at_nanos.max(others_nanos), ..own });
+    Found {
+        is_incomplete: own.is_none() && build.lost_at_nanos > 0,
+        is_pulled: build.is_pulled,
+        silent_managers: std::mem::take(&mut build.silent_managers),
+        image: own.or_else(|| of_other_manager(build)),
     }
 }
 
-async fn on_other_manager(state: &ApiState, name: &str) -> Option<LocalImage> {
-    let mut client = state.images().ok()?;
-    let asked = client.find_build(FindBuildRequest { reference: name.to_owned() });
-    // Stock and older leaders don't have this call.
-    let build = tokio::time::timeout(LEADER_TIMEOUT, asked).await.ok()?.ok()?.into_inner();
+/// The image with this ID, if a manager has it.
+async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
+    let image = match own_image(state, id).await {
+        Some(image) => Some(image),
+        None => of_other_manager(ask_leader(state, id).await.ok()?),
+    };
+    image.filter(|image| image.id == id)
+}
+
+async fn own_image(state: &ApiState, name: &str) -> Option<LocalImage> {
+    let image = state.engine.inspect_image(name, None).await.ok()?;
+    let last_tagged = image.metadata.as_ref().and_then(|it| it.last_tag_time.as_deref());
+    let tagged_at_nanos = match state.engine.image_named_at_nanos(name) {
+        // The name is an ID.
+        0 => last_tagged.and_then(timestamp::parse).unwrap_or(0),
+        nanos => nanos,
+    };
+    if is_from_registry(name, &image) {
+        return Some(LocalImage { tagged_at_nanos, ..LocalImage::default() });
+    }
+    let platform = Platform {
+        architecture: image.architecture.unwrap_or_default(),
+        os: image.os.unwrap_or_default(),
+    };
+    Some(LocalImage {
+        id: image.id.unwrap_or_default(),
+        platform: Some(platform),
+        is_requested: false,
+        tagged_at_nanos,
+    })
+}
+
+async fn ask_leader(state: &ApiState, reference: &str) -> Result<Build, LeaderSilent> {
+    let mut client = state.images().map_err(|_| LeaderSilent)?;
+    let asked = client.find_build(FindBuildRequest { reference: reference.to_owned() });
+    match tokio::time::timeout(LEADER_TIMEOUT, asked).await {
+        Ok(Ok(build)) => Ok(build.into_inner()),
+        // Stock and older leaders don't have this call.
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Build::default()),
+        Ok(Err(_)) | Err(_) => Err(LeaderSilent),
+    }
+}
+
+fn of_other_manager(build: Build) -> Option<LocalImage> {
     (!build.id.is_empty()).then(|| LocalImage {
         id: build.id,
         platform: Some(Platform { architecture: build.architecture, os: "linux".to_owned() }),
         is_requested: false,
         tagged_at_nanos: build.tagged_at_nanos,
     })
-}
-
-fn local(image: ImageInspect) -> LocalImage {
-    let tagged_at = image.metadata.and_then(|metadata| metadata.last_tag_time);
-    let platform = Platform {
-        architecture: image.architecture.unwrap_or_default(),
-        os: image.os.unwrap_or_default(),
-    };
-    LocalImage {
-        id: image.id.unwrap_or_default(),
-        platform: Some(platform),
-        is_requested: false,
-        tagged_at_nanos: tagged_at.as_deref().and_then(timestamp::parse).unwrap_or(0),
-    }
 }
 
 /// Whether the image was pulled from the repository of this name, or pushed to it.

@@ -6,6 +6,7 @@ use swarm_proto::v1::GenericResource;
 
 use crate::build::backend::BuildBackend;
 use crate::cluster::Cluster;
+use crate::distribution::lookup::FailedLookups;
 use crate::engine_backend::EngineBackend;
 use crate::networks::global::GlobalNetworks;
 use crate::plugins::backend::PluginBackend;
@@ -59,6 +60,7 @@ pub struct ApiState {
     /// The networks in the cluster store, if the daemon has one.
     pub global: Option<Arc<dyn GlobalNetworks>>,
     pub(crate) lost_execs: LostExecs,
+    pub(crate) failed_lookups: FailedLookups,
     /// This node's managed plugins, if its engine has them.
     pub plugins: Option<Arc<dyn PluginBackend>>,
     /// This node's builder, if its engine has one.
@@ -80,6 +82,7 @@ impl ApiState {
             plugins: None,
             builder: None,
             lost_execs: LostExecs::default(),
+            failed_lookups: FailedLookups::default(),
         }
     }
 }

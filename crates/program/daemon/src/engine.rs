@@ -331,6 +331,10 @@ impl EngineBackend for EmbeddedEngine {
         Ok(ImageUsage { images: usage.images, layers_size })
     }
 
+    fn image_named_at_nanos(&self, name: &str) -> u64 {
+        self.engine.images().named_at_nanos(name)
+    }
+
     async fn inspect_image(
         &self,
         name: &str,
@@ -365,7 +369,7 @@ impl EngineBackend for EmbeddedEngine {
     async fn prune_images(&self, filters: Filters) -> EngineResult<ImagePruneResponse> {
         self.engine
             .images()
-            .prune(&filters, &|image| self.engine.image_users(image))
+            .prune(&filters, &|image| self.engine.image_users_and_tasks(image))
             .map_err(refused)
     }
 

@@ -11,6 +11,7 @@ pub mod codec;
 pub mod id;
 pub mod network;
 mod node;
+pub mod order;
 pub mod report;
 pub mod shared;
 pub mod timestamp;

@@ -2,6 +2,7 @@
 
 use swarm_orchestrator::{cron, revise, versions};
 use swarm_proto::id::new_id;
+use swarm_proto::order;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_service_request::Rollback;
@@ -69,20 +70,20 @@ pub(super) async fn create(
             });
             let mut spec = spec.clone();
             versions::renew(transaction, &mut spec, None);
-            let mut image_tagged_at_nanos = 0;
-            local_image::settle(&mut spec, None, &mut image_tagged_at_nanos);
-            let service = Service {
+            let mut service = Service {
                 id: id.clone(),
-                spec: Some(spec),
                 spec_version: Some(Version::default()),
                 spec_replaced_at: Some(Version::default()),
                 job_status,
-                image_tagged_at_nanos,
                 ..Service::default()
             };
+            let warning =
+                local_image::settle(transaction, &mut service, &mut spec, transaction.now());
+            service.spec = Some(spec);
             check_ingress(transaction, &service, None)?;
             transaction.create(service)?;
-            Ok::<_, Failure>(stored(transaction, &id))
+            let warnings = warning.into_iter().collect();
+            Ok::<_, Failure>(CreateServiceResponse { service: stored(transaction, &id), warnings })
         })
         .await;
     match created {
@@ -90,7 +91,7 @@ pub(super) async fn create(
             let name = spec.annotations.map_or(String::new(), |annotations| annotations.name);
             Err(Status::already_exists(format!("{error}: service {name} already exists")).into())
         }
-        other => Ok(CreateServiceResponse { service: other? }),
+        other => other,
     }
 }
 
@@ -104,11 +105,14 @@ pub(super) async fn update(
     let mut spec = request.spec.clone().ok_or_else(invalid_argument)?;
     let before = control.store.view().get::<Service>(id).cloned();
     let present = before.as_ref().and_then(|service| service.spec.as_ref());
+    if let Some(present) = present {
+        order::keep(&mut spec, present);
+    }
     check_service_spec(&spec, present)?;
     if present.is_none_or(|present| present.endpoint != spec.endpoint) {
         check_own_ports(control, &spec)?;
     }
-    let service = control
+    control
         .store
         .update_for_client(|transaction| {
             let current =
@@ -116,12 +120,16 @@ pub(super) async fn update(
             check_change(transaction, &current, &spec)?;
             check_version(&current, version.index)?;
             let mut service = Service::clone(&current);
+            let mut warnings = Vec::new();
             if !rollback {
-                local_image::settle(
+                // Only the references that will be stored show whether the tasks are replaced.
+                versions::renew(transaction, &mut spec, current.spec.as_ref());
+                warnings.extend(local_image::settle(
+                    transaction,
+                    &mut service,
                     &mut spec,
-                    current.spec.as_ref(),
-                    &mut service.image_tagged_at_nanos,
-                );
+                    transaction.now(),
+                ));
             }
             if cron::runs_job(current.spec.as_ref(), &spec, rollback) {
                 begin_next_job(&mut service, transaction);
@@ -133,10 +141,9 @@ pub(super) async fn update(
             }
             check_ingress(transaction, &service, Some(&current))?;
             transaction.update(service)?;
-            Ok::<_, Failure>(stored(transaction, id))
+            Ok(UpdateServiceResponse { service: stored(transaction, id), warnings })
         })
-        .await?;
-    Ok(UpdateServiceResponse { service })
+        .await
 }
 
 pub(super) async fn remove(

@@ -1,6 +1,7 @@
 //! Tests the service as clients see it: every call goes through the generated client and server.
 
 mod cluster;
+mod images;
 mod lists;
 mod networks;
 mod nodes;

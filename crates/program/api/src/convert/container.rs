@@ -41,6 +41,7 @@ pub(crate) fn container(json: &wire::ContainerSpec) -> Result<v1::ContainerSpec,
         ulimits: json.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: json.oom_score_adj,
         local_image: None,
+        image_lookup: None,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Tasks and their templates.
 
+use swarm_docker_values::reference::AnyReference;
 use swarm_proto::v1;
 use swarm_proto::v1::TaskState;
 use swarm_proto::v1::task_move::Reason;
@@ -41,6 +42,29 @@ pub(crate) fn task_json(task: &v1::Task) -> wire::Task {
         generic_resources: resources::generic_json(&task.assigned_generic_resources),
         job_iteration: task.job_iteration.as_ref().map(|v| version_json(Some(v))),
         volumes: (!task.volumes.is_empty()).then(|| task.volumes.iter().map(volume).collect()),
+    }
+}
+
+/// Like [`task_json`], but an image that is a build has its ID in the place of a digest. `docker service ps` shows that
+/// with `--no-trunc`, and `docker service update --image` accepts it.
+pub(crate) fn task_json_with_build(task: &v1::Task) -> wire::Task {
+    let mut json = task_json(task);
+    let Some((container, recorded)) = json.spec.container_spec.as_mut().zip(build_of(task)) else {
+        return json;
+    };
+    // A node that could not get the recorded build runs another one.
+    let reported = task.status.as_ref().and_then(|status| status.image.as_ref());
+    let id = reported.map_or(&recorded.id, |image| &image.id);
+    if matches!(AnyReference::parse(&container.image), Ok(AnyReference::Named(_))) {
+        container.image = format!("{}@{id}", container.image);
+    }
+    json
+}
+
+fn build_of(task: &v1::Task) -> Option<&v1::LocalImage> {
+    match task.spec.as_ref()?.runtime.as_ref()? {
+        Runtime::Container(container) => container.local_image.as_ref(),
+        _ => None,
     }
 }
 

@@ -17,6 +17,7 @@ use crate::control::{self, Control, expected};
 use crate::convert::service;
 use crate::error::ApiError;
 use crate::http::body::JsonBody;
+use crate::http::client::is_docker;
 use crate::http::json::Json;
 use crate::http::logs::{Layout, respond};
 use crate::http::params::Params;
@@ -116,9 +117,10 @@ pub(super) async fn create(
         if version < CLIENT_PINS_SINCE {
             warnings = pin_image(&state, container, &encoded_auth).await;
         }
-        local_image::offer(&state, container).await;
+        warnings.extend(local_image::offer(&state, container, None, &headers).await);
     }
     let answer = control.create_service(v1::CreateServiceRequest { spec: Some(spec) }).await?;
+    warnings.extend(answer.warnings);
     let id = expected(answer.service, "service")?.id;
     Ok((StatusCode::CREATED, Json(wire::ServiceCreated { id, warnings })))
 }
@@ -160,7 +162,9 @@ pub(super) async fn update(
     let mut spec = service::service_spec(&body)?;
     let mut current = control.find_service(&id).await?;
     if let Some(stored) = &current.spec {
-        order::keep(&mut spec, stored);
+        // `docker stack deploy` does not send this parameter.
+        let is_service_update = is_docker(&headers) && params.get("rollback") == "none";
+        order::keep(&mut spec, stored, is_service_update);
     }
     stock_leader::check_ports(&control, &spec, current.spec.as_ref()).await?;
     let mut warnings = Vec::new();
@@ -175,7 +179,8 @@ pub(super) async fn update(
             let encoded_auth = container.pull_options.as_ref().map(|o| o.registry_auth.clone());
             warnings = pin_image(&state, container, &encoded_auth.unwrap_or_default()).await;
         }
-        local_image::offer(&state, container).await;
+        let stored = current.spec.as_mut().and_then(container_of);
+        warnings.extend(local_image::offer(&state, container, stored.as_deref(), &headers).await);
     }
     let wanted = replicas(Some(&spec)).filter(|_| rollback == Rollback::None);
     let request = v1::UpdateServiceRequest {
@@ -184,7 +189,9 @@ pub(super) async fn update(
         spec: Some(spec),
         rollback: rollback.into(),
     };
-    let updated = control.update_service(request).await?.service.unwrap_or_default();
+    let answer = control.update_service(request).await?;
+    warnings.extend(answer.warnings);
+    let updated = answer.service.unwrap_or_default();
     if let Some((wanted, kept)) = wanted.zip(replicas(updated.spec.as_ref()))
         && wanted < kept
     {

@@ -1,14 +1,9 @@
 //! Pins a service's image to its digest, so that all nodes run the same one.
 //!
 //! This is only for API versions before 1.30: later clients query `/distribution` themselves and send a pinned image.
-//! The timeout is short, so that creating a service does not wait for a network that drops packets.
 
-use std::time::Duration;
-
+use crate::distribution::lookup::look_up;
 use crate::state::ApiState;
-
-/// After this time, the registry counts as unreachable.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the image with its digest, or a warning that the digest could not be determined.
 pub(super) async fn pin(
@@ -19,16 +14,10 @@ pub(super) async fn pin(
     if image.contains('@') {
         return Ok(image.to_owned());
     }
-    let lookup = state.engine.distribution(image, encoded_auth);
-    let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await;
-    let digest = match found {
-        Ok(Ok(found)) => found.descriptor.digest,
-        Ok(Err(error)) => {
+    let digest = match look_up(state, image, encoded_auth).await {
+        Ok(found) => found.descriptor.digest,
+        Err(error) => {
             tracing::warn!(image, %error, "unable to pin image to digest");
-            None
-        }
-        Err(_) => {
-            tracing::warn!(image, "unable to pin image to digest: the registry does not answer");
             None
         }
     };

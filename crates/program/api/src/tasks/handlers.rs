@@ -2,6 +2,7 @@
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use http::HeaderMap;
 use swarm_proto::v1;
 use swarm_proto::v1::TaskState;
 use swarm_proto::v1::list_tasks_request::Filters as ListFilters;
@@ -11,6 +12,7 @@ use crate::Filters;
 use crate::control::Control;
 use crate::convert::task;
 use crate::error::{ApiError, Class};
+use crate::http::client::is_docker;
 use crate::http::json::Json;
 use crate::http::list::JsonList;
 use crate::http::logs::{Layout, respond};
@@ -26,6 +28,7 @@ const FILTERS: [&str; 8] =
 pub(super) async fn list(
     State(state): State<ApiState>,
     params: Params,
+    headers: HeaderMap,
 ) -> Result<JsonList, ApiError> {
     let filters = params.filters(&FILTERS)?;
     let control = state.control()?;
@@ -51,7 +54,9 @@ pub(super) async fn list(
     // Clients regard the newest task of a slot as the current one, or the first of two that were created at the same
     // time.
     answer.tasks.sort_by_key(|task| task.desired_state);
-    Ok(JsonList::of(answer.tasks.into_iter().map(|task| task::task_json(&task))))
+    // Programs may compare the images of tasks with that of their service, so only `docker` is shown the builds.
+    let convert = if is_docker(&headers) { task::task_json_with_build } else { task::task_json };
+    Ok(JsonList::of(answer.tasks.into_iter().map(move |task| convert(&task))))
 }
 
 /// Converts all filters but `service`. Clients may name nodes, while the control service needs their IDs.

@@ -266,6 +266,10 @@ impl EngineBackend for FakeEngine {
         Ok(ImageUsage { images, layers_size: 7 })
     }
 
+    fn image_named_at_nanos(&self, _: &str) -> u64 {
+        0
+    }
+
     async fn inspect_image(
         &self,
         name: &str,

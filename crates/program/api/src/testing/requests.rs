@@ -133,7 +133,10 @@ pub(super) fn control() -> FakeControl {
         .answers("GetService", &v1::GetServiceResponse { service: Some(service()) })
         .answers("UpdateCluster", &v1::UpdateClusterResponse::default())
         .answers("UpdateService", &v1::UpdateServiceResponse::default())
-        .answers("CreateService", &v1::CreateServiceResponse { service: Some(service()) })
+        .answers(
+            "CreateService",
+            &v1::CreateServiceResponse { service: Some(service()), warnings: Vec::new() },
+        )
         .answers("RemoveService", &v1::RemoveServiceResponse::default())
 }
 
@@ -325,6 +328,16 @@ async fn creates_a_service() {
                                         ),
                                         is_requested: false,
                                         tagged_at_nanos: 0,
+                                    },
+                                ),
+                                image_lookup: Some(
+                                    ImageLookup {
+                                        registry: NotAsked,
+                                        digest: "",
+                                        wants_digest: false,
+                                        is_by_id: false,
+                                        is_incomplete: true,
+                                        is_pulled: false,
                                     },
                                 ),
                             },

@@ -84,7 +84,12 @@ impl TaskImages {
                 }
                 return Ok(fetched);
             }
-            Err(FetchError::Unavailable(why)) => why,
+            Err(FetchError::Unavailable { why, named_at_nanos }) => {
+                if self.has_build_before(name, named_at_nanos) {
+                    return Err(FetchError::Failed(format!("{why}, and this node's own is older")));
+                }
+                why
+            }
             Err(other) => return Err(other),
         };
         let other = self.choose_named(None, request, remarks).await;
@@ -181,6 +186,14 @@ impl TaskImages {
     fn present(&self, name: &str) -> Option<Fetched> {
         let image = self.store.resolve(name).ok()?;
         Some(Fetched { id: image.id.clone(), source: String::new() })
+    }
+
+    /// Whether the name stands for an image that was built or loaded here, and got the name before this time.
+    fn has_build_before(&self, name: &str, nanos: u64) -> bool {
+        let Ok(tag) = Reference::parse(name).map(Reference::or_latest) else { return false };
+        self.store.owner_of(&tag).is_some()
+            && self.store.registry_digests(&tag).is_empty()
+            && self.store.named_at_nanos(name) < nanos
     }
 
     /// The tag of a reference with a digest, if it stands for another image here that was built or loaded.

@@ -154,7 +154,7 @@ impl TaskImages {
             if used_percent(&self.store)? < u64::from(self.gc_threshold) {
                 break;
             }
-            if self.store.remove_fetched(&image.id, &|id| self.engine.image_users(id))? {
+            if self.store.remove_fetched(&image.id, &|id| self.engine.image_users_and_tasks(id))? {
                 info!(image.id = %image.id, "removed an image that no service names, since the disk is nearly full");
             }
         }
@@ -219,5 +219,5 @@ fn inventory(store: &ImageStore) -> Inventory {
 fn name(store: &ImageStore, id: &Digest, reference: String) -> Name {
     let digest = reference.split_once('@').and_then(|(_, digest)| Digest::parse(digest).ok());
     let is_proven = digest.is_some_and(|digest| store.has_manifests(id, &digest));
-    Name { reference, is_proven }
+    Name { tagged_at_nanos: store.named_at_nanos(&reference), reference, is_proven }
 }

@@ -40,8 +40,12 @@ pub(super) struct Fetched {
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum FetchError {
     /// No node has the image, or none can send it. Trying again would not help.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error("{why}")]
+    Unavailable {
+        why: String,
+        /// A build of the node may stand in for the image, unless it got the name before this time.
+        named_at_nanos: u64,
+    },
     /// Every source has failed.
     #[error("{0}")]
     Failed(String),
@@ -74,11 +78,13 @@ impl Search {
     /// Gets an image that no registry has.
     pub(super) async fn local(mut self, id: Digest) -> Result<Fetched, FetchError> {
         let expected = Expected { id, digest: None, is_trusted: false, names: Vec::new() };
+        let mut named_at_nanos = 0;
         while self.request.excluded_node_ids.len() < HOLDERS_MAX {
             self.shown.text("waiting for a node that has the image".to_owned());
             let turn = self.images.tracker.locate(&self.request).await;
             let turn = turn.map_err(|error| FetchError::Postponed(error.to_string()))?;
             let Some(holder) = &turn.holder else {
+                named_at_nanos = turn.named_at_nanos;
                 if self.begin_round().await {
                     continue;
                 }
@@ -91,11 +97,12 @@ impl Search {
         }
         Err(match (self.failure, self.refusal) {
             (Some(failure), _) => FetchError::Failed(failure),
-            (None, Some(refusal)) => FetchError::Unavailable(refusal),
-            (None, None) => FetchError::Unavailable(format!(
-                "no node has the service's image {}",
-                expected.id.short()
-            )),
+            // The node's own build is the only way to run an image that can never be sent.
+            (None, Some(why)) => FetchError::Unavailable { why, named_at_nanos: 0 },
+            (None, None) => FetchError::Unavailable {
+                why: format!("no node has the service's image {}", expected.id.short()),
+                named_at_nanos,
+            },
         })
     }
 

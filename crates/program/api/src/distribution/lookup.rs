@@ -1,0 +1,119 @@
+//! Asks a registry what a name stands for, and remembers for a moment that a client has got no answer.
+//!
+//! A client whose lookup has failed sends the bare name next, and so does one that wants no digest. Only the failed
+//! lookup tells them apart.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bollard_stubs::models::DistributionInspect;
+use parking_lot::Mutex;
+use swarm_docker_values::reference::Reference;
+use swarm_proto::v1::image_lookup::Registry;
+
+use crate::error::{ApiError, Class};
+use crate::state::ApiState;
+
+/// `docker service create` waits for a lookup, so a network that drops packets must not delay it for longer.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Clients send their service right after the lookup. This leaves room for a slow connection.
+const MEMORY: Duration = Duration::from_secs(15);
+/// Far more than the clients that deploy at the same moment.
+const FAILURES_MAX: usize = 256;
+
+/// The lookups that have just failed, and that no request for a service has followed yet. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct FailedLookups(Arc<Mutex<VecDeque<Failure>>>);
+
+struct Failure {
+    key: String,
+    verdict: Registry,
+    at: Instant,
+}
+
+/// Asks the registry on behalf of a client, which waits.
+pub(crate) async fn look_up(
+    state: &ApiState,
+    name: &str,
+    auth: &str,
+) -> Result<DistributionInspect, ApiError> {
+    let found = ask(state, name, auth, LOOKUP_TIMEOUT).await;
+    if let Err(error) = &found {
+        state.failed_lookups.note(name, verdict(error), Instant::now());
+    }
+    found
+}
+
+/// Asks the registry, and waits for at most `patience`.
+pub(crate) async fn ask(
+    state: &ApiState,
+    name: &str,
+    auth: &str,
+    patience: Duration,
+) -> Result<DistributionInspect, ApiError> {
+    let found = tokio::time::timeout(patience, state.engine.distribution(name, auth)).await;
+    found.map_err(|_| ApiError::unavailable(format!("the registry of {name} does not answer")))?
+}
+
+/// Whether an error is the registry's answer that it lacks the tag, or no answer at all.
+pub(crate) fn verdict(error: &ApiError) -> Registry {
+    // Docker gives a denial the same class as a missing manifest.
+    if error.class == Class::NotFound && !error.message.starts_with("pull access denied") {
+        Registry::LacksTag
+    } else {
+        Registry::Failed
+    }
+}
+
+impl FailedLookups {
+    /// Removes one recent failure for the name, and returns what the registry has said.
+    pub(crate) fn take(&self, name: &str, now: Instant) -> Option<Registry> {
+        let key = key(name);
+        let mut all = self.0.lock();
+        all.retain(|failure| now < failure.at + MEMORY);
+        let position = all.iter().rposition(|failure| failure.key == key)?;
+        all.remove(position).map(|failure| failure.verdict)
+    }
+
+    fn note(&self, name: &str, verdict: Registry, at: Instant) {
+        let mut all = self.0.lock();
+        if all.len() >= FAILURES_MAX {
+            all.pop_front();
+        }
+        all.push_back(Failure { key: key(name), verdict, at });
+    }
+}
+
+fn key(name: &str) -> String {
+    Reference::parse(name).map_or_else(|_| name.to_owned(), |reference| reference.key())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_counts_for_one_request_that_follows_soon() {
+        let failures = FailedLookups::default();
+        let now = Instant::now();
+        failures.note("shop", Registry::Failed, now);
+        assert_eq!(failures.take("shop:1", now), None);
+        assert_eq!(failures.take("docker.io/library/shop:latest", now), Some(Registry::Failed));
+        assert_eq!(failures.take("shop", now), None);
+        failures.note("shop", Registry::Failed, now);
+        assert_eq!(failures.take("shop", now + MEMORY), None);
+    }
+
+    #[test]
+    fn a_refusal_does_not_say_that_the_tag_is_gone() {
+        for (error, expect) in [
+            (ApiError::not_found("manifest for shop:1 not found"), Registry::LacksTag),
+            (ApiError::not_found("pull access denied for shop"), Registry::Failed),
+            (ApiError::new(Class::Unauthorized, "unauthorized"), Registry::Failed),
+            (ApiError::system("toomanyrequests"), Registry::Failed),
+        ] {
+            assert_eq!(verdict(&error), expect, "{error}");
+        }
+    }
+}
