@@ -64,7 +64,7 @@ fn an_update_with_a_stop_delay_loses_no_request() {
     }
 }
 
-fn find_traefik() -> Option<PathBuf> {
+pub(crate) fn find_traefik() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path).find_map(|directory| directory.join("traefik").canonicalize().ok())
 }
