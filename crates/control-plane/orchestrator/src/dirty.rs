@@ -1,7 +1,7 @@
 //! Whether a task still matches its service's specification, and so whether a change of a service replaces its tasks.
 //!
 //! Mirrors `IsTaskDirty` of SwarmKit's `manager/orchestrator/task.go`. Unlike there, the order of a list is no change
-//! unless it has a meaning, and neither is another spelling of the image's name.
+//! unless it has a meaning, and neither is an empty part or another spelling of the image's name.
 
 use swarm_docker_values::reference::Reference;
 use swarm_proto::order;
@@ -114,6 +114,12 @@ impl Difference {
         // Whatever is accounted for is made equal in this copy, so that the rest remains.
         let mut rest = new.clone();
         order::keep_in_task(&mut rest, old);
+        if let Some(resources) = rest.resources.as_mut() {
+            let old = old.resources.clone().unwrap_or_default();
+            keep_if_empty(&mut resources.limits, old.limits.as_ref());
+            keep_if_empty(&mut resources.reservations, old.reservations.as_ref());
+        }
+        keep_if_empty(&mut rest.resources, old.resources.as_ref());
         difference.in_placement = rest.placement != old.placement;
         rest.placement.clone_from(&old.placement);
         if let (Some(Runtime::Container(rest)), Some(Runtime::Container(old))) =
@@ -121,12 +127,21 @@ impl Difference {
         {
             difference.in_credentials = rest.pull_options != old.pull_options;
             rest.pull_options.clone_from(&old.pull_options);
+            keep_if_empty(&mut rest.dns_config, old.dns_config.as_ref());
             if is_respelled(&old.image, &rest.image) {
                 rest.image.clone_from(&old.image);
             }
         }
         difference.in_substance = rest != *old;
         difference
+    }
+}
+
+/// Makes a missing part equal to an empty one. `docker service update` adds the parts that its flags might change.
+fn keep_if_empty<T: Clone + Default + PartialEq>(new: &mut Option<T>, old: Option<&T>) {
+    let is_empty = |part: Option<&T>| part.is_none_or(|part| *part == T::default());
+    if is_empty(new.as_ref()) && is_empty(old) {
+        *new = old.cloned();
     }
 }
 
@@ -254,13 +269,20 @@ mod tests {
     #[test]
     fn a_change_replaces_tasks_exactly_if_it_makes_running_ones_dirty() {
         type Change = fn(&mut ServiceSpec);
-        let cases: [(&str, Change, bool); 13] = [
+        let cases: [(&str, Change, bool); 14] = [
             ("order of mounts", |it| container_of(it).mounts.reverse(), false),
             ("order of variables", |it| container_of(it).env.reverse(), false),
             ("order of hosts", |it| container_of(it).hosts.reverse(), false),
             ("order of groups", |it| container_of(it).groups.reverse(), false),
             ("order of networks", |it| task_of(it).networks.reverse(), false),
             ("order of ports", |it| ports_of(it).reverse(), false),
+            (
+                "an empty part",
+                |it| {
+                    task_of(it).resources.get_or_insert_default().limits.get_or_insert_default();
+                },
+                false,
+            ),
             ("spelling", |it| container_of(it).image = "shop:latest".into(), false),
             (
                 "placement and credentials",

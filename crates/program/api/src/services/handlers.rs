@@ -163,7 +163,7 @@ pub(super) async fn update(
     let mut current = control.find_service(&id).await?;
     if let Some(stored) = &current.spec {
         // `docker stack deploy` does not send this parameter.
-        let is_service_update = is_docker(&headers) && params.get("rollback") == "none";
+        let is_service_update = is_docker(&headers) && !params.get("registryAuthFrom").is_empty();
         order::keep(&mut spec, stored, is_service_update);
     }
     stock_leader::check_ports(&control, &spec, current.spec.as_ref()).await?;

@@ -112,6 +112,7 @@ fn pass_over_build(question: &Question, known: Image) -> (Image, Option<Warning>
     match (&question.current, &question.registry) {
         // With a bare tag, the manager would run its leftover.
         (_, Registry::Has(digest)) => (Image::Digest(digest.clone()), None),
+        (Some(Image::Digest(_)), Registry::Failed) => (known, Some(Warning::RegistryFailed)),
         // The client has changed something else.
         (Some(Image::Build(_) | Image::Tag), _) if question.occasion == Occasion::NewTasks => {
             (known, None)
