@@ -16,7 +16,7 @@ use swarm_proto::v1::image_lookup::Registry;
 use swarm_proto::v1::{ContainerSpec, ImageLookup, LocalImage, Platform};
 use tonic::Code;
 
-use crate::distribution::lookup::{ask, verdict};
+use crate::distribution::lookup::{Failure, ask, verdict};
 use crate::http::client::is_docker;
 use crate::state::ApiState;
 
@@ -37,6 +37,16 @@ struct Found {
     is_pulled: bool,
     /// The hostnames of the managers that could not be asked.
     silent_managers: Vec<String>,
+}
+
+/// What a client means by an image that has no registry's digest.
+struct Meaning {
+    /// The image without an ID.
+    name: String,
+    found: Found,
+    /// The client's lookup of the name, if it has made one.
+    failure: Option<Failure>,
+    is_by_id: bool,
 }
 
 /// The leader has not answered.
@@ -65,61 +75,99 @@ pub(crate) async fn describe(
     Some(DistributionInspect { descriptor, platforms: Vec::new() })
 }
 
-/// Tells the leader what the container's name stands for, and returns a warning for the client. `current` is the
+/// Tells the leader what the container's name stands for, and returns warnings for the client. `current` is the
 /// container that the service has.
 pub(crate) async fn offer(
     state: &ApiState,
     container: &mut ContainerSpec,
     current: Option<&ContainerSpec>,
     headers: &HeaderMap,
-) -> Option<String> {
-    let sent = container.image.clone();
-    let failure_of_sent = state.failed_lookups.take(&sent, Instant::now());
-    let mut lookup = ImageLookup::default();
-    let (found, failure) = match sent.split_once('@') {
-        None => (find(state, &sent).await, failure_of_sent),
-        // Most updates send the digest that the service has.
-        Some(_) if current.is_some_and(|current| current.image == sent) => return None,
-        Some((name, id)) => {
-            let mut found = find(state, name).await;
-            let named = found.image.take().filter(|image| image.id == id);
-            // The user has typed the ID if the client has looked it up, and not the bare name.
-            let failure = match failure_of_sent {
-                Some(_) => None,
-                None => state.failed_lookups.take(name, Instant::now()),
-            };
-            lookup.is_by_id = failure_of_sent.is_some() || (failure.is_none() && named.is_none());
-            // The name may have moved to another build since the client has asked.
-            let image = match named {
-                Some(image) => Some(image),
-                None => with_id(state, id).await,
-            };
-            // After a failed lookup, the digest is an ID even if the leader has fallen silent since it named it.
-            if image.is_none() && !(failure.is_some() && found.is_incomplete) {
-                return None;
-            }
-            found.image = image.map(|image| LocalImage { is_requested: true, ..image });
-            name.clone_into(&mut container.image);
-            (found, failure)
-        }
+) -> Vec<String> {
+    let Some(Meaning { name, found, failure, is_by_id }) =
+        interpret(state, &container.image, current).await
+    else {
+        return Vec::new();
     };
-
-    lookup.wants_digest = failure.is_some();
-    lookup.set_registry(failure.unwrap_or(Registry::NotAsked));
+    container.image = name;
+    let mut lookup = ImageLookup {
+        wants_digest: failure.is_some(),
+        is_by_id,
+        is_incomplete: found.is_incomplete,
+        is_pulled: found.is_pulled,
+        ..ImageLookup::default()
+    };
+    lookup.set_registry(failure.as_ref().map_or(Registry::NotAsked, |failure| failure.verdict));
     // The `docker` command sends a bare tag without a lookup only if the user has said not to ask the registry.
-    let may_ask = !lookup.is_by_id && (lookup.wants_digest || !is_docker(headers));
+    let may_ask = !is_by_id && (lookup.wants_digest || !is_docker(headers));
     if may_ask && current.is_some_and(|current| pins(current, &container.image)) {
         ask_registry(state, container, &mut lookup).await;
     }
-    lookup.is_incomplete = found.is_incomplete;
-    lookup.is_pulled = found.is_pulled;
-    let is_requested = !lookup.is_by_id && found.image.as_ref().is_some_and(|it| it.is_requested);
+
+    // The `docker` command has got an ID for a digest, so it has no warning of its own.
+    let mut warnings = Vec::new();
+    let name = &container.image;
+    if !is_by_id && found.image.as_ref().is_some_and(|image| image.is_requested) {
+        if failure.is_some_and(|failure| may_hide_release(&failure, name, current)) {
+            warnings.push(format!(
+                "the registry of {name} does not answer, or refuses to: a manager's build has that name, and may be another image"
+            ));
+        }
+        if !found.silent_managers.is_empty() {
+            let managers = found.silent_managers.join(", ");
+            warnings.push(format!("these managers can't be asked for a newer {name}: {managers}"));
+        }
+    }
     container.local_image = found.image;
     container.image_lookup = Some(Box::new(lookup));
-    (is_requested && !found.silent_managers.is_empty()).then(|| {
-        let managers = found.silent_managers.join(", ");
-        format!("these managers can't be asked for a newer {}: {managers}", container.image)
-    })
+    warnings
+}
+
+/// What the client means by the image that it has sent; `None` if that is a registry's digest.
+async fn interpret(
+    state: &ApiState,
+    sent: &str,
+    current: Option<&ContainerSpec>,
+) -> Option<Meaning> {
+    let Some((name, id)) = sent.split_once('@') else {
+        let failure = state.failed_lookups.take(sent, Instant::now());
+        let found = find(state, sent).await;
+        return Some(Meaning { name: sent.to_owned(), found, failure, is_by_id: false });
+    };
+    // The user has typed the digest if the client has looked it up, and not the bare name.
+    let is_typed = state.failed_lookups.take(sent, Instant::now()).is_some();
+    // Most updates send the digest that the service has.
+    if current.is_some_and(|current| current.image == sent) {
+        return None;
+    }
+    let failure = if is_typed { None } else { state.failed_lookups.take(name, Instant::now()) };
+    let mut found = find(state, name).await;
+    let named = found.image.take().filter(|image| image.id == id);
+    let is_by_id = is_typed || (failure.is_none() && named.is_none());
+    // The name may have moved to another build since the client has asked.
+    let image = match named {
+        Some(image) => Some(image),
+        None => with_id(state, id).await,
+    };
+    // After a failed lookup, the digest is an ID even if the leader has fallen silent since it named it.
+    let is_id = image.is_some() || (failure.is_some() && found.is_incomplete);
+    found.image = image.map(|image| LocalImage { is_requested: true, ..image });
+    is_id.then(|| Meaning { name: name.to_owned(), found, failure, is_by_id })
+}
+
+/// Whether a service gets a name whose registry may have an image, although its lookup has failed. If the service has
+/// that name already, the leader knows better.
+fn may_hide_release(failure: &Failure, name: &str, current: Option<&ContainerSpec>) -> bool {
+    let Ok(name) = Reference::parse(name).map(Reference::or_latest) else { return false };
+    let old = current.and_then(|current| Reference::parse(&current.image).ok());
+    let old = old.map(Reference::or_latest).filter(|old| old.name_only() == name.name_only());
+    if failure.verdict != Registry::Failed
+        || old.as_ref().is_some_and(|old| old.tag() == name.tag())
+    {
+        return false;
+    }
+    // Docker Hub refuses to tell about every name that is not there.
+    let is_there = !failure.is_absent && name.domain() != "docker.io";
+    is_there || old.is_some_and(|old| old.digest().is_some())
 }
 
 /// Whether the container has a registry's digest for this tag.

@@ -26,9 +26,12 @@ const FAILURES_MAX: usize = 256;
 #[derive(Clone, Default)]
 pub(crate) struct FailedLookups(Arc<Mutex<VecDeque<Failure>>>);
 
-struct Failure {
+/// A lookup that has given its client no digest.
+pub(crate) struct Failure {
+    pub(crate) verdict: Registry,
+    /// Nothing listens at the registry's address, or its host has none. Builds often have such names.
+    pub(crate) is_absent: bool,
     key: String,
-    verdict: Registry,
     at: Instant,
 }
 
@@ -40,7 +43,7 @@ pub(crate) async fn look_up(
 ) -> Result<DistributionInspect, ApiError> {
     let found = ask(state, name, auth, LOOKUP_TIMEOUT).await;
     if let Err(error) = &found {
-        state.failed_lookups.note(name, verdict(error), Instant::now());
+        state.failed_lookups.note(name, error, Instant::now());
     }
     found
 }
@@ -67,21 +70,23 @@ pub(crate) fn verdict(error: &ApiError) -> Registry {
 }
 
 impl FailedLookups {
-    /// Removes one recent failure for the name, and returns what the registry has said.
-    pub(crate) fn take(&self, name: &str, now: Instant) -> Option<Registry> {
+    /// Removes one recent failure for the name, and returns it.
+    pub(crate) fn take(&self, name: &str, now: Instant) -> Option<Failure> {
         let key = key(name);
         let mut all = self.0.lock();
         all.retain(|failure| now < failure.at + MEMORY);
         let position = all.iter().rposition(|failure| failure.key == key)?;
-        all.remove(position).map(|failure| failure.verdict)
+        all.remove(position)
     }
 
-    fn note(&self, name: &str, verdict: Registry, at: Instant) {
+    fn note(&self, name: &str, error: &ApiError, at: Instant) {
         let mut all = self.0.lock();
         if all.len() >= FAILURES_MAX {
             all.pop_front();
         }
-        all.push_back(Failure { key: key(name), verdict, at });
+        // These are the words of Go's dialer, which the registry client imitates.
+        let is_absent = error.message.contains("dial tcp");
+        all.push_back(Failure { verdict: verdict(error), is_absent, key: key(name), at });
     }
 }
 
@@ -97,12 +102,13 @@ mod tests {
     fn a_failure_counts_for_one_request_that_follows_soon() {
         let failures = FailedLookups::default();
         let now = Instant::now();
-        failures.note("shop", Registry::Failed, now);
-        assert_eq!(failures.take("shop:1", now), None);
-        assert_eq!(failures.take("docker.io/library/shop:latest", now), Some(Registry::Failed));
-        assert_eq!(failures.take("shop", now), None);
-        failures.note("shop", Registry::Failed, now);
-        assert_eq!(failures.take("shop", now + MEMORY), None);
+        let error = ApiError::unavailable("no answer");
+        failures.note("shop", &error, now);
+        assert!(failures.take("shop:1", now).is_none());
+        assert!(failures.take("docker.io/library/shop:latest", now).is_some());
+        assert!(failures.take("shop", now).is_none());
+        failures.note("shop", &error, now);
+        assert!(failures.take("shop", now + MEMORY).is_none());
     }
 
     #[test]
