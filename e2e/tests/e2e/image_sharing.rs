@@ -12,12 +12,12 @@ use swarm_e2e::{
 };
 
 /// A name whose registry refuses connections.
-const SHOP: &str = "127.0.0.1:9/shop:latest";
-const ON_REGISTRY: &str = "--insecure-registry=10.77.0.0/24";
+pub(crate) const SHOP: &str = "127.0.0.1:9/shop:latest";
+pub(crate) const ON_REGISTRY: &str = "--insecure-registry=10.77.0.0/24";
 const IDLE: &str = r#"CMD ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]"#;
 
 /// Builds an image with `version` in the file `/version`, and returns its ID.
-fn build(node: &Daemon, name: &str, version: &str) -> String {
+pub(crate) fn build(node: &Daemon, name: &str, version: &str) -> String {
     build_with(node, name, &format!("RUN echo {version} > /version"))
 }
 
@@ -29,13 +29,13 @@ fn build_with(node: &Daemon, name: &str, step: &str) -> String {
 }
 
 /// Creates a service without waiting for it.
-fn create(manager: &Daemon, name: &str, flags: &str, image: &str) {
+pub(crate) fn create(manager: &Daemon, name: &str, flags: &str, image: &str) {
     manager.docker_line(&format!("service create --detach --name {name} {flags} {image}")).ok();
 }
 
 /// Waits until the node runs containers of the service, all of them with this image.
 #[track_caller]
-fn await_image(node: &Daemon, service: &str, id: &str) {
+pub(crate) fn await_image(node: &Daemon, service: &str, id: &str) {
     wait_until(PATIENCE, &format!("{service} to run {id} on {}", node.host().name()), || {
         let running = node.docker_line(&format!("ps --quiet --filter name=^{service}[.]")).ok();
         let images = node.docker_line(&format!("inspect --format {{{{.Image}}}} {running}"));
@@ -58,21 +58,21 @@ fn is_relayed(node: &Daemon) -> bool {
     node.log().contains("the node's data goes through a manager")
 }
 
-fn running_tasks(manager: &Daemon, service: &str) -> String {
+pub(crate) fn running_tasks(manager: &Daemon, service: &str) -> String {
     manager
         .docker_line(&format!("service ps --quiet --filter desired-state=running {service}"))
         .ok()
 }
 
 /// Pushes an image from a machine outside the swarm, and returns its name and its ID.
-fn publish(builder: &Daemon, port: u16, version: &str) -> (String, String) {
+pub(crate) fn publish(builder: &Daemon, port: u16, version: &str) -> (String, String) {
     let name = format!("{}:{port}/app:{version}", builder.host().address());
     let id = build(builder, &name, version);
     builder.docker(&["push", &name]).ok();
     (name, id)
 }
 
-fn log_in(client: &Host, registry: &str) {
+pub(crate) fn log_in(client: &Host, registry: &str) {
     let directory = client.directory().join("docker-config");
     fs::create_dir_all(&directory).expect("a directory");
     let config = json!({ "auths": { registry: { "auth": "dXNlcjpzZWNyZXQ=" } } });
@@ -365,7 +365,9 @@ fn a_service_that_loses_its_digest_while_the_registry_is_down_keeps_its_image() 
     await_image(&cluster[1], "web", &id);
 
     outside.host().drop_packets("tcp dport 5000 reject with tcp reset");
-    manager.docker_line(&format!("service update --detach --image {name} web")).ok();
+    manager
+        .docker_line(&format!("service update --detach --no-resolve-image --image {name} web"))
+        .ok();
     let state = ["service", "inspect", "--format", "{{.UpdateStatus.State}}", "web"];
     await_output(manager, &state, |state| state == "completed");
     manager.docker_line("service update --detach --constraint-rm node.hostname==node2 web").ok();
