@@ -64,6 +64,38 @@ pub fn failure(state: TaskState) -> TaskState {
     if state < TaskState::Starting { TaskState::Rejected } else { TaskState::Failed }
 }
 
+/// Why a task was ended through no fault of its own. The error in its status ends with the text, and the managers don't
+/// count such a task as a failure of its service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Interruption {
+    /// The machine was powered off or rebooted in good order.
+    Shutdown,
+    /// The container vanished with its shim, as it does in a power cut.
+    Lost,
+    /// The container's mount of the API socket died with a daemon.
+    DeadSocket,
+    /// The node's labels or resources changed.
+    Unfit,
+}
+
+impl Interruption {
+    /// The end of the task's error. Nodes and managers of different versions must agree on it.
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Shutdown => "the machine was shut down",
+            Self::Lost => "the machine was reset, or the container's shim was killed",
+            Self::DeadSocket => "its mount of the API socket did not survive the previous daemon",
+            Self::Unfit => "assigned node no longer meets constraints",
+        }
+    }
+
+    /// The interruption that a task's error names.
+    pub fn in_error(error: &str) -> Option<Self> {
+        let all = [Self::Shutdown, Self::Lost, Self::DeadSocket, Self::Unfit];
+        all.into_iter().find(|interruption| error.ends_with(interruption.text()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

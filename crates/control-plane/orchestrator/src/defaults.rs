@@ -6,7 +6,8 @@ use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
-use swarm_proto::v1::{RestartPolicy, Service, Task, UpdateConfig};
+use swarm_proto::v1::update_status::UpdateState;
+use swarm_proto::v1::{RestartPolicy, Service, Task, UpdateConfig, UpdateStatus};
 
 use crate::options::volume_policy;
 
@@ -50,6 +51,18 @@ pub(crate) fn update_config(service: &Service, rollback: bool) -> UpdateConfig {
         config.set_order(UpdateOrder::StopFirst);
     }
     config
+}
+
+/// Whether two tasks of a slot may run together, according to the service's last update or rollback.
+pub(crate) fn order(service: &Service) -> UpdateOrder {
+    update_config(service, is_rolled_back(service)).order()
+}
+
+/// Whether the service got its specification by a rollback.
+fn is_rolled_back(service: &Service) -> bool {
+    use UpdateState::{RollbackCompleted, RollbackPaused, RollbackStarted};
+    let state = service.update_status.as_ref().map(UpdateStatus::state);
+    matches!(state, Some(RollbackStarted | RollbackPaused | RollbackCompleted))
 }
 
 /// How long an updated task is monitored for failures.

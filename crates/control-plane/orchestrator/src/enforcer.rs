@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Resources, Service, Task, TaskState, TaskStatus};
@@ -19,7 +20,7 @@ use crate::task::{availability, is_dead, observed};
 use crate::update::phase::UpdatePhase;
 
 /// The error of a task that no longer fits its node.
-const UNFIT: &str = "assigned node no longer meets constraints";
+const UNFIT: &str = Interruption::Unfit.text();
 
 /// The enforcer's state: the nodes that changed since the last plan.
 #[derive(Debug, Default)]

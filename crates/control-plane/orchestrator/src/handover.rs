@@ -19,6 +19,7 @@ mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::successor::{link, link_to};
 use swarm_store::Tables;
@@ -26,6 +27,7 @@ use swarm_store::Tables;
 use crate::enforcer::is_evicted;
 use crate::plan::Plan;
 use crate::restart::Restarts;
+use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
 use crate::task::{is_down, is_draining, is_runnable, observed};
 
@@ -77,7 +79,7 @@ pub(crate) fn begin_drain(
     old: &Task,
 ) -> bool {
     let is_drained = plan.tables.get::<Node>(&old.node_id).is_some_and(|node| is_draining(node));
-    if !is_drained || !may_keep(&plan.tables, old) || !restarts.should_restart(old, service) {
+    if !is_drained || !may_keep(&plan.tables, old) || !should_restart(&plan.tables, service, old) {
         return false;
     }
     let slot = SlotKey::of(service, old).tasks(&plan.tables);
@@ -97,12 +99,7 @@ pub(crate) fn release(plan: &mut Plan, restarts: &mut Restarts, new: &Task) {
     plan.update_task(&new.id, |new| new.moved = None);
     plan.desire(&old_id, TaskState::Shutdown);
     note::remove(plan, &old_id);
-    let old = plan.tables.get::<Task>(&old_id).cloned();
-    if old.as_ref().is_some_and(|old| old.spec_version == new.spec_version) {
-        // This is no update, so it uses up an attempt of the restart policy, as in SwarmKit.
-        restarts.count(plan, new);
-    }
-    restarts.delay_start(plan, &new.id, old.as_deref(), Duration::ZERO);
+    restarts.delay_start(plan, &new.id, UpdateOrder::StopFirst, Duration::ZERO);
 }
 
 /// Gives up a successor; its predecessor stays. One that never had a node and did not fail leaves no trace.

@@ -213,9 +213,7 @@ pub(crate) fn replace(
     service: &Service,
     task: &Arc<Task>,
 ) {
-    if !pair::ended(plan, restarts, service, task)
-        && !handover::begin_drain(plan, restarts, service, task)
-    {
+    if !pair::ended(plan, service, task) && !handover::begin_drain(plan, restarts, service, task) {
         restarts.restart(plan, service, task);
     }
 }

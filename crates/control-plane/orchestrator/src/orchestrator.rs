@@ -29,7 +29,7 @@ use crate::plan::{Plan, first};
 use crate::restart::Restarts;
 use crate::restart::hold;
 use crate::revise::deferred_until;
-use crate::task::{is_dead, is_down, is_invalid, observed};
+use crate::task::{has_completed_job, is_dead, is_down, is_invalid, is_wanted, observed};
 use crate::timers::Timers;
 use crate::update::{Changed, Updates, blocked_slot};
 
@@ -211,7 +211,6 @@ impl Orchestrator {
             }
             (Some(old), None) => {
                 self.empty.remove(&old.id);
-                self.restarts.forget_service(&old.id);
                 self.services.remove(&old.id);
                 self.deleted.insert(old.id.clone(), Some(old.clone()));
             }
@@ -419,11 +418,6 @@ impl Orchestrator {
     }
 }
 
-/// Whether a task should still run; tasks of jobs run to completion.
-fn is_wanted(task: &Task) -> bool {
-    !task.service_id.is_empty() && task.desired_state <= TaskState::Complete as i32
-}
-
 /// Whether a task that should run can't: it ended, or its node can't keep it. Completed tasks of jobs don't count.
 fn needs_restart(tables: &Tables, task: &Task) -> bool {
     let loses_node = || {
@@ -447,8 +441,4 @@ fn came_up(delta: &Delta<Task>) -> bool {
 /// Whether the service has been updated since its specification last changed.
 fn is_updated(tables: &Tables, task: &Task) -> bool {
     tables.get::<Service>(&task.service_id).is_some_and(|service| service.update_status.is_some())
-}
-
-fn has_completed_job(task: &Task) -> bool {
-    task.job_iteration.is_some() && observed(task) == TaskState::Complete as i32
 }

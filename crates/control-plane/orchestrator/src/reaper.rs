@@ -2,9 +2,9 @@
 //!
 //! It deletes four kinds of tasks: those that should be removed and have stopped (or never had a node); dead tasks of
 //! global services on nodes that were removed; in each slot, the oldest dead tasks beyond the history limit; and on
-//! each node with its own limit, the oldest dead tasks beyond that. The completed and failed tasks of a job's newest
-//! iteration are its result and stay; SwarmKit keeps all tasks of all iterations. Mirrors SwarmKit's
-//! `manager/orchestrator/taskreaper`.
+//! each node with its own limit, the oldest dead tasks beyond that. Whatever the limits, the tasks stay that show
+//! how a slot has ended and how often it has failed: without them, finished work would run again. Mirrors SwarmKit's
+//! `manager/orchestrator/taskreaper`, which keeps all tasks of all iterations of a job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,12 +13,13 @@ use std::time::SystemTime;
 use swarm_proto::v1::{Cluster, Node, Service, Task, TaskState, service_spec};
 use swarm_store::{Change, ControlLoop, Tables, Write};
 
-use crate::defaults::{TASK_HISTORY_LIMIT, restart_policy};
+use crate::defaults::TASK_HISTORY_LIMIT;
 use crate::options::node_history::limit as limit_of;
 use crate::orchestrator::jobs;
 use crate::plan::first;
+use crate::restart::policy;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, observed, status_time};
+use crate::task::{is_complete, is_dead, observed, status_time};
 
 /// Maximum number of tasks, and of slots, that one plan checks; takes a few milliseconds.
 const CHECKS_MAX: usize = 1000;
@@ -144,17 +145,21 @@ fn excess(tables: &Tables, slot: &SlotKey) -> Vec<String> {
         return Vec::new();
     }
     tasks.sort_by_key(|task| status_time(task));
-    let newest = tasks.last().map(|task| task.id.clone());
-    let is_record = |task: &Task| {
-        jobs::is_of_iteration(task, service)
-            && (jobs::is_complete(task) || newest.as_ref() == Some(&task.id))
-    };
-    let history = tasks.iter().filter(|task| is_history(task) && !is_record(task));
+    let records = records(tables, service, &tasks);
+    let history = tasks.iter().filter(|task| is_history(task) && !records.contains(&*task.id));
     history.take(count).map(|task| task.id.clone()).collect()
 }
 
+/// The IDs of the tasks of a slot on which later decisions depend.
+fn records<'a>(tables: &Tables, service: &Service, slot: &'a [Arc<Task>]) -> BTreeSet<&'a str> {
+    let run = slot.iter().filter(|task| jobs::is_of_iteration(task, service));
+    let newest = run.clone().max_by_key(|task| status_time(task));
+    let results = run.filter(|task| is_complete(task)).chain(newest);
+    results.chain(policy::evidence(tables, service, slot)).map(|task| &*task.id).collect()
+}
+
 /// The oldest dead tasks of a node beyond its limit, without those that are already `gone`. The newest task of a slot
-/// stays because it shows the slot's state; so do the tasks from which the restarts of a limited policy are counted.
+/// stays because it shows the slot's state.
 fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<String>) -> Vec<String> {
     let Some(limit) = tables.get::<Node>(id).and_then(|node| limit_of(node)) else {
         return Vec::new();
@@ -179,19 +184,15 @@ fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<String>) -> Vec<Str
 /// Whether a dead task no longer affects any decision.
 fn is_only_history(tables: &Tables, task: &Task) -> bool {
     let Some(service) = tables.get::<Service>(&task.service_id) else { return false };
-    let is_outcome = jobs::is_of_iteration(task, service) && jobs::is_complete(task);
-    let is_counted = restart_policy(task).is_some_and(|policy| policy.max_attempts > 0);
-    let has_newer = || {
-        let slot = SlotKey::of(service, task).tasks(tables);
-        slot.iter().any(|other| status_time(other) > status_time(task))
-    };
-    !is_outcome && !is_counted && has_newer()
+    let slot = SlotKey::of(service, task).tasks(tables);
+    let has_newer = slot.iter().any(|other| status_time(other) > status_time(task));
+    has_newer && !records(tables, service, &slot).contains(&*task.id)
 }
 
 /// How many tasks a slot may keep; `None` means no limit.
 fn limit(tables: &Tables, service: &Service) -> Option<usize> {
     let restart = service.spec.as_ref().and_then(|spec| spec.task.as_ref()?.restart.as_ref());
-    // After a change of leader, the restarts of a limited policy are counted from the stored tasks.
+    // As in Docker, a limited policy shows all of its attempts.
     let attempts = restart.map_or(0, |restart| restart.max_attempts);
     if attempts > 0 {
         return Some(usize::try_from(attempts).unwrap_or(usize::MAX).saturating_add(1));

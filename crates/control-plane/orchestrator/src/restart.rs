@@ -12,8 +12,8 @@
 pub(crate) mod avoided_nodes;
 pub(crate) mod backoff;
 pub(crate) mod delay;
-pub(crate) mod history;
 pub(crate) mod hold;
+pub(crate) mod policy;
 pub(crate) mod wait_reason;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,26 +21,23 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::id::IdSource;
-use swarm_proto::v1::{Node, Service, Task, TaskState, UpdateStatus, update_status};
+use swarm_proto::v1::update_config::UpdateOrder;
+use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::successor;
 use swarm_store::Tables;
 
-use crate::defaults::restart_delay;
+use crate::defaults::{order, restart_delay};
 use crate::dirty::is_outdated;
 use crate::moves::failures;
 use crate::plan::Plan;
-use crate::restart::delay::{Delay, old_task_timeout, stopping};
-use crate::restart::history::History;
+use crate::restart::delay::{Delay, stopping};
 use crate::restart::wait_reason::REPORT_AFTER;
 use crate::slot::SlotKey;
-use crate::task::{
-    is_dead, is_down, is_invalid, is_orphaned, is_runnable, is_stopped, new_task, status_time,
-};
+use crate::task::{is_dead, is_invalid, is_orphaned, new_task, running_state};
 
-/// Replaces tasks. Its state is derived: delays and restarts can be rebuilt from the tables.
+/// Replaces tasks. Its state is derived: the delays can be rebuilt from the tables.
 pub(crate) struct Restarts {
     ids: IdSource,
-    history: History,
     delays: BTreeMap<String, Delay>,
     /// (instant, delayed task): when to check a delay again.
     due: BTreeSet<(SystemTime, String)>,
@@ -54,7 +51,6 @@ impl Restarts {
     pub(crate) fn new(ids: IdSource) -> Self {
         Self {
             ids,
-            history: History::default(),
             delays: BTreeMap::new(),
             due: BTreeSet::new(),
             waiting: BTreeSet::new(),
@@ -73,9 +69,21 @@ impl Restarts {
         )
     }
 
+    /// Adds a new task to an empty slot. The slot's last task may still be stopping, for example if the service was
+    /// scaled down and up again.
+    pub(crate) fn fill(&mut self, plan: &mut Plan, service: &Service, task: Task) {
+        let is_occupied = order(service) == UpdateOrder::StopFirst
+            && stopping(&plan.tables, &SlotKey::of(service, &task), &task.id).is_some();
+        if !is_occupied {
+            return plan.create_task(task);
+        }
+        let id = task.id.clone();
+        plan.create_task(Task { desired_state: TaskState::Ready as i32, ..task });
+        self.delay_start(plan, &id, UpdateOrder::StopFirst, Duration::ZERO);
+    }
+
     /// Discards all state, and rebuilds the delays from the tables.
     pub(crate) fn resync(&mut self, now: SystemTime, tables: &Tables) {
-        self.history = History::rebuild(tables);
         let known = std::mem::take(&mut self.delays);
         (self.due, self.waiting, self.check) = Default::default();
         let ready = |task: &&Arc<Task>| {
@@ -86,8 +94,8 @@ impl Restarts {
         for task in tables.iter::<Task>().filter(ready) {
             let delay = known
                 .get(&task.id)
-                .map(|delay| delay.shortened(now, tables, task))
-                .unwrap_or_else(|| Delay::reconstruct(now, tables, task));
+                .map(|delay| delay.shortened(now, task))
+                .unwrap_or_else(|| Delay::reconstruct(now, task));
             self.insert(&task.id, delay);
         }
     }
@@ -107,21 +115,6 @@ impl Restarts {
         self.remove(task_id);
     }
 
-    /// Forgets a replacement that was not needed, so that it uses up none of the slot's attempts.
-    pub(crate) fn take_back(&mut self, slot: &SlotKey, replacement: &Task) {
-        self.remove(&replacement.id);
-        self.history.take_back(slot, replacement);
-    }
-
-    pub(crate) fn forget_service(&mut self, service_id: &str) {
-        self.history.forget_service(service_id);
-    }
-
-    /// Whether the restart policy of `task`, which ended, allows a replacement.
-    pub(crate) fn should_restart(&self, task: &Task, service: &Service) -> bool {
-        self.history.should_restart(task, service)
-    }
-
     pub(crate) fn is_delayed(&self, task_id: &str) -> bool {
         self.delays.contains_key(task_id)
     }
@@ -137,11 +130,10 @@ impl Restarts {
         let has_ended = is_dead(task) && !is_orphaned(task);
         let lost =
             !task.node_id.is_empty() && node.is_none_or(|node| is_invalid(node)) && !has_ended;
-        let is_node_down = !task.node_id.is_empty() && node.is_none_or(|node| is_down(node));
         // A task with a new specification starts without failures.
         let is_outdated = is_outdated(service, task);
         let before = if is_outdated { 0 } else { backoff::failures_before(task) };
-        let (predecessor, delay, failures) = match self.delays.get_mut(&task.id) {
+        let (delay, failures) = match self.delays.get_mut(&task.id) {
             Some(delay) if !lost => {
                 delay.failed = true;
                 return;
@@ -149,31 +141,25 @@ impl Restarts {
             // The replacement of a task that was still delayed takes over its delay.
             Some(delay) => {
                 let rest = delay.start_at.duration_since(plan.now).unwrap_or_default();
-                let old = delay.wait_for.as_ref().and_then(|(old, _)| plan.tables.get::<Task>(old));
-                (old.cloned(), if is_outdated { Duration::ZERO } else { rest }, before)
+                (if is_outdated { Duration::ZERO } else { rest }, before)
             }
-            None => {
-                let (delay, failures) = match backoff::after(service, task) {
-                    _ if lost => (Duration::ZERO, before),
-                    Some(after) => after,
-                    None => (restart_delay(task), 0),
-                };
-                ((!is_node_down).then(|| task.clone()), delay, failures)
-            }
+            None if lost => (Duration::ZERO, before),
+            None => backoff::after(service, task).unwrap_or((restart_delay(task), 0)),
         };
         self.remove(&task.id);
         plan.desire(&task.id, TaskState::Shutdown);
-        if !self.history.should_restart(task, service) {
+        if !policy::should_restart(&plan.tables, service, task) {
             return;
         }
         let replacement = Task {
             restart_backoff: backoff::next_backoff(task, failures, plan.now + delay),
             ..self.successor(plan, service, task)
         };
-        self.count(plan, &replacement);
         let id = replacement.id.clone();
         plan.create_task(replacement);
-        self.delay_start(plan, &id, predecessor.as_deref(), delay);
+        // A task that has to leave its node stops first, whatever the order of updates.
+        let order = if is_dead(task) { order(service) } else { UpdateOrder::StopFirst };
+        self.delay_start(plan, &id, order, delay);
     }
 
     /// The next task of a slot, with desired state READY and what the slot remembers; not yet added to the plan.
@@ -193,27 +179,19 @@ impl Restarts {
         }
     }
 
-    /// Counts a replacement as a restart of its slot.
-    pub(crate) fn count(&mut self, plan: &Plan, replacement: &Task) {
-        self.history.record(plan.now, &SlotKey::find(&plan.tables, replacement), replacement);
-    }
-
-    /// Starts a task with desired state READY after `delay`, but not before `predecessor` has stopped.
+    /// Starts a task with desired state READY after `delay`; with stop-first, not before the other tasks of its slot
+    /// that should stop have done so.
     pub(crate) fn delay_start(
         &mut self,
         plan: &mut Plan,
         id: &str,
-        predecessor: Option<&Task>,
+        order: UpdateOrder,
         delay: Duration,
     ) {
         // A task that already had a delay may have failed in the meantime, and must still be replaced.
         let failed = self.delays.get(id).is_some_and(|delay| delay.failed);
         self.remove(id);
-        let wait_for = predecessor
-            .filter(|task| !is_stopped(task) && !is_dead(task))
-            .map(|task| (task.id.clone(), plan.now + old_task_timeout(&plan.tables, task)));
-        let start_at = plan.now + delay;
-        self.insert(id, Delay { start_at, wait_for, failed, report_at: None });
+        self.insert(id, Delay { failed, ..Delay::new(plan.now + delay, order) });
         self.finish(plan, id);
     }
 
@@ -233,22 +211,6 @@ impl Restarts {
         started
     }
 
-    /// The tasks of a slot that an update would replace: those that should run, or else the newest one if it ended and
-    /// will not be restarted.
-    pub(crate) fn updatable(&self, slot: &[Arc<Task>], service: &Service) -> Vec<Arc<Task>> {
-        let runnable: Vec<_> = slot.iter().filter(|task| is_runnable(task)).cloned().collect();
-        // A rollback restores the whole service, including slots whose tasks ended for good: they count as empty.
-        if !runnable.is_empty() || is_rolling_back(service) {
-            return runnable;
-        }
-        let newest = slot.iter().max_by_key(|task| status_time(task));
-        newest
-            .filter(|task| !self.history.should_restart(task, service))
-            .into_iter()
-            .cloned()
-            .collect()
-    }
-
     /// Ends a delay if its time has come; returns false if it continues.
     fn finish(&mut self, plan: &mut Plan, id: &str) -> bool {
         let Some(delay) = self.delays.get(id) else { return false };
@@ -258,21 +220,17 @@ impl Restarts {
             return true;
         };
         if task.desired_state < TaskState::Running as i32 {
-            if let Some(next) = delay.postponed(plan.now, &plan.tables) {
-                self.due.remove(&(delay.start_at, id.to_owned()));
-                self.due.insert((next, id.to_owned()));
+            if plan.now < delay.start_at {
+                self.due.insert((delay.start_at, id.to_owned()));
                 self.report_reason(plan, &task);
                 return false;
             }
-            if let Some(delay) = self.next_predecessor(plan, &task) {
-                self.remove(id);
-                self.insert(id, delay);
+            if let Some(predecessor) = delay.predecessor(&plan.tables, &task) {
+                self.wait_for(id, &predecessor.id);
+                self.report_reason(plan, &task);
                 return false;
             }
-            // The desired state of a job's task is COMPLETE, not RUNNING.
-            let state =
-                if task.job_iteration.is_some() { TaskState::Complete } else { TaskState::Running };
-            plan.desire(id, state);
+            plan.desire(id, running_state(&task));
         }
         self.remove(id);
         if failed
@@ -300,38 +258,29 @@ impl Restarts {
         plan.update_task(&task.id, |task| task.status.get_or_insert_default().err = reason);
     }
 
-    /// Continues a delay if another task of the slot has not stopped yet: an update that is superseded by the next one
-    /// can leave several behind.
-    fn next_predecessor(&self, plan: &Plan, task: &Task) -> Option<Delay> {
-        let delay = self.delays.get(&task.id)?;
-        let (_, until) = delay.wait_for.as_ref().filter(|(_, until)| plan.now < *until)?;
-        let next = stopping(&plan.tables, &SlotKey::find(&plan.tables, task), &task.id)?;
-        let wait_for = Some((next.id.clone(), *until));
-        Some(Delay { wait_for, report_at: None, ..delay.clone() })
+    /// Lets a task whose time has come wait for the next change of its predecessor.
+    fn wait_for(&mut self, id: &str, predecessor_id: &str) {
+        let Some(delay) = self.delays.get_mut(id) else { return };
+        self.due.remove(&(delay.start_at, id.to_owned()));
+        if let Some(earlier) = delay.wait_for.replace(predecessor_id.to_owned()) {
+            self.waiting.remove(&(earlier, id.to_owned()));
+        }
+        self.waiting.insert((predecessor_id.to_owned(), id.to_owned()));
     }
 
     fn insert(&mut self, id: &str, delay: Delay) {
         self.due.insert((delay.start_at, id.to_owned()));
-        if let Some((old, _)) = &delay.wait_for {
-            self.waiting.insert((old.clone(), id.to_owned()));
-        }
         self.delays.insert(id.to_owned(), delay);
     }
 
     fn remove(&mut self, id: &str) {
         let Some(delay) = self.delays.remove(id) else { return };
-        if let Some((old, until)) = delay.wait_for {
+        if let Some(old) = delay.wait_for {
             self.waiting.remove(&(old, id.to_owned()));
-            self.due.remove(&(until, id.to_owned()));
         }
         self.due.remove(&(delay.start_at, id.to_owned()));
         if let Some(at) = delay.report_at {
             self.due.remove(&(at, id.to_owned()));
         }
     }
-}
-
-fn is_rolling_back(service: &Service) -> bool {
-    service.update_status.as_ref().map(UpdateStatus::state)
-        == Some(update_status::UpdateState::RollbackStarted)
 }

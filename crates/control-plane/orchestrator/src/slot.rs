@@ -51,8 +51,11 @@ impl SlotKey {
 
     /// All stored tasks of this slot, including dead ones.
     pub(crate) fn tasks(&self, tables: &Tables) -> Vec<Arc<Task>> {
-        let tasks = tables.tasks_by_slot(&self.service_id, self.number);
-        let is_here = |task: &&Arc<Task>| self.node_id.is_empty() || task.node_id == *self.node_id;
-        tasks.filter(is_here).cloned().collect()
+        if self.node_id.is_empty() {
+            return tables.tasks_by_slot(&self.service_id, self.number).cloned().collect();
+        }
+        // All tasks of a global service have the same number, and there may be thousands of them.
+        let is_own = |task: &&Arc<Task>| task.service_id == *self.service_id;
+        tables.tasks_by_node(&self.node_id).filter(is_own).cloned().collect()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{
@@ -20,6 +21,11 @@ pub(crate) fn is_runnable(task: &Task) -> bool {
     task.desired_state <= TaskState::Running as i32
 }
 
+/// Whether a task of a service or a job should still run; tasks of jobs run to completion.
+pub(crate) fn is_wanted(task: &Task) -> bool {
+    !task.service_id.is_empty() && task.desired_state <= TaskState::Complete as i32
+}
+
 /// Whether a task runs, should run, and can take traffic.
 pub(crate) fn is_serving(task: &Task) -> bool {
     let is_up = |status: &TaskStatus| {
@@ -28,9 +34,37 @@ pub(crate) fn is_serving(task: &Task) -> bool {
     is_runnable(task) && task.status.as_ref().is_some_and(is_up)
 }
 
+/// Whether a task's container has been started. With a health check, the state RUNNING comes much later.
+pub(crate) fn has_started(task: &Task) -> bool {
+    observed(task) >= TaskState::Starting as i32
+}
+
+/// The desired state of a task that should run: COMPLETE for the task of a job, and RUNNING for all others.
+pub(crate) fn running_state(task: &Task) -> TaskState {
+    if task.job_iteration.is_some() { TaskState::Complete } else { TaskState::Running }
+}
+
 /// Whether a task ended, for whatever reason.
 pub(crate) fn is_dead(task: &Task) -> bool {
     observed(task) > TaskState::Running as i32
+}
+
+/// Whether a task exited with the status 0.
+pub(crate) fn is_complete(task: &Task) -> bool {
+    observed(task) == TaskState::Complete as i32
+}
+
+/// Whether a task belongs to a job and has completed.
+pub(crate) fn has_completed_job(task: &Task) -> bool {
+    task.job_iteration.is_some() && is_complete(task)
+}
+
+/// Whether a task exited or could not be started, and neither the managers nor its machine caused that.
+pub(crate) fn has_ended_by_itself(task: &Task) -> bool {
+    task.status.as_ref().is_some_and(|status| {
+        matches!(status.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected)
+            && Interruption::in_error(&status.err).is_none()
+    })
 }
 
 /// Whether a task was given up together with its node.

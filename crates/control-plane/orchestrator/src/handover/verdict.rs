@@ -10,6 +10,8 @@ use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
 use super::{Handover, may_keep, shares_images};
+use crate::dirty::is_outdated;
+use crate::restart::policy::should_restart;
 use crate::task::{availability, is_dead, is_draining, is_invalid, is_orphaned, observed};
 use crate::update::phase::UpdatePhase;
 use crate::update::{is_refused, is_slot_dirty};
@@ -43,6 +45,9 @@ pub(super) fn verdict(
 ) -> Verdict {
     let Handover { old, new } = handover;
     if has_lost_its_node(tables, new) {
+        return Verdict::Cancel;
+    }
+    if is_done(tables, service, old) {
         return Verdict::Cancel;
     }
     if !may_keep(tables, old) {
@@ -80,6 +85,11 @@ pub(super) fn verdict(
         Fetch::Done => Verdict::Release,
         Fetch::Failed(error) => Verdict::Reject(error),
     }
+}
+
+/// Whether a task has ended for good while it waited, and no update asks for another.
+fn is_done(tables: &Tables, service: &Service, task: &Task) -> bool {
+    is_dead(task) && !is_outdated(service, task) && !should_restart(tables, service, task)
 }
 
 /// Whether a task's node is down, drained or removed, or was paused before it took the task of a global service.

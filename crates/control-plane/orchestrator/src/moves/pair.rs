@@ -18,6 +18,7 @@ use swarm_store::Tables;
 use super::failures;
 use crate::plan::Plan;
 use crate::restart::Restarts;
+use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
 use crate::task::{is_dead, is_invalid, is_orphaned, is_runnable, observed};
 
@@ -129,12 +130,7 @@ pub(crate) fn begin(
 
 /// Handles a task that ended or lost its node, if it is part of a move. Returns false if it must be replaced like any
 /// other task.
-pub(crate) fn ended(
-    plan: &mut Plan,
-    restarts: &Restarts,
-    service: &Service,
-    task: &Arc<Task>,
-) -> bool {
+pub(crate) fn ended(plan: &mut Plan, service: &Service, task: &Arc<Task>) -> bool {
     let Some(pair) = Pair::among(&SlotKey::of(service, task).tasks(&plan.tables)) else {
         return false;
     };
@@ -151,7 +147,7 @@ pub(crate) fn ended(
     if waits_for_its_node
         || is_dead(&pair.new)
         || pair.has_lost_its_node(&plan.tables)
-        || !restarts.should_restart(task, service)
+        || !should_restart(&plan.tables, service, task)
     {
         pair.cancel(plan);
         return false;

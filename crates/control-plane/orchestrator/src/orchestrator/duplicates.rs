@@ -12,9 +12,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
@@ -26,7 +25,7 @@ use crate::options::loss::{Return, return_policy};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
-use crate::task::{is_invalid, is_runnable, observed};
+use crate::task::{created_at, is_invalid, is_runnable, observed};
 
 /// How long a returned node has to report which of its tasks no longer run.
 pub(crate) const SETTLING: Duration = Duration::from_secs(5);
@@ -88,10 +87,4 @@ pub(crate) fn settle(plan: &mut Plan, restarts: &mut Restarts, id: &str) {
 /// Whether a task matches its service's specification. If not, the other task belongs to an update and stays.
 fn is_current(tables: &Tables, service: &Service, task: &Task) -> bool {
     !is_dirty(service, task, tables.get::<Node>(&task.node_id).map(|node| &**node))
-}
-
-/// When a task was created.
-pub(crate) fn created_at(task: &Task) -> SystemTime {
-    let created = task.meta.as_ref().and_then(|meta| meta.created_at.as_ref());
-    created.map_or(SystemTime::UNIX_EPOCH, to_system_time)
 }

@@ -12,6 +12,7 @@ use crate::dirty::{is_dirty, placement, suits};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::hold;
+use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
 use crate::task::{availability, is_invalid};
 use crate::update::Updates;
@@ -30,7 +31,7 @@ pub(crate) fn reconcile(
     }
     by_node = by_node
         .into_iter()
-        .map(|(node, tasks)| (node, restarts.updatable(&tasks, service)))
+        .map(|(node, tasks)| (node, updatable(&plan.tables, service, &tasks)))
         .collect();
 
     let mut current = Vec::new();
@@ -74,7 +75,7 @@ pub(crate) fn reconcile_node(
         return;
     }
     let slot = SlotKey::on_node(service, node);
-    let tasks = restarts.updatable(&slot.tasks(&plan.tables), service);
+    let tasks = updatable(&plan.tables, service, &slot.tasks(&plan.tables));
     if tasks.is_empty() {
         return add(plan, restarts, service, node);
     }
@@ -85,11 +86,11 @@ pub(crate) fn reconcile_node(
         UpdatePhase::Updating if outdated.is_empty() => {}
         UpdatePhase::Updating => updates.revisit(slot),
         UpdatePhase::Settled => {
+            shut_down(plan, &outdated);
+            shut_down(plan, current.get(1..).unwrap_or_default());
             if current.is_empty() {
                 add(plan, restarts, service, node);
             }
-            shut_down(plan, &outdated);
-            shut_down(plan, current.get(1..).unwrap_or_default());
         }
     }
 }
@@ -117,7 +118,7 @@ pub(crate) fn restart(
 fn add(plan: &mut Plan, restarts: &mut Restarts, service: &Service, node: &Node) {
     let slot = SlotKey::on_node(service, node);
     let task = restarts.new_task(plan, service, &slot);
-    plan.create_task(task);
+    restarts.fill(plan, service, task);
 }
 
 fn shut_down(plan: &mut Plan, tasks: &[Arc<Task>]) {

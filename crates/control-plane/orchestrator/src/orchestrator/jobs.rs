@@ -21,8 +21,9 @@ use crate::dirty::{placement, suits};
 use crate::options::cron::{Concurrency, concurrency};
 use crate::plan::Plan;
 use crate::restart::Restarts;
+use crate::restart::policy::final_task;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_dead, is_invalid, observed, status_time};
+use crate::task::{availability, is_complete, is_dead, is_invalid, observed};
 
 /// Maximum number of new tasks of a job in one plan.
 const NEW_MAX: usize = 4 * PORTION;
@@ -35,7 +36,7 @@ pub(crate) fn reconcile_replicated(
     service: &Service,
     job: &ReplicatedJob,
 ) -> bool {
-    let taken = taken_slots(plan, restarts, service);
+    let taken = taken_slots(plan, service);
     if awaits_first(service) {
         return true;
     }
@@ -62,7 +63,7 @@ pub(crate) fn reconcile_global(plan: &mut Plan, restarts: &mut Restarts, service
     let waiting = plan.tables.tasks_by_service(&service.id).filter(waits);
     let waiting: Vec<_> = waiting.map(|task| task.id.clone()).collect();
     waiting.iter().for_each(|id| plan.desire(id, TaskState::Shutdown));
-    let taken = taken_slots(plan, restarts, service);
+    let taken = taken_slots(plan, service);
     if awaits_first(service) {
         return;
     }
@@ -103,7 +104,7 @@ pub(crate) fn restart(
 }
 
 /// The slots that need no new task, and whether a task in the slot should still run.
-fn taken_slots(plan: &mut Plan, restarts: &Restarts, service: &Service) -> BTreeMap<SlotKey, bool> {
+fn taken_slots(plan: &mut Plan, service: &Service) -> BTreeMap<SlotKey, bool> {
     let mut slots: BTreeMap<SlotKey, Vec<Arc<Task>>> = BTreeMap::new();
     for task in current_tasks(plan, service) {
         slots.entry(SlotKey::of(service, &task)).or_default().push(task);
@@ -115,8 +116,7 @@ fn taken_slots(plan: &mut Plan, restarts: &Restarts, service: &Service) -> BTree
         if tasks.iter().any(|task| task.desired_state <= TaskState::Complete as i32) {
             return Some((slot, true));
         }
-        let newest = tasks.iter().max_by_key(|task| status_time(task))?;
-        (!restarts.should_restart(newest, service)).then_some((slot, false))
+        final_task(&plan.tables, service, &tasks).map(|_| (slot, false))
     });
     taken.collect()
 }
@@ -174,10 +174,6 @@ pub(crate) fn is_of_iteration(task: &Task, service: &Service) -> bool {
     task.job_iteration.is_some() && task.job_iteration == Some(iteration(service))
 }
 
-pub(crate) fn is_complete(task: &Task) -> bool {
-    observed(task) == TaskState::Complete as i32
-}
-
 fn add(plan: &mut Plan, restarts: &mut Restarts, service: &Service, number: u64, node_id: NodeId) {
     let slot = SlotKey { service_id: service.id.as_str().into(), number, node_id };
     let task = Task {
@@ -185,5 +181,5 @@ fn add(plan: &mut Plan, restarts: &mut Restarts, service: &Service, number: u64,
         job_iteration: Some(iteration(service)),
         ..restarts.new_task(plan, service, &slot)
     };
-    plan.create_task(task);
+    restarts.fill(plan, service, task);
 }

@@ -12,7 +12,7 @@ use crate::moves;
 use crate::orchestrator::free_slots::FreeSlots;
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::restart::hold;
+use crate::restart::{hold, policy};
 use crate::slot::SlotKey;
 use crate::task::observed;
 use crate::update::Updates;
@@ -32,7 +32,7 @@ pub(crate) fn reconcile(
     service: &Service,
     replicas: u64,
 ) -> FreeSlots {
-    let (mut running, dead) = slots(plan, restarts, service);
+    let (mut running, dead) = slots(plan, service);
     let missing = replicas.saturating_sub(running.len() as u64);
     let mut fresh = FreeSlots::new(running.keys().copied().collect(), missing);
 
@@ -71,16 +71,12 @@ pub(crate) fn fill(
     for number in slots.take(NEW_MAX) {
         let slot = SlotKey::numbered(service, number);
         let task = restarts.new_task(plan, service, &slot);
-        plan.create_task(task);
+        restarts.fill(plan, service, task);
     }
 }
 
 /// The service's slots by number: those that count as filled, and those with only dead tasks.
-fn slots(
-    plan: &Plan,
-    restarts: &Restarts,
-    service: &Service,
-) -> (BTreeMap<u64, Slot>, BTreeMap<u64, Slot>) {
+fn slots(plan: &Plan, service: &Service) -> (BTreeMap<u64, Slot>, BTreeMap<u64, Slot>) {
     let mut all: BTreeMap<u64, Slot> = BTreeMap::new();
     for task in plan.tables.tasks_by_service(&service.id) {
         all.entry(task.slot).or_default().push(task.clone());
@@ -88,7 +84,7 @@ fn slots(
     let mut running = BTreeMap::new();
     let mut dead = BTreeMap::new();
     for (number, tasks) in all {
-        let updatable = restarts.updatable(&tasks, service);
+        let updatable = policy::updatable(&plan.tables, service, &tasks);
         if updatable.is_empty() {
             dead.insert(number, tasks);
         } else {

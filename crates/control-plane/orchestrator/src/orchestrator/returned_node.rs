@@ -1,9 +1,9 @@
 //! Restores the tasks of a node that was down and has returned, if they were not replaced elsewhere.
 //!
-//! The replacement of a lost task may not find a node for as long as the old node is down: because of a constraint,
-//! because the other nodes are full or down too, or because a global service's task belongs to that node. The
-//! containers on the node may have kept running, and stopping them for a replacement on the same node would cause
-//! needless downtime. SwarmKit replaces them.
+//! Nothing replaces the task of a global service or job, or a task with the restart condition `none`. And the replacement
+//! of another task may find no node while the old one is down, because of a constraint or because the other nodes are
+//! full. The containers on the node may have kept running, and stopping them would throw work away or cause needless
+//! downtime. SwarmKit stops them.
 //!
 //! A service may also prefer the returning task to a replacement that already runs (`swarm.return=original`): then both
 //! run until `duplicates` has stopped one.
@@ -14,19 +14,32 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
-use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::service_spec::Mode;
+use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
+use swarm_store::Tables;
 
-use crate::defaults::mode;
 use crate::dirty::{is_dirty, placement, suits};
-use crate::orchestrator::duplicates::{created_at, prefers_original};
+use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
+use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_dead, is_invalid, is_runnable, observed, status_time};
+use crate::task::{
+    created_at, has_started, is_complete, is_dead, is_invalid, is_wanted, observed, running_state,
+};
 use crate::update::Updates;
+
+/// What becomes of a task whose node has returned.
+enum Verdict {
+    /// The task stops.
+    Stop,
+    /// The task goes on, and these replacements, which have no node, are removed.
+    Resume(Vec<Arc<Task>>),
+    /// The task goes on beside these replacements, until it has settled.
+    Duplicate(Vec<Arc<Task>>),
+}
 
 /// Restores the tasks of a returned node if no replacement runs, or if the service prefers the original. Returns the
 /// tasks whose replacements are still running.
@@ -42,58 +55,85 @@ pub(crate) fn restore_tasks(
     }
     let mut tasks: Vec<Arc<Task>> =
         plan.tables.tasks_by_node(&node.id).filter(|task| was_shut_down(task)).cloned().collect();
-    // If a slot has several tasks, the newest is restored.
-    tasks.sort_by_key(|task| Reverse(status_time(task)));
+    // If a slot has several tasks here, the newest one that has started is restored.
+    tasks.sort_by_key(|task| Reverse((has_started(task), created_at(task))));
     for task in tasks {
         let Some(service) = plan.tables.get::<Service>(&task.service_id).cloned() else { continue };
-        if updates.is_running(&service.id)
-            || is_dirty(&service, &task, Some(node))
-            || !suits(placement(&service), node)
-        {
-            continue;
-        }
-        let slot = SlotKey::of(&service, &task);
-        let others: Vec<_> =
-            slot.tasks(&plan.tables).into_iter().filter(|other| is_runnable(other)).collect();
-        let is_free = match mode(&service) {
-            // A slot without any task that should run has been removed by scaling down.
-            Some(Mode::Replicated(_)) => {
-                !others.is_empty() && others.iter().all(|other| is_unplaced(other))
+        match verdict(&plan.tables, updates, &service, node, &task) {
+            Verdict::Stop => continue,
+            Verdict::Resume(replacements) => {
+                for replacement in replacements {
+                    restarts.forget(&replacement.id);
+                    plan.desire(&replacement.id, TaskState::Remove);
+                }
             }
-            Some(Mode::Global(_)) => {
-                others.is_empty() && availability(node) == Availability::Active
-            }
-            _ => false,
-        };
-        let is_preferred = prefers_original(&service)
-            && !others.is_empty()
-            && others.iter().all(|other| created_at(other) >= created_at(&task));
-        if !is_free && !is_preferred {
-            continue;
-        }
-        let newest = others.iter().map(|other| created_at(other)).max();
-        for other in others {
-            if is_free {
-                restarts.take_back(&slot, &other);
-                plan.desire(&other.id, TaskState::Remove);
-            } else if Some(created_at(&other)) == newest {
+            Verdict::Duplicate(replacements) => {
+                // Several tasks of the slot may have returned. Only the newest replacement stays until the original has
+                // settled.
+                let newest = replacements.iter().map(|other| created_at(other)).max();
+                for other in replacements.iter().filter(|other| Some(created_at(other)) != newest) {
+                    plan.desire(&other.id, TaskState::Shutdown);
+                }
                 duplicated.push(task.id.clone());
-            } else {
-                // This task returned too, but is newer than the original. Only the newest replacement stays until the
-                // original has settled.
-                plan.desire(&other.id, TaskState::Shutdown);
             }
         }
-        plan.update_task(&task.id, |task| task.desired_state = TaskState::Running as i32);
+        resume(plan, restarts, &task);
     }
     duplicated
 }
 
-/// Whether a task was marked for shutdown while its node was down, and may still be running there. A machine that
-/// shuts down withdraws its tasks before it stops them.
+fn verdict(
+    tables: &Tables,
+    updates: &Updates,
+    service: &Service,
+    node: &Node,
+    task: &Task,
+) -> Verdict {
+    let mut others = SlotKey::of(service, task).tasks(tables);
+    others.retain(|other| other.job_iteration == task.job_iteration);
+    let is_done =
+        others.iter().any(|other| is_complete(other) && created_at(other) >= created_at(task));
+    others.retain(|other| is_wanted(other));
+    // A task that has not started has nothing to lose, if another can take its place.
+    let is_replaceable = !has_started(task) && should_restart(tables, service, task);
+    if is_done || is_replaceable || !suits(placement(service), node) {
+        return Verdict::Stop;
+    }
+    if others.is_empty() {
+        // If the task is outdated, an update replaces it in its turn.
+        return Verdict::Resume(others);
+    }
+    let is_current = !updates.is_running(&service.id) && !is_dirty(service, task, Some(node));
+    if !is_current || !has_started(task) {
+        Verdict::Stop
+    } else if others.iter().all(|other| is_unplaced(other)) {
+        Verdict::Resume(others)
+    } else if prefers_original(service)
+        && others.iter().all(|other| created_at(other) >= created_at(task))
+    {
+        Verdict::Duplicate(others)
+    } else {
+        Verdict::Stop
+    }
+}
+
+fn resume(plan: &mut Plan, restarts: &mut Restarts, task: &Task) {
+    if has_started(task) {
+        return plan.update_task(&task.id, |task| task.desired_state = running_state(task) as i32);
+    }
+    plan.update_task(&task.id, |task| {
+        task.desired_state = TaskState::Ready as i32;
+        // It may have been the successor of a task that is gone by now.
+        task.moved = None;
+    });
+    restarts.delay_start(plan, &task.id, UpdateOrder::StopFirst, Duration::ZERO);
+}
+
+/// Whether a task was marked for shutdown while its node was down, and may still be alive there. A machine that shuts
+/// down withdraws its tasks before it stops them.
 fn was_shut_down(task: &Task) -> bool {
     task.desired_state == TaskState::Shutdown as i32
-        && observed(task) == TaskState::Running as i32
+        && observed(task) >= TaskState::Assigned as i32
         && !is_dead(task)
         && task.status.as_ref().is_some_and(|status| !status.is_withdrawn)
         && !task.service_id.is_empty()

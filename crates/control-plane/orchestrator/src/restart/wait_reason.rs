@@ -29,11 +29,8 @@ pub(crate) fn reason(
         return None;
     }
     if now >= delay.start_at {
-        let (_, until) = delay.wait_for.as_ref()?;
-        return Some(format!(
-            "starts when the task before it has stopped, at {} at the latest",
-            clock(now, *until)
-        ));
+        let is_waiting = delay.wait_for.is_some();
+        return is_waiting.then(|| "starts when the task before it has stopped".to_owned());
     }
     let failures = match failures_before(task) {
         0 => String::new(),
@@ -65,6 +62,7 @@ pub(crate) fn clock(now: SystemTime, at: SystemTime) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarm_proto::v1::update_config::UpdateOrder;
     use swarm_proto::v1::{RestartBackoff, TaskStatus};
 
     use super::*;
@@ -86,7 +84,7 @@ mod tests {
         let mut tables = Tables::default();
         tables.create(ended).expect("new");
         let ready = TaskState::Ready;
-        let before = Some(("old".to_owned(), at(7_260)));
+        let before = Some("old".to_owned());
         for (state, failures, start_at, wait_for, failed, expect) in [
             (ready, 0, 7_205, &None, false, "restarts at 02:00:05 UTC: task: non-zero exit (1)"),
             (
@@ -105,14 +103,7 @@ mod tests {
                 false,
                 "restarts at 1970-01-02T03:46:40Z after 4 failures in a row: task: non-zero exit (1)",
             ),
-            (
-                ready,
-                0,
-                7_200,
-                &before,
-                false,
-                "starts when the task before it has stopped, at 02:01:00 UTC at the latest",
-            ),
+            (ready, 0, 7_200, &before, false, "starts when the task before it has stopped"),
             (ready, 0, 7_200, &None, false, ""),
             (ready, 0, 7_205, &None, true, ""),
             (TaskState::Preparing, 0, 7_205, &None, false, ""),
@@ -128,10 +119,9 @@ mod tests {
                 ..Task::default()
             };
             let delay = Delay {
-                start_at: at(start_at),
                 wait_for: wait_for.clone(),
                 failed,
-                report_at: None,
+                ..Delay::new(at(start_at), UpdateOrder::StopFirst)
             };
             let message = reason(at(7_200), &tables, &task, &delay);
             assert_eq!(message.unwrap_or_default(), expect);

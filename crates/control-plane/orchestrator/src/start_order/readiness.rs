@@ -8,9 +8,9 @@ use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_store::Tables;
 
 use crate::defaults::mode;
-use crate::orchestrator::jobs::{is_complete, is_of_iteration, is_over};
+use crate::orchestrator::jobs::{is_of_iteration, is_over};
 use crate::slot::SlotKey;
-use crate::task::{is_dead, is_serving, observed};
+use crate::task::{is_complete, is_dead, is_serving, observed};
 
 const NOT_HEALTHY: &str = "not healthy yet";
 const NOT_COMPLETE: &str = "not complete yet";

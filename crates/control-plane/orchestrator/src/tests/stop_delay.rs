@@ -115,7 +115,7 @@ fn an_update_that_ends_the_delay_stops_tasks_without_it() {
 }
 
 #[test]
-fn a_replacement_waits_for_the_delay_and_one_more_minute() {
+fn a_replacement_waits_until_the_old_task_has_stopped() {
     for way in ["update", "two updates", "drain", "constraint"] {
         for has_new_leader in [false, true] {
             let (mut world, task) = world();
@@ -123,14 +123,12 @@ fn a_replacement_waits_for_the_delay_and_one_more_minute() {
             if has_new_leader {
                 world.new_leader();
             }
-            for (pause, running) in
-                [(DELAY + Duration::from_secs(59), 0), (Duration::from_secs(1), 1)]
-            {
-                world.skip(pause);
-                settle_beside(&mut world, &task);
-                let count: usize = world.running().values().sum();
-                assert_eq!(count, running, "{way}, new leader: {has_new_leader}");
-            }
+            world.skip(Duration::from_secs(3600));
+            settle_beside(&mut world, &task);
+            assert!(world.running().is_empty(), "{way}, new leader: {has_new_leader}");
+            world.settle();
+            let count: usize = world.running().values().sum();
+            assert_eq!(count, 1, "{way}, new leader: {has_new_leader}");
         }
     }
 }

@@ -1,17 +1,17 @@
 //! Monitors the tasks that an update created, and detects if too many fail early.
 //!
 //! A task counts as failed if it ended by itself or could not be started, between its creation and the end of its
-//! monitoring period. Tasks that were shut down (because the service was scaled down or the node was drained) say
-//! nothing about the new version, and don't count; in SwarmKit they do.
+//! monitoring period. Tasks that were stopped (because the service was scaled down, or the node was drained or rebooted)
+//! say nothing about the new version, and don't count; in SwarmKit they do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use swarm_proto::v1::{Task, TaskState};
+use swarm_proto::v1::Task;
 
 use super::changed::Changed;
 use crate::plan::Plan;
-use crate::task::observed;
+use crate::task::has_ended_by_itself;
 
 /// The tasks that an update created, and which of them failed.
 #[derive(Debug)]
@@ -57,7 +57,8 @@ impl FailureCount {
             Changed::Everything => self.watched.keys().cloned().collect(),
             Changed::Tasks(tasks) => tasks.iter().cloned().collect(),
         };
-        let has_failed = |id: &String| plan.tables.get::<Task>(id).is_some_and(|it| has_failed(it));
+        let has_failed =
+            |id: &String| plan.tables.get::<Task>(id).is_some_and(|it| has_ended_by_itself(it));
         for id in ended.into_iter().filter(has_failed) {
             let Some(up_at) = self.watched.remove(&id) else { continue };
             let was_up = up_at.map(|at| plan.now.duration_since(at).unwrap_or_default());
@@ -71,11 +72,4 @@ impl FailureCount {
         }
         None
     }
-}
-
-/// Whether a task ended by itself or could not be started.
-pub(super) fn has_failed(task: &Task) -> bool {
-    [TaskState::Complete, TaskState::Failed, TaskState::Rejected]
-        .iter()
-        .any(|state| *state as i32 == observed(task))
 }

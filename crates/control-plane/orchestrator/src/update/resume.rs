@@ -12,13 +12,12 @@ use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 
-use super::failure_count::has_failed;
 use super::rollout::{Inherited, Rollout};
 use super::worker::is_slot_dirty;
 use crate::defaults::{monitor, update_config};
 use crate::plan::Plan;
 use crate::slot::SlotKey;
-use crate::task::{is_runnable, observed};
+use crate::task::{has_ended_by_itself, is_runnable, observed};
 
 /// The slots that the superseded update had begun, and whose new task also matches the new specification and only has
 /// to start.
@@ -78,7 +77,7 @@ fn is_placed(task: &Task) -> bool {
 /// running is unknown: the failure counts if it happened within the period after the task's creation.
 fn is_watched(now: SystemTime, task: &Task, up_at: Option<SystemTime>, period: Duration) -> bool {
     let since = |from: SystemTime, to: SystemTime| to.duration_since(from).unwrap_or_default();
-    if has_failed(task) {
+    if has_ended_by_itself(task) {
         return since(created_at(task), status_at(task)) <= period;
     }
     observed(task) <= TaskState::Running as i32 && up_at.is_none_or(|at| since(at, now) <= period)

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::node_spec::Availability;
+use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Placement, Service, Task, TaskState};
 use swarm_scheduler::affinity;
 use swarm_store::{PORTION, Tables};
@@ -24,7 +25,7 @@ use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::restart::delay::stopping;
+use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
 use crate::task::{availability, is_dead, is_runnable, observed};
 
@@ -90,7 +91,7 @@ impl Rollout {
         service: &Service,
         slot: SlotKey,
     ) -> Worker {
-        let tasks = restarts.updatable(&slot.tasks(&plan.tables), service);
+        let tasks = updatable(&plan.tables, service, &slot.tasks(&plan.tables));
         if is_paused(&plan.tables, &slot) {
             return Worker::Idle;
         }
@@ -125,19 +126,18 @@ impl Rollout {
         let id = new.id.clone();
         self.failures.watch(id.clone());
         plan.create_task(new);
-        let predecessor = if self.is_start_first() && keep_one(plan, &tasks) {
+        let order = if self.is_start_first() && keep_one(plan, &tasks) {
             if may_conflict(service) {
                 return Worker::Placing { slot, task: id, refused_at: None };
             }
-            None
+            UpdateOrder::StartFirst
         } else if hand_over(plan, restarts, &tasks, &id) {
             return Worker::Starting { slot, task: id };
         } else {
             shut_down(plan, &tasks);
-            // A task that an earlier update has shut down may not have stopped yet.
-            stopping(&plan.tables, &slot, &id)
+            UpdateOrder::StopFirst
         };
-        restarts.delay_start(plan, &id, predecessor.as_deref(), Duration::ZERO);
+        restarts.delay_start(plan, &id, order, Duration::ZERO);
         Worker::Starting { slot, task: id }
     }
 
@@ -155,9 +155,8 @@ impl Rollout {
             return Worker::Placing { slot, task: existing.id.clone(), refused_at: None };
         }
         shut_down(plan, &others);
-        let predecessor = stopping(&plan.tables, &slot, &existing.id);
         if existing.desired_state < TaskState::Running as i32 {
-            restarts.delay_start(plan, &existing.id, predecessor.as_deref(), Duration::ZERO);
+            restarts.delay_start(plan, &existing.id, UpdateOrder::StopFirst, Duration::ZERO);
         }
         Worker::Starting { slot, task: existing.id.clone() }
     }
@@ -176,7 +175,7 @@ impl Rollout {
         };
         if observed(&new) >= TaskState::Assigned as i32 || !is_runnable(&new) {
             if is_runnable(&new) {
-                restarts.delay_start(plan, &task, None, Duration::ZERO);
+                restarts.delay_start(plan, &task, UpdateOrder::StartFirst, Duration::ZERO);
             }
             return (Worker::Starting { slot, task }, false);
         }
@@ -194,8 +193,7 @@ impl Rollout {
         let is_ready = new.desired_state == TaskState::Ready as i32;
         if !is_ready || !hand_over(plan, restarts, &others, &task) {
             shut_down(plan, &others);
-            let predecessor = stopping(&plan.tables, &slot, &task);
-            restarts.delay_start(plan, &task, predecessor.as_deref(), Duration::ZERO);
+            restarts.delay_start(plan, &task, UpdateOrder::StopFirst, Duration::ZERO);
         }
         (Worker::Starting { slot, task }, false)
     }

@@ -16,7 +16,7 @@ fn is_resumed(old: &Task, new: &Task) -> bool {
     let running = TaskState::Running as i32;
     let shutdown = TaskState::Shutdown as i32;
     let observed = new.status.as_ref().map_or(0, |status| status.state);
-    (old.desired_state, new.desired_state) == (shutdown, running) && observed <= running
+    old.desired_state == shutdown && observed <= running
 }
 
 fn step(old: &Task, new: &Task) -> Result<(), String> {
