@@ -17,6 +17,7 @@ use swarm_engine::{
     Engine, LogOptions, LogSource, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition,
 };
 use swarm_image_tracker::image_request;
+use swarm_lifecycle::Interruption;
 use swarm_overlay::Overlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
@@ -483,11 +484,12 @@ impl ContainerController {
         let waited = waited.map_err(|error| fatal(&error))?;
         // The task has not completed, even if its program exits successfully when it is asked to stop.
         if self.engine.was_stopped_by_shutdown(&self.name) {
-            return Err(ControllerError::Fatal("the machine was shut down".to_owned()));
+            return Err(ControllerError::Fatal(Interruption::Shutdown.text().to_owned()));
         }
         let state = self.state().await.unwrap_or_default();
         let reason = match state.oom_killed {
             Some(true) => "OOM killed".to_owned(),
+            _ if self.engine.was_lost(&self.name) => Interruption::Lost.text().to_owned(),
             _ => state.error.unwrap_or_default(),
         };
         match i32::try_from(waited.status_code).unwrap_or(-1) {
@@ -513,7 +515,7 @@ impl ContainerController {
     /// Ends a task whose mount of the API socket has died with an earlier daemon, so that the managers replace it. If
     /// its restart policy might prevent that, its container is restarted instead.
     async fn replace_dead_socket(&self) -> Result<(), ControllerError> {
-        const REASON: &str = "its mount of the API socket did not survive the previous daemon";
+        const REASON: &str = Interruption::DeadSocket.text();
         // Without a manager, nobody would replace it.
         while !self.dependencies.is_complete() {
             tokio::time::sleep(CHECK_INTERVAL).await;
