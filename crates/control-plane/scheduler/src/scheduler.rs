@@ -76,7 +76,9 @@ impl ControlLoop for Scheduler {
         self.neighbours = Neighbours::new(tables);
         self.uses = Uses::new(tables);
         for task in tables.iter::<Task>() {
-            self.mark_predecessor(tables, task);
+            if successor::is_coming(task) {
+                self.mark_predecessors(tables, task);
+            }
             if is_probe(task) {
                 self.probes.observe_probe(now, tables, &mut self.nodes, task);
             }
@@ -187,11 +189,7 @@ impl Scheduler {
             return;
         }
         self.recount(delta);
-        match (delta.old.as_deref(), delta.new.as_deref()) {
-            (_, Some(new)) if successor::link(new).is_some() => self.mark_predecessor(tables, new),
-            (Some(old), _) => self.recount_predecessor(tables, old),
-            (None, _) => {}
-        }
+        self.observe_successor(tables, delta);
         self.has_new_volumes |= self.uses.observe(delta);
         self.dequeue(delta);
         if let Some(new) = &delta.new {
@@ -265,17 +263,25 @@ impl Scheduler {
         self.retryable.extend(groups.into_iter().map(|demand| (claim(tables, &demand), demand)));
     }
 
-    /// Counts the predecessor of a task as replaced, if the task is a successor.
-    fn mark_predecessor(&mut self, tables: &Tables, task: &Task) {
-        if let Some(predecessor) = successor::predecessor(tables, task) {
-            self.nodes.set_replaced(predecessor, true);
+    /// Updates which tasks count as replaced, when a task begins or ceases to be on its way into its slot.
+    fn observe_successor(&mut self, tables: &Tables, delta: &Delta<Task>) {
+        let before = delta.old.as_deref().filter(|old| successor::is_coming(old));
+        let after = delta.new.as_deref().filter(|new| successor::is_coming(new));
+        if before.map(successor::link) == after.map(successor::link) {
+            return;
+        }
+        for predecessor in before.iter().flat_map(|old| successor::predecessors(tables, old)) {
+            // It may have another successor by now.
+            self.nodes.set_replaced(predecessor, successor::is_replaced(tables, predecessor));
+        }
+        if let Some(new) = after {
+            self.mark_predecessors(tables, new);
         }
     }
 
-    /// Counts the predecessor of a former successor again; it may have another one by now.
-    fn recount_predecessor(&mut self, tables: &Tables, before: &Task) {
-        if let Some(predecessor) = successor::predecessor(tables, before) {
-            self.nodes.set_replaced(predecessor, successor::is_replaced(tables, predecessor));
+    fn mark_predecessors(&mut self, tables: &Tables, task: &Task) {
+        for predecessor in successor::predecessors(tables, task) {
+            self.nodes.set_replaced(predecessor, true);
         }
     }
 
