@@ -59,7 +59,7 @@ pub(crate) fn order(service: &Service) -> UpdateOrder {
 }
 
 /// Whether the service got its specification by a rollback.
-fn is_rolled_back(service: &Service) -> bool {
+pub(crate) fn is_rolled_back(service: &Service) -> bool {
     use UpdateState::{RollbackCompleted, RollbackPaused, RollbackStarted};
     let state = service.update_status.as_ref().map(UpdateStatus::state);
     matches!(state, Some(RollbackStarted | RollbackPaused | RollbackCompleted))

@@ -8,6 +8,7 @@ pub(crate) mod global;
 pub(crate) mod jobs;
 pub(crate) mod replicated;
 pub(crate) mod returned_node;
+mod scale_down;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use crate::restart::hold;
 use crate::revise::deferred_until;
 use crate::task::{has_completed_job, is_dead, is_down, is_invalid, is_wanted, observed};
 use crate::timers::Timers;
-use crate::update::{Changed, Updates, blocked_slot};
+use crate::update::{Changed, Updates, blocked_slot, is_superseded};
 
 /// Maximum numbers of ended tasks and services per plan. A new leader has to check all of them, so this limits a plan
 /// to a few milliseconds.
@@ -316,9 +317,9 @@ impl Orchestrator {
             let Some(service) = plan.tables.get::<Service>(&task.service_id).cloned() else {
                 continue;
             };
-            if !self.updates.is_running(&service.id)
-                && !duplicates::others(&plan.tables, &service, &task).is_empty()
-            {
+            let is_duplicate = !self.updates.is_running(&service.id)
+                && !duplicates::others(&plan.tables, &service, &task).is_empty();
+            if is_duplicate || is_superseded(&plan.tables, &service, &task) {
                 self.restarts.forget(&task.id);
                 plan.desire(&task.id, TaskState::Shutdown);
                 continue;

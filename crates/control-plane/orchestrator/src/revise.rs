@@ -1,17 +1,25 @@
 //! Changes the specification of a service: decides what becomes its previous one, and what a rollback restores.
 //!
 //! `docker stack deploy` first updates configs and secrets, and then every service. These steps count as one change,
-//! so that one rollback undoes them all. Not here: checking a specification (the control service).
+//! so that one rollback undoes them all. Likewise, a change that replaces no task becomes a part of an unfinished
+//! update: the version to roll back to stays the one before that update. Not here: checking a specification (the control
+//! service).
 
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::timestamp::{from_system_time, to_system_time};
+use swarm_proto::v1::container_spec::PullOptions;
+use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Service, ServiceSpec, UpdateStatus, Version};
+use swarm_proto::v1::{Node, Service, ServiceSpec, UpdateStatus, Version};
 use swarm_store::{Object as _, Tables};
 
+use crate::defaults::is_rolled_back;
+use crate::dirty::{is_dirty, replaces_tasks};
 use crate::options::scale::{Scale, replicas, set_replicas};
 use crate::options::stack;
+use crate::task::is_runnable;
+use crate::update::phase::UpdatePhase;
 use crate::versions;
 
 /// How long a deployment may take from a config to the service: the client may ask a registry for each of hundreds of
@@ -43,7 +51,57 @@ pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now
         service.deploy_began_at = None;
         return;
     }
-    replace_spec(service, spec, is_same || is_deploying);
+    let is_amendment =
+        !is_deploying && !replaces_tasks(current, &spec) && is_unfinished(tables, service);
+    if is_amendment && let Some(wanted) = new_replicas(current, &spec) {
+        let is_only_scaled = has_same_settings(current, &spec);
+        // A rollback undoes the update, but not the scaling.
+        service.previous_spec.iter_mut().for_each(|previous| set_replicas(previous, wanted));
+        if is_only_scaled {
+            service.spec = Some(spec);
+            service.spec_replaced_at = Some(Version { index: service.version() });
+            return;
+        }
+    }
+    // During a rollback, the previous specification is the one that has failed.
+    let keeps_previous = is_same || is_deploying || (is_amendment && !is_rolled_back(service));
+    replace_spec(service, spec, keeps_previous);
+}
+
+/// Whether an update or a rollback is running or paused, or is about to begin.
+fn is_unfinished(tables: &Tables, service: &Service) -> bool {
+    if service.update_status.is_some() {
+        return UpdatePhase::recorded(service) != UpdatePhase::Settled;
+    }
+    let mut tasks = tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
+    service.job_status.is_none()
+        && tasks
+            .any(|task| is_dirty(service, task, tables.get::<Node>(&task.node_id).map(|it| &**it)))
+}
+
+/// The number of replicas in `new`, if `old` has another.
+fn new_replicas(old: &ServiceSpec, new: &ServiceSpec) -> Option<u64> {
+    replicas(new).filter(|wanted| replicas(old) != Some(*wanted))
+}
+
+/// Whether two specifications, of which the second replaces no task of the first, differ only in their replicas.
+fn has_same_settings(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    // The `docker` command fills in an empty placement for a missing one.
+    let placement = |spec: &ServiceSpec| {
+        spec.task.as_ref().and_then(|task| task.placement.clone()).unwrap_or_default()
+    };
+    old.annotations == new.annotations
+        && old.update == new.update
+        && old.rollback == new.rollback
+        && placement(old) == placement(new)
+        && credentials(old) == credentials(new)
+}
+
+fn credentials(spec: &ServiceSpec) -> Option<&PullOptions> {
+    match spec.task.as_ref()?.runtime.as_ref()? {
+        Runtime::Container(container) => container.pull_options.as_ref(),
+        _ => None,
+    }
 }
 
 /// Exchanges the specification with the previous one, if there is one.

@@ -110,6 +110,11 @@ pub(crate) fn ended_at(task: &Task) -> Option<SystemTime> {
     status.applied_at.as_ref().or(status.timestamp.as_ref()).map(to_system_time)
 }
 
+/// When a task's status was set, or else long ago.
+pub(crate) fn status_at(task: &Task) -> SystemTime {
+    ended_at(task).unwrap_or(SystemTime::UNIX_EPOCH)
+}
+
 pub(crate) fn created_at(task: &Task) -> SystemTime {
     let created = task.meta.as_ref().and_then(|meta| meta.created_at.as_ref());
     created.map_or(SystemTime::UNIX_EPOCH, to_system_time)

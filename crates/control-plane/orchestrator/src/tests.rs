@@ -14,6 +14,7 @@ mod local_volumes;
 mod moving;
 mod moving_properties;
 mod networks;
+mod operator;
 mod properties;
 mod scaler;
 mod scaling;

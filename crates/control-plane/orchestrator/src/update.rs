@@ -6,6 +6,8 @@
 //!                                   └──► paused, or rolled back to the previous specification
 //! ```
 //!
+//! Half of the slots wait for the [`trial`] of the new version, and [`stranded`] slots go last.
+//!
 //! A pure state machine per service: [`Updates::step`] reads the tables and the time, and proceeds as far as it can.
 //! Losing the state does no harm: the remaining work can be derived from the tasks. Mirrors SwarmKit's
 //! `manager/orchestrator/update`.
@@ -13,13 +15,17 @@
 mod capacity;
 mod changed;
 mod failure_count;
+mod leftovers;
 pub(crate) mod phase;
 mod resume;
 mod rollout;
 mod status;
+mod stranded;
+pub(crate) mod trial;
 mod worker;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::slice;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -29,12 +35,13 @@ use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_scheduler::successor;
 use swarm_store::Tables;
 
+use crate::dirty::is_outdated;
 use crate::handover::Handover;
 use crate::moves::pair::Pair;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
-use crate::task::{is_runnable, observed};
+use crate::task::{is_dead, is_runnable, observed};
 
 pub(crate) use changed::Changed;
 pub(crate) use worker::{is_refused, is_slot_dirty};
@@ -96,12 +103,13 @@ impl Updates {
             if service.update_status.is_none() {
                 status::mark_started(plan, &service.id);
             }
-            return;
+            // Scaling may have removed the tasks that the update waits for.
+            return self.step(plan, restarts, &service.id, Changed::Tasks(&BTreeSet::new()));
         }
         let superseded = self.running.remove(&service.id);
         let state = service.update_status.as_ref().map(UpdateStatus::state);
         if matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
-            return;
+            return leftovers::give_up(plan, restarts, service, UpdatePhase::Paused);
         }
         let is_in_progress =
             matches!(state, Some(UpdateState::Updating | UpdateState::RollbackStarted));
@@ -124,6 +132,7 @@ impl Updates {
         if service.update_status.is_none() {
             status::mark_started(plan, &service.id);
         }
+        leftovers::give_up(plan, restarts, service, UpdatePhase::Updating);
         self.running.insert(service.id.clone(), Rollout::new(service, dirty, inherited));
         self.step(plan, restarts, &service.id, Changed::Everything);
     }
@@ -157,20 +166,21 @@ impl Updates {
             self.running.insert(service_id.to_owned(), update);
             return;
         }
-        match update.judge(plan, changed) {
+        let verdict = match update.judge(plan, changed) {
+            Verdict::Continue => update.work(plan, restarts, &service, changed),
+            verdict => verdict,
+        };
+        match verdict {
             Verdict::Pause(message) => return status::pause(plan, service_id, message),
             Verdict::RollBack(task) => return status::roll_back(plan, service_id, &task),
             Verdict::Continue => {}
         }
-        update.work(plan, restarts, &service, changed);
         let remarks = update.remarks();
         if update.is_finished(plan.now) {
             status::complete(plan, service_id, &remarks);
             return;
         }
-        if !remarks.is_empty() {
-            status::remark(plan, service_id, &remarks);
-        }
+        status::remark(plan, service_id, &remarks);
         self.running.insert(service_id.to_owned(), update);
     }
 
@@ -183,7 +193,11 @@ impl Updates {
         let is_paused = service.update_status.as_ref().is_some_and(|status| {
             matches!(status.state(), UpdateState::Paused | UpdateState::RollbackPaused)
         });
-        if is_paused || !is_runnable(&task) {
+        // An update whose version is on trial decides itself when the other tasks stop.
+        let is_on_trial = self.running.get(&service.id).is_some_and(|update| {
+            update.trial.is_some() && update.in_flight().any(|(_, id)| id == task.id)
+        });
+        if is_paused || is_on_trial || !is_runnable(&task) {
             return;
         }
         let version = |task: &Task| task.spec_version.as_ref().map(|version| version.index);
@@ -219,6 +233,17 @@ pub(crate) fn blocked_slot(tables: &Tables, task: &Task) -> Option<SlotKey> {
     capacity::held_by_others(tables, service, task, &outdated).map(|_| slot)
 }
 
+/// Whether an update has already put a new task beside an outdated one, which then needs no other replacement.
+pub(crate) fn is_superseded(tables: &Tables, service: &Service, task: &Task) -> bool {
+    if task.job_iteration.is_some() || !is_outdated(service, task) {
+        return false;
+    }
+    let slot = SlotKey::of(service, task).tasks(tables);
+    let is_new =
+        |other: &Arc<Task>| is_runnable(other) && !is_dead(other) && !is_outdated(service, other);
+    Pair::among(&slot).is_none() && slot.iter().any(is_new)
+}
+
 /// Whether a slot has an up-to-date task that has not started running yet, and that will without the update's help.
 fn is_coming_up(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
     slot.tasks(&plan.tables).iter().any(|task| {
@@ -240,7 +265,8 @@ fn count_unplaced(plan: &Plan, slots: &VecDeque<SlotKey>) -> usize {
 }
 
 /// The slots that need an update. Slots without running tasks come first, because replacing those costs nothing; then
-/// slots with several tasks, which an earlier update has left unfinished.
+/// slots with several tasks, which an earlier update has left unfinished. The oldest version goes last, since a later
+/// one may be the reason for this update.
 fn dirty_slots(plan: &Plan, service: &Service, slots: &[Vec<Arc<Task>>]) -> VecDeque<SlotKey> {
     let is_up = |task: &Arc<Task>| observed(task) == TaskState::Running as i32;
     let order = |slot: &&Vec<Arc<Task>>| match slot.len() {
@@ -257,7 +283,8 @@ fn dirty_slots(plan: &Plan, service: &Service, slots: &[Vec<Arc<Task>>]) -> VecD
     };
     let mut dirty: Vec<_> =
         slots.iter().filter(|slot| is_dirty(slot) && !is_moving(slot)).collect();
-    dirty.sort_by_key(order);
+    let version = |task: &Arc<Task>| task.spec_version.map(|version| version.index);
+    dirty.sort_by_key(|slot| (order(slot), Reverse(slot.iter().map(version).max())));
     dirty
         .into_iter()
         .filter_map(|slot| slot.first())

@@ -64,6 +64,40 @@ pub fn next_shift(
     root.shift(&mut capacity)
 }
 
+/// What the placement preferences of a service say about a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Site {
+    /// The node's values of the labels over which the service is spread.
+    pub branch: Vec<String>,
+    /// How many of the service's preferences about other services the node doesn't meet.
+    pub unmet: usize,
+}
+
+/// The sites of all nodes that have a task of the service of `sample`, by the IDs of the nodes.
+pub fn sites(tables: &Tables, sample: &Task) -> HashMap<String, Site> {
+    let demand = Demand::new(sample, false);
+    let affinity = Neighbours::new(tables).resolve(tables, &Nodes::default(), &demand);
+    let site = |node: &Arc<Node>| Site {
+        branch: demand.spread.iter().map(|label| label.value(node).to_owned()).collect(),
+        unmet: if affinity.has_preferences() { affinity.unmet(&load(tables, node)) } else { 0 },
+    };
+    let mut sites = HashMap::new();
+    for task in tables.tasks_by_service(&sample.service_id) {
+        if let Some(node) = tables.get::<Node>(&task.node_id) {
+            sites.entry(node.id.clone()).or_insert_with(|| site(node));
+        }
+    }
+    sites
+}
+
+/// A node with its tasks counted.
+fn load(tables: &Tables, node: &Arc<Node>) -> NodeInfo {
+    let mut info = NodeInfo::new(node.clone(), Failures::default());
+    let tasks = tables.tasks_by_node(&node.id);
+    tasks.filter(|task| uses_capacity(task)).for_each(|task| info.put(task.clone()));
+    info
+}
+
 /// Caches which nodes have capacity for one more task.
 struct CapacityCache<'a> {
     tables: &'a Tables,
@@ -77,9 +111,7 @@ impl CapacityCache<'_> {
         if let Some(known) = self.known.get(&node.id) {
             return *known;
         }
-        let mut info = NodeInfo::new(node.clone(), Failures::default());
-        let tasks = self.tables.tasks_by_node(&node.id);
-        tasks.filter(|task| uses_capacity(task)).for_each(|task| info.put(task.clone()));
+        let info = load(self.tables, node);
         // The answers to probes are not in the tables, so only tasks show that a node has its own image.
         let has_room = filter::check(self.demand, self.affinity, &info).is_ok()
             && image::is_available(self.tables, self.demand, node);

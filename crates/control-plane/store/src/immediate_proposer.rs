@@ -1,6 +1,7 @@
 //! A proposer without a log, for tests.
 
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::SystemTime;
 
 use crate::proposer::{Proposal, ProposeError, Proposer};
 use crate::store::{SharedStore, Store};
@@ -14,8 +15,13 @@ pub struct ImmediateProposer {
 impl ImmediateProposer {
     /// A store that leads and commits every transaction immediately.
     pub fn store() -> Store {
+        Self::store_with_clock(SystemTime::now)
+    }
+
+    /// Like [`ImmediateProposer::store`], with another clock than the machine's.
+    pub fn store_with_clock(clock: fn() -> SystemTime) -> Store {
         let proposer = Arc::new(Self::default());
-        let store = Store::new(proposer.clone());
+        let store = Store::with_clock(proposer.clone(), clock);
         // `set` cannot fail: the proposer was created above.
         let _ = proposer.store.set(store.downgrade());
         store.became_leader(0);

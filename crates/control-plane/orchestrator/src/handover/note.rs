@@ -6,6 +6,7 @@ use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
 
 use super::Handover;
+use super::verdict::is_stranded;
 use crate::plan::Plan;
 use crate::restart::wait_reason::clock;
 use crate::task::observed;
@@ -22,7 +23,11 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     let name = description.map_or(node_id, |description| &description.hostname);
     let limit = until.map(|at| format!(", or until {}", clock(plan.now, at))).unwrap_or_default();
     let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
-    let text = format!("{PREFIX}{name} has {awaited}{limit}");
+    let text = if is_stranded(&plan.tables, handover) {
+        format!("{PREFIX}{name} is active again, or another node can take the next task")
+    } else {
+        format!("{PREFIX}{name} has {awaited}{limit}")
+    };
     let current = err(old);
     if current != text && (current.is_empty() || current.starts_with(PREFIX)) {
         plan.update_task(&old.id, |old| old.status.get_or_insert_default().err = text);

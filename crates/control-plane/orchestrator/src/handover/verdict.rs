@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
+use swarm_scheduler::reason::{Conflict, conflicts};
 use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
@@ -75,6 +76,9 @@ pub(super) fn verdict(
     if !is_refused(new) {
         return Verdict::Wait(None);
     }
+    if is_stranded(tables, handover) {
+        return Verdict::Wait(None);
+    }
     // The new task probably needs what the old one occupies, and will then run on the same node.
     if !next_image::may_run_successor(tables, service, old) {
         return Verdict::Release;
@@ -85,6 +89,18 @@ pub(super) fn verdict(
         Fetch::Done => Verdict::Release,
         Fetch::Failed(error) => Verdict::Reject(error),
     }
+}
+
+/// Whether the new task finds no node, and would not get the old task's node either, because that is paused.
+pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> bool {
+    let reason = new.status.as_ref().map_or("", |status| &status.err);
+    let node = tables.get::<Node>(&old.node_id);
+    // The old task may hold an address or a cluster volume that the new one needs on any node.
+    let needs_only_a_node = observed(new) == TaskState::Pending as i32
+        && !conflicts(reason).contains(&Conflict::Volume);
+    is_refused(new)
+        && needs_only_a_node
+        && node.is_some_and(|node| availability(node) == Availability::Pause)
 }
 
 /// Whether a task has ended for good while it waited, and no update asks for another.

@@ -5,19 +5,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_proto::v1::{Node, Service, Task, TaskState};
+use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_store::PORTION;
 
-use crate::moves;
 use crate::orchestrator::free_slots::FreeSlots;
+use crate::orchestrator::scale_down::{Slot, by_priority};
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::restart::{hold, policy};
+use crate::restart::policy;
 use crate::slot::SlotKey;
-use crate::task::observed;
+use crate::task::new_task;
 use crate::update::Updates;
-
-type Slot = Vec<Arc<Task>>;
 
 /// Maximum number of new tasks of a service in one plan; the writes that the other loops add for them go into the same
 /// log entry.
@@ -32,7 +30,7 @@ pub(crate) fn reconcile(
     service: &Service,
     replicas: u64,
 ) -> FreeSlots {
-    let (mut running, dead) = slots(plan, service);
+    let (running, dead) = slots(plan, service);
     let missing = replicas.saturating_sub(running.len() as u64);
     let mut fresh = FreeSlots::new(running.keys().copied().collect(), missing);
 
@@ -43,7 +41,9 @@ pub(crate) fn reconcile(
         remove(plan, tasks);
     }
     if let Some(wanted) = usize::try_from(replicas).ok().filter(|wanted| *wanted < running.len()) {
-        let mut order = by_priority(plan, service, std::mem::take(&mut running));
+        let template =
+            new_task(String::new(), plan.now, None, service, &SlotKey::numbered(service, 0));
+        let mut order = by_priority(plan.now, &plan.tables, service, &template, running);
         // Remove the older tasks of these slots too.
         let surplus = order.split_off(wanted);
         for slot in
@@ -56,8 +56,9 @@ pub(crate) fn reconcile(
         return FreeSlots::default();
     }
     let current: Vec<Slot> = running.into_values().collect();
-    updates.start(plan, restarts, service, &current);
+    // The added slots get the new version too, so the update's trial must see them.
     fill(plan, restarts, service, &mut fresh);
+    updates.start(plan, restarts, service, &current);
     fresh
 }
 
@@ -97,44 +98,5 @@ fn slots(plan: &Plan, service: &Service) -> (BTreeMap<u64, Slot>, BTreeMap<u64, 
 fn remove(plan: &mut Plan, tasks: &[Arc<Task>]) {
     for task in tasks {
         plan.desire(&task.id, TaskState::Remove);
-    }
-}
-
-/// Sorts slots by priority; the first ones are kept when the service is scaled down. Slots on nodes that are down come
-/// last, because their tasks may no longer run, and slots on drained nodes come before them. The others are ordered so
-/// that the remaining tasks are balanced: the first task on each node comes before the second ones; then running tasks
-/// come first, then lower slot numbers.
-fn by_priority(plan: &Plan, service: &Service, slots: BTreeMap<u64, Slot>) -> Vec<Slot> {
-    let mut slots: Vec<Slot> = slots.into_values().collect();
-    slots.sort_by_key(|slot| !slot.iter().any(|task| observed(task) == TaskState::Running as i32));
-    let mut positions: BTreeMap<String, usize> = BTreeMap::new();
-    let is_draining = |task: &Arc<Task>| {
-        let node = plan.tables.get::<Node>(&task.node_id);
-        node.is_some_and(|node| moves::keeps(&plan.tables, node, task))
-    };
-    let mut rank = |slot: &Slot| {
-        if slot.iter().any(is_draining) {
-            usize::MAX
-        } else {
-            position_on_node(&mut positions, slot)
-        }
-    };
-    let mut ranked: Vec<(usize, Slot)> =
-        slots.into_iter().map(|slot| (rank(&slot), slot)).collect();
-    let is_held = |task: &Arc<Task>| hold::until(plan.now, &plan.tables, service, task).is_some();
-    ranked.sort_by_key(|(position, slot)| (slot.iter().all(is_held), *position));
-    ranked.into_iter().map(|(_, slot)| slot).collect()
-}
-
-/// The position of a slot's task among the service's tasks on its node. Slots without a node, or in the middle of an
-/// update, come last, so that they are removed first.
-fn position_on_node(positions: &mut BTreeMap<String, usize>, slot: &[Arc<Task>]) -> usize {
-    match slot {
-        [task] if !task.node_id.is_empty() => {
-            let position = positions.entry(task.node_id.clone()).or_default();
-            *position += 1;
-            *position
-        }
-        _ => usize::MAX,
     }
 }

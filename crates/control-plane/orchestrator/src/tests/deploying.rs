@@ -15,7 +15,7 @@ fn deploying() -> World {
     world.replicated("s", 2);
     world.settle();
     world.update("s", |spec| set_image(spec, "old"));
-    world.settle();
+    world.pass(5);
     world.update("s", |spec| set_image(spec, "half"));
     let now = from_system_time(world.now);
     world.change::<Service>("s", |service| service.deploy_began_at = Some(now));
@@ -40,7 +40,7 @@ fn tasks_are_replaced_once_when_the_update_arrives() {
             set_image(&mut spec, wanted);
             revise::update(&tables, service, spec, now);
         });
-        world.settle();
+        world.pass(5);
         assert_eq!(images(&world), [wanted]);
         world.change::<Service>("s", |service| revise::roll_back(service, now));
         world.pass(30);

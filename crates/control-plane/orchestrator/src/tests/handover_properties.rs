@@ -1,7 +1,6 @@
 //! Invariants of handovers under random updates, drains, failures and changes of leader.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use proptest::prelude::*;
 use swarm_proto::v1::node_spec::Availability;
@@ -71,19 +70,12 @@ proptest! {
         events in prop::collection::vec(with_bad_images(gentle()), 1..60),
     ) {
         let mut world = world(shape, parallelism, FailureAction::Pause);
-        let begun_at = world.now;
-        // A global service doesn't wait for a task that stops on a node which has been drained for a moment.
-        let is_global = world.tables.iter::<Task>().any(|task| task.slot == 0);
         for (index, event) in events.iter().enumerate() {
-            for (_, node, is_drained) in drains.iter().filter(|(at, ..)| *at == index && !is_global) {
+            for (_, node, is_drained) in drains.iter().filter(|(at, ..)| *at == index) {
                 let to = if *is_drained { Availability::Drain } else { Availability::Active };
                 world.availability(NODES[*node], to);
             }
             apply_event(&mut world, event);
-            // After this time, a replacement no longer waits for an agent that doesn't stop its predecessor.
-            if world.now >= begun_at + Duration::from_secs(60) {
-                break;
-            }
             prop_assert!(!has_overlap(&world), "after {event:?}");
         }
     }

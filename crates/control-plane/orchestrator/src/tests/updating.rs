@@ -42,13 +42,18 @@ fn config(parallelism: u64, delay_seconds: u64) -> UpdateConfig {
 #[test]
 fn an_update_respects_parallelism_and_delay() {
     for (parallelism, delay, seconds_needed) in
-        [(1, 10, 50), (2, 10, 20), (3, 10, 10), (0, 10, 0), (1, 0, 0)]
+        [(1, 10, 50), (2, 10, 20), (3, 10, 10), (0, 10, 0), (1, 0, 5)]
     {
         let mut world = world(6, config(parallelism, delay));
         world.update("s", |spec| set_image(spec, "new"));
         world.settle();
-        assert_eq!(world.update_status("s"), (UpdateState::Updating, "update in progress".into()));
-        let at_once = if delay == 0 || parallelism == 0 { 6 } else { parallelism as usize };
+        assert_eq!(world.update_status("s").0, UpdateState::Updating);
+        let at_once = match (parallelism, delay) {
+            (0, _) => 6,
+            // The other half waits for the trial.
+            (_, 0) => 3,
+            _ => parallelism as usize,
+        };
         assert_eq!((running(&world, "new"), running(&world, "alpine")), (at_once, 6 - at_once));
         if seconds_needed > 0 {
             world.pass(seconds_needed - 1);
@@ -76,7 +81,7 @@ fn an_update_never_stops_more_tasks_than_parallelism_allows() {
                 .count();
             assert!((least..=most).contains(&up), "{order:?}: {up}");
             if !world.agents() {
-                break;
+                world.skip(Duration::from_secs(1));
             }
         }
         assert_eq!(running(&world, "new"), 5);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_lifecycle::Interruption;
 use swarm_proto::id::{IdSource, format_id};
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
@@ -11,16 +12,20 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{
-    Annotations, ContainerSpec, Meta, Node, NodeDescription, NodeSpec, NodeStatus,
+    Annotations, Cluster, ContainerSpec, Meta, Node, NodeDescription, NodeSpec, NodeStatus,
     ReplicatedService, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Version,
     node_status,
 };
 use swarm_store::{Change, ControlLoop, Stored, Tables, Write};
 
-use crate::Reports;
+use crate::{Reports, revise};
 
 /// The clusters of these tests settle in fewer rounds; more means that two loops work against each other.
-const ROUNDS_MAX: usize = 100;
+pub(crate) const ROUNDS_MAX: usize = 100;
+
+/// Tasks of an image whose name begins with this fail when they have run for [`CRASH_AFTER`].
+pub(crate) const CRASHING: &str = "crashing";
+const CRASH_AFTER: Duration = Duration::from_secs(3);
 
 pub(crate) struct World {
     pub(crate) now: SystemTime,
@@ -36,6 +41,10 @@ pub(crate) struct World {
     pub(crate) stalled_image: Option<String>,
     /// A node on which tasks fail once they have run for this long.
     pub(crate) failing_node: Option<(String, Duration)>,
+    /// How long a running task takes to stop.
+    pub(crate) stop_time: Duration,
+    /// When each agent began to stop a task.
+    stopping_since: BTreeMap<String, SystemTime>,
 }
 
 impl World {
@@ -51,6 +60,8 @@ impl World {
             absent_image: None,
             stalled_image: None,
             failing_node: None,
+            stop_time: Duration::ZERO,
+            stopping_since: BTreeMap::new(),
         };
         for number in 1..=nodes {
             world.create(node(&format!("swarm{number}")));
@@ -171,6 +182,9 @@ impl World {
             let broken =
                 self.broken_image.is_some() && self.broken_image.as_deref() == image(&task);
             let next = next_state(&task, broken).and_then(|next| self.after_fetch(&task, next));
+            if up && next == Some(TaskState::Shutdown) && self.is_still_stopping(&task) {
+                continue;
+            }
             if let Some(next) = next.filter(|_| up) {
                 self.report(&task.id, next);
                 moved = true;
@@ -179,6 +193,11 @@ impl World {
             }
         }
         moved
+    }
+
+    fn is_still_stopping(&mut self, task: &Task) -> bool {
+        let since = *self.stopping_since.entry(task.id.clone()).or_insert(self.now);
+        state(task) == TaskState::Running as i32 && self.now < since + self.stop_time
     }
 
     /// The state that a task reaches instead of `next` if its image can't be had.
@@ -210,16 +229,40 @@ impl World {
 
     /// Lets tasks fail that have run for too long; returns whether any did.
     pub(crate) fn fail_old_tasks(&mut self) -> bool {
-        let Some((node, after)) = self.failing_node.clone() else { return false };
-        let ran = |task: &Task| {
-            let status = task.status.as_ref().and_then(|status| status.timestamp.as_ref());
-            status.and_then(|at| self.now.duration_since(to_system_time(at)).ok())
-        };
-        let tasks = self.tables.tasks_by_node(&node).filter(|task| is_running(task));
-        let tasks = tasks.filter(|task| ran(task).is_some_and(|ran| ran >= after));
+        let tasks = self.tables.iter::<Task>().filter(|task| self.fails(task));
         let killed: Vec<String> = tasks.map(|task| task.id.clone()).collect();
         killed.iter().for_each(|id| self.report(id, TaskState::Failed));
         !killed.is_empty()
+    }
+
+    /// Whether a running task has reached the end of its life, on a node that can report that.
+    fn fails(&self, task: &Task) -> bool {
+        let life = match &self.failing_node {
+            Some((node, after)) if *node == task.node_id => *after,
+            _ if image(task).is_some_and(|image| image.starts_with(CRASHING)) => CRASH_AFTER,
+            _ => return false,
+        };
+        let since = task.status.as_ref().and_then(|status| status.timestamp.as_ref());
+        let node = self.tables.get::<Node>(&task.node_id);
+        is_running(task)
+            && since.is_some_and(|since| self.now >= to_system_time(since) + life)
+            && node.is_some_and(|node| state_of(node) == node_status::State::Ready)
+    }
+
+    /// Restarts a node so quickly that it is never down. It reports the tasks that ran as failed.
+    pub(crate) fn reboot(&mut self, node: &str) {
+        let tasks = self.tables.tasks_by_node(node);
+        let running = tasks.filter(|task| state(task) == TaskState::Running as i32);
+        let running: Vec<String> = running.map(|task| task.id.clone()).collect();
+        let status = TaskStatus {
+            state: TaskState::Failed as i32,
+            timestamp: Some(from_system_time(self.now)),
+            err: Interruption::Shutdown.text().to_owned(),
+            ..TaskStatus::default()
+        };
+        for id in running {
+            self.change::<Task>(&id, |task| task.status = Some(status.clone()));
+        }
     }
 
     pub(crate) fn report(&mut self, id: &str, state: TaskState) {
@@ -255,6 +298,11 @@ impl World {
         }
         self.now = end;
         self.settle();
+    }
+
+    /// Whether a loop has asked to be woken by now.
+    pub(crate) fn is_due(&self) -> bool {
+        self.loops.iter().filter_map(|it| it.wakeup()).any(|at| at <= self.now)
     }
 
     /// Lets time pass without waking the loops.
@@ -336,16 +384,29 @@ impl World {
         self.service(id, Mode::Replicated(ReplicatedService { replicas }));
     }
 
-    /// Updates a service's specification like the control service does.
+    /// Updates a service's specification, with the code that the control service calls.
     pub(crate) fn update(&mut self, id: &str, change: impl FnOnce(&mut ServiceSpec)) {
-        let index = self.version + 1;
+        let tables = self.tables.clone();
+        let now = self.now;
         self.change::<Service>(id, |service| {
-            service.previous_spec = service.spec.clone();
-            service.previous_spec_version = service.spec_version;
-            service.spec_version = Some(Version { index });
-            service.update_status = None;
-            change(service.spec.get_or_insert_default());
+            let mut spec = service.spec.clone().unwrap_or_default();
+            change(&mut spec);
+            revise::update(&tables, service, spec, now);
         });
+    }
+
+    pub(crate) fn roll_back(&mut self, id: &str) {
+        let now = self.now;
+        self.change::<Service>(id, |service| revise::roll_back(service, now));
+    }
+
+    /// Sets `--task-history-limit`.
+    pub(crate) fn limit_history(&mut self, limit: i64) {
+        let mut cluster = Cluster { id: "cluster".into(), ..Cluster::default() };
+        let spec = cluster.spec.get_or_insert_default();
+        spec.annotations.get_or_insert_default().name = "default".into();
+        spec.orchestration.get_or_insert_default().task_history_retention_limit = limit;
+        self.create(cluster);
     }
 
     pub(crate) fn scale(&mut self, id: &str, replicas: u64) {

@@ -49,6 +49,24 @@ pub(super) fn held_by_others(
     })
 }
 
+/// Whether `new` would fit on a node once the tasks of another slot have stopped.
+pub(super) fn would_make_room(
+    tables: &Tables,
+    service: &Service,
+    new: &Task,
+    others: &[Arc<Task>],
+) -> bool {
+    let reason = new.status.as_ref().map_or("", |status| &status.err);
+    let lacks_resources = reason::conflicts(reason).contains(&Conflict::Resources);
+    let has_enough = |other: &Arc<Task>| {
+        !is_stopped(other)
+            && suits_node(tables, service, other)
+            && reservations(other) == reservations(new)
+    };
+    held_by_others(tables, service, new, others).is_some()
+        || (lacks_resources && others.iter().any(has_enough))
+}
+
 /// Whether a task of the service is stopping, which may free enough capacity.
 pub(super) fn is_freeing_capacity(tables: &Tables, service_id: &str) -> bool {
     tables.tasks_by_service(service_id).any(|task| is_stopping(tables, task))

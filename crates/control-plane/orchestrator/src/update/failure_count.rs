@@ -33,6 +33,11 @@ impl FailureCount {
         self.watched.insert(id, None);
     }
 
+    /// The monitored tasks, and when each started running.
+    pub(super) fn watched(&self) -> &BTreeMap<String, Option<SystemTime>> {
+        &self.watched
+    }
+
     /// Records that a task started running; ignores tasks that are not monitored.
     pub(super) fn came_up(&mut self, id: &str, now: SystemTime) {
         if let Some(at) = self.watched.get_mut(id) {

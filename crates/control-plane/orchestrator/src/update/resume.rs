@@ -15,19 +15,22 @@ use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use super::rollout::{Inherited, Rollout};
 use super::worker::is_slot_dirty;
 use crate::defaults::{monitor, update_config};
+use crate::dirty::is_outdated;
 use crate::plan::Plan;
 use crate::slot::SlotKey;
-use crate::task::{has_ended_by_itself, is_runnable, observed};
+use crate::task::{created_at, has_ended_by_itself, is_runnable, observed, status_at};
 
 /// The slots that the superseded update had begun, and whose new task also matches the new specification and only has
-/// to start.
+/// to start. Tasks that match it are still monitored.
 pub(super) fn superseded(plan: &Plan, service: &Service, superseded: &Rollout) -> Inherited {
     let in_flight = superseded.in_flight().filter(|(slot, task)| {
         plan.tables.get::<Task>(task).is_some_and(|task| is_coming_up(task))
             && is_clean(plan, service, slot)
     });
     let unplaced = superseded.unplaced;
-    Inherited { in_flight: in_flight.collect(), unplaced, ..Inherited::default() }
+    let mut created = superseded.failures.watched().clone();
+    created.retain(|id, _| plan.tables.get::<Task>(id).is_some_and(|it| !is_outdated(service, it)));
+    Inherited { slots: created.len(), created, in_flight: in_flight.collect(), unplaced }
 }
 
 /// What this update has created so far: the first task of each slot, because later ones are replacements of failed
@@ -96,15 +99,4 @@ fn is_clean(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
 /// When a running task started running.
 fn up_at(task: &Task) -> Option<SystemTime> {
     (observed(task) == TaskState::Running as i32).then(|| status_at(task))
-}
-
-fn status_at(task: &Task) -> SystemTime {
-    let status = task.status.as_ref();
-    let at = status.and_then(|status| status.applied_at.as_ref().or(status.timestamp.as_ref()));
-    at.map_or(SystemTime::UNIX_EPOCH, to_system_time)
-}
-
-fn created_at(task: &Task) -> SystemTime {
-    let created = task.meta.as_ref().and_then(|meta| meta.created_at.as_ref());
-    created.map_or(SystemTime::UNIX_EPOCH, to_system_time)
 }

@@ -5,11 +5,14 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Service, ServiceSpec, UpdateConfig, UpdateStatus, Version};
+use swarm_proto::v1::{Service, ServiceSpec, Task, UpdateConfig, UpdateStatus, Version};
 use swarm_scheduler::reason::Conflict;
 
 use super::changed::Changed;
 use super::failure_count::FailureCount;
+use super::stranded::{is_at_a_standstill, is_crowded_out};
+use super::trial::{Admission, Trial};
+use super::worker::is_up;
 use crate::defaults::{monitor, update_config};
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -35,7 +38,13 @@ pub(super) struct Rollout {
     /// How many slots no node could take before the update. The same number of slots without a node doesn't block
     /// others now.
     pub(super) unplaced: usize,
+    /// Since when a slot is crowded out, and nothing else happens.
+    stalled_since: Option<SystemTime>,
     pub(super) failures: FailureCount,
+    /// `None` once the new version has passed its trial, or if it needs none.
+    pub(super) trial: Option<Trial>,
+    /// The ID of a task with which the trial has failed.
+    failed_trial: Option<String>,
     /// The slots that had no capacity for two tasks, and why.
     pub(super) stopped_first: BTreeMap<SlotKey, Conflict>,
     /// Whether slots wait for the next plan because this one was full.
@@ -122,6 +131,9 @@ impl Rollout {
             parallelism: limit,
             unplaced: inherited.unplaced,
             failures: FailureCount::new(slots_total, inherited.created),
+            stalled_since: None,
+            trial: Trial::new(&config),
+            failed_trial: None,
             stopped_first: BTreeMap::new(),
             is_behind: false,
             is_suspended: false,
@@ -129,8 +141,7 @@ impl Rollout {
         }
     }
 
-    /// Whether this update leads to the service's specification. Scaling by load changes only the replicas, and keeps the
-    /// version.
+    /// Whether this update leads to the service's specification. Scaling changes only the replicas, and keeps the version.
     pub(super) fn is_for(&self, service: &Service) -> bool {
         let has_version = self.goal_version.is_some() && self.goal_version == service.spec_version;
         !self.is_suspended && (has_version || self.goal == service.spec)
@@ -140,6 +151,7 @@ impl Rollout {
     pub(super) fn follow(&mut self, service: &Service) {
         self.goal.clone_from(&service.spec);
         self.goal_version = service.spec_version;
+        self.trial.iter_mut().for_each(Trial::recount);
     }
 
     pub(super) fn wakeup(&self) -> Option<SystemTime> {
@@ -148,7 +160,14 @@ impl Rollout {
             Worker::Placing { refused_at, .. } => refused_at.map(|at| at + REFUSED_MIN),
             _ => None,
         });
-        delays.chain(self.monitor_until).min().filter(|_| !self.is_suspended)
+        let trial = self.trial.as_ref().and_then(Trial::wakeup);
+        let stall = self.stalled_since.map(|since| since + REFUSED_MIN);
+        delays
+            .chain(self.monitor_until)
+            .chain(trial)
+            .chain(stall)
+            .min()
+            .filter(|_| !self.is_suspended)
     }
 
     /// The slots whose new tasks have not started running yet.
@@ -170,6 +189,10 @@ impl Rollout {
             remarks.push_str(&format!(
                 "; stop-first instead of start-first for {count} of {total} slots: {conflict}"
             ));
+        }
+        if let Some(trial) = self.trial.as_ref().filter(|trial| trial.is_awaited) {
+            let period = trial.period();
+            remarks.push_str(&format!("; waits until a new task has run for {period:?}"));
         }
         let failed = self.failures.failed();
         if failed > 0 {
@@ -205,22 +228,52 @@ impl Rollout {
         }
     }
 
-    /// Lets every worker proceed until it has to wait.
+    /// Applies a decision of the trial. Returns whether the worker that has asked may proceed.
+    pub(super) fn heed(&mut self, admission: Admission) -> bool {
+        match admission {
+            Admission::Passed => self.trial = None,
+            Admission::Admitted => {}
+            Admission::Wait(candidates) => {
+                // If the failures of the first tasks were tolerated, those of their replacements count too. Otherwise
+                // the update would wait forever.
+                if !candidates.iter().any(|id| self.failures.watched().contains_key(id)) {
+                    candidates.into_iter().for_each(|id| self.failures.watch(id));
+                }
+                self.trial.iter_mut().for_each(|trial| trial.is_awaited = true);
+                return false;
+            }
+            Admission::Failed(task) => {
+                self.failed_trial = Some(task);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Lets every worker proceed until it has to wait, and decides how to proceed.
     pub(super) fn work(
         &mut self,
         plan: &mut Plan,
         restarts: &mut Restarts,
         service: &Service,
         changed: Changed<'_>,
-    ) {
+    ) -> Verdict {
         self.is_behind = false;
+        if self.stalled_since.take_if(|since| plan.now >= *since + REFUSED_MIN).is_some()
+            && let Some(worker) = self.stalled_worker(plan, service)
+        {
+            *worker = Worker::Idle;
+        }
+        let awaited_trial =
+            self.trial.as_mut().is_some_and(|trial| std::mem::take(&mut trial.is_awaited));
         let is_placing = |worker: &Worker| matches!(worker, Worker::Placing { .. });
         let is_freeing =
             self.workers.iter().any(is_placing) && self.is_freeing_capacity(plan, service);
         for index in 0..self.workers.len() {
-            // Skip workers whose task has not changed.
+            // Skip workers whose task has not changed, unless that task runs and has only waited for the trial.
             if let Some(Worker::Starting { task, .. }) = self.workers.get(index)
                 && !changed.includes(task)
+                && !(awaited_trial && plan.tables.get::<Task>(task).is_some_and(|it| is_up(it)))
             {
                 continue;
             }
@@ -235,6 +288,22 @@ impl Rollout {
                 }
             }
         }
+        let is_stalled = self.stalled_worker(plan, service).is_some();
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(plan.now));
+        match self.failed_trial.take() {
+            Some(task) => verdict(self.config.failure_action(), self.rollback, &task),
+            None => Verdict::Continue,
+        }
+    }
+
+    /// A worker whose slot is [crowded out](super::stranded) while nothing else happens in the service.
+    fn stalled_worker(&mut self, plan: &Plan, service: &Service) -> Option<&mut Worker> {
+        let is_stuck = |worker: &&mut Worker| {
+            let Worker::Starting { task, .. } = worker else { return false };
+            let task = plan.tables.get::<Task>(task);
+            task.is_some_and(|task| is_crowded_out(&plan.tables, service, task, &self.queue))
+        };
+        self.workers.iter_mut().find(is_stuck).filter(|_| is_at_a_standstill(&plan.tables, service))
     }
 
     /// Whether all slots are updated and the monitoring period is over.

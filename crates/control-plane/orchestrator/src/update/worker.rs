@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::timestamp::to_duration;
-use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Placement, Service, Task, TaskState};
 use swarm_scheduler::affinity;
@@ -20,14 +19,15 @@ use swarm_store::{PORTION, Tables};
 
 use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
-use crate::dirty::{has_cluster_volumes, is_dirty, placement};
+use super::stranded::{is_stranded, postpone, takes_tasks};
+use crate::dirty::{has_cluster_volumes, is_dirty, is_outdated, placement};
 use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_dead, is_runnable, observed};
+use crate::task::{is_dead, is_runnable, observed};
 
 impl Rollout {
     /// Proceeds with one step of a worker. Returns its next state, and whether it has to wait there.
@@ -45,15 +45,23 @@ impl Rollout {
                 (Worker::Idle, true)
             }
             Worker::Idle if !self.may_begin(plan) => (Worker::Idle, true),
-            Worker::Idle => match self.queue.pop_front() {
+            Worker::Idle => match self.next_slot(plan, service) {
                 None => (Worker::Idle, true),
                 Some(slot) => (self.begin(plan, restarts, service, slot), false),
             },
+            Worker::Placing { slot, task, .. } | Worker::Starting { slot, task }
+                if self.must_yield(&plan.tables, &slot, &task) =>
+            {
+                self.yield_turn(plan, restarts, slot, &task);
+                (Worker::Idle, false)
+            }
             Worker::Placing { slot, task, refused_at } => {
                 let place = (slot, task, refused_at);
                 self.watch_placing(plan, restarts, service, place, is_freeing)
             }
-            Worker::Starting { slot, task } => self.watch_start(plan, restarts, slot, task),
+            Worker::Starting { slot, task } => {
+                self.watch_start(plan, restarts, service, slot, task)
+            }
             Worker::Delaying { until } if plan.now < until => (Worker::Delaying { until }, true),
             Worker::Delaying { .. } => (Worker::Idle, false),
         }
@@ -74,6 +82,50 @@ impl Rollout {
         busy - excused < self.parallelism
     }
 
+    /// Takes the next slot from the queue, unless it has to wait for the trial.
+    fn next_slot(&mut self, plan: &Plan, service: &Service) -> Option<SlotKey> {
+        postpone(&plan.tables, &mut self.queue);
+        let slot = self.queue.front()?;
+        if let Some(trial) = &mut self.trial {
+            let is_new = |task: &Arc<Task>| is_runnable(task) && !is_outdated(service, task);
+            let has_begun = slot.tasks(&plan.tables).iter().any(is_new);
+            if has_begun || !keeps_running(&plan.tables, slot, "") {
+                // This slot is a part of the trial already, or has nothing to lose. It still counts for the others.
+                trial.recount();
+            } else if trial.is_awaited {
+                return None;
+            } else {
+                let admission = trial.admit(plan.now, &plan.tables, service);
+                self.heed(admission).then_some(())?;
+            }
+        }
+        self.queue.pop_front()
+    }
+
+    /// Whether a slot is [stranded](super::stranded) while another one could proceed.
+    fn must_yield(&mut self, tables: &Tables, slot: &SlotKey, task_id: &str) -> bool {
+        tables.get::<Task>(task_id).is_some_and(|task| is_runnable(task) && is_refused(task))
+            && is_stranded(tables, slot)
+            && postpone(tables, &mut self.queue)
+    }
+
+    fn yield_turn(
+        &mut self,
+        plan: &mut Plan,
+        restarts: &mut Restarts,
+        slot: SlotKey,
+        task_id: &str,
+    ) {
+        let Some(new) = plan.tables.get::<Task>(task_id).cloned() else { return };
+        if keeps_running(&plan.tables, &slot, task_id) {
+            restarts.forget(task_id);
+            handover::cancel(plan, &new);
+            self.queue.push_back(slot);
+        } else if new.desired_state == TaskState::Ready as i32 {
+            restarts.delay_start(plan, task_id, self.config.order(), Duration::ZERO);
+        }
+    }
+
     /// The state after a slot: the delay, unless no slot is left to delay.
     fn delay_next(&self, now: SystemTime) -> Worker {
         let delay = self.config.delay.as_ref().map(to_duration).unwrap_or_default();
@@ -92,7 +144,8 @@ impl Rollout {
         slot: SlotKey,
     ) -> Worker {
         let tasks = updatable(&plan.tables, service, &slot.tasks(&plan.tables));
-        if is_paused(&plan.tables, &slot) {
+        // The task of a global service is updated when its node takes tasks again.
+        if !slot.node_id.is_empty() && !takes_tasks(&plan.tables, &slot.node_id) {
             return Worker::Idle;
         }
         if let Some(Handover { new, .. }) = Handover::among(&plan.tables, &tasks) {
@@ -151,7 +204,7 @@ impl Rollout {
         existing: &Arc<Task>,
     ) -> Worker {
         let others: Vec<_> = tasks.iter().filter(|task| task.id != existing.id).cloned().collect();
-        if self.is_start_first() && !is_up(existing) && keep_one(plan, &others) {
+        if self.is_start_first() && keep_one(plan, &others) {
             return Worker::Placing { slot, task: existing.id.clone(), refused_at: None };
         }
         shut_down(plan, &others);
@@ -173,8 +226,9 @@ impl Rollout {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
             return (self.delay_next(plan.now), false);
         };
-        if observed(&new) >= TaskState::Assigned as i32 || !is_runnable(&new) {
-            if is_runnable(&new) {
+        let is_alone = !keeps_running(&plan.tables, &slot, &task);
+        if observed(&new) >= TaskState::Assigned as i32 || !is_runnable(&new) || is_alone {
+            if new.desired_state < TaskState::Running as i32 {
                 restarts.delay_start(plan, &task, UpdateOrder::StartFirst, Duration::ZERO);
             }
             return (Worker::Starting { slot, task }, false);
@@ -214,6 +268,7 @@ impl Rollout {
         &mut self,
         plan: &mut Plan,
         restarts: &mut Restarts,
+        service: &Service,
         slot: SlotKey,
         task: String,
     ) -> (Worker, bool) {
@@ -233,12 +288,20 @@ impl Rollout {
         if restarts.is_delayed(&task) || state < TaskState::Running as i32 {
             return (Worker::Starting { slot, task }, true);
         }
-        if is_up(&new) && self.is_start_first() {
+        self.failures.came_up(&task, plan.now);
+        if is_up(&new) && is_runnable(&new) && self.is_start_first() {
+            if let Some(trial) =
+                self.trial.as_mut().filter(|_| keeps_running(&plan.tables, &slot, &task))
+            {
+                let admission = trial.admit_stop(plan.now, &plan.tables, service);
+                if !self.heed(admission) {
+                    return (Worker::Starting { slot, task }, true);
+                }
+            }
             let others: Vec<_> =
                 slot.tasks(&plan.tables).into_iter().filter(|other| other.id != task).collect();
             shut_down(plan, &others);
         }
-        self.failures.came_up(&task, plan.now);
         (self.delay_next(plan.now), false)
     }
 }
@@ -247,12 +310,6 @@ impl Rollout {
 pub(crate) fn is_refused(task: &Task) -> bool {
     observed(task) <= TaskState::Pending as i32
         && task.status.as_ref().is_some_and(|status| !status.err.is_empty())
-}
-
-/// Whether a global service's node is paused: it keeps its task, but takes no new one.
-fn is_paused(tables: &Tables, slot: &SlotKey) -> bool {
-    let node = tables.get::<Node>(&slot.node_id);
-    node.is_some_and(|node| availability(node) == Availability::Pause)
 }
 
 /// Whether two tasks of a slot may prevent each other from running.
@@ -294,7 +351,12 @@ fn keep_one(plan: &mut Plan, tasks: &[Arc<Task>]) -> bool {
     true
 }
 
-fn is_up(task: &Task) -> bool {
+/// Whether a slot has a task, other than `except`, that runs and should.
+pub(super) fn keeps_running(tables: &Tables, slot: &SlotKey, except: &str) -> bool {
+    slot.tasks(tables).iter().any(|task| task.id != except && is_up(task) && is_runnable(task))
+}
+
+pub(super) fn is_up(task: &Task) -> bool {
     observed(task) == TaskState::Running as i32
 }
 

@@ -1,0 +1,112 @@
+//! What an operator does, and what happens to the cluster meanwhile.
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use swarm_proto::v1::node_spec::Availability;
+use swarm_proto::v1::{Node, Task, TaskState};
+
+use super::shape::Kind;
+use super::{Operator, SERVICE};
+use crate::options::scale::set_replicas;
+use crate::task::is_down;
+use crate::tests::properties::{Event, NODES, apply_event};
+use crate::tests::world::{CRASHING, is_running, set_image};
+
+/// How a version behaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Build {
+    Good,
+    /// Its tasks exit with an error three seconds after their start.
+    Crashing,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Command {
+    Deploy(Build),
+    /// Deploys the version that the service has.
+    Redeploy,
+    /// Changes a label of the service, which replaces no task.
+    Relabel,
+    Scale(u64),
+    RollBack,
+    /// One of the running tasks exits with the status 0.
+    Finish(usize),
+    /// A node restarts so quickly that it is never down, and reports its tasks as failed.
+    Reboot(usize),
+    Cluster(Event),
+    Wait(u64),
+}
+
+impl Command {
+    /// Whether the command gives the service another version.
+    pub(super) fn changes_version(&self) -> bool {
+        matches!(self, Self::Deploy(_) | Self::RollBack)
+    }
+}
+
+pub(super) fn commands() -> impl Strategy<Value = Command> {
+    use Availability::{Active, Drain, Pause};
+    let node = || 0..NODES.len();
+    let availability = (node(), select(vec![Active, Active, Drain, Pause]));
+    let cluster = prop_oneof![
+        4 => any::<u64>().prop_map(Event::Agents),
+        3 => availability.prop_map(|(node, to)| Event::Availability(node, to)),
+        1 => node().prop_map(Event::Down),
+        2 => node().prop_map(Event::Up),
+        1 => Just(Event::NewLeader),
+    ];
+    prop_oneof![
+        8 => select(vec![1, 1, 2, 4, 7, 20, 100]).prop_map(Command::Wait),
+        11 => cluster.prop_map(Command::Cluster),
+        3 => select(vec![Build::Good, Build::Crashing]).prop_map(Command::Deploy),
+        1 => Just(Command::Redeploy),
+        1 => Just(Command::Relabel),
+        2 => (0..7_u64).prop_map(Command::Scale),
+        1 => Just(Command::RollBack),
+        1 => (0..6_usize).prop_map(Command::Finish),
+        1 => node().prop_map(Command::Reboot),
+    ]
+}
+
+impl Operator {
+    pub(super) fn apply(&mut self, command: &Command) {
+        let world = &mut self.world;
+        match *command {
+            Command::Wait(seconds) => self.wait(seconds),
+            Command::Cluster(ref event) => apply_event(world, event),
+            Command::Finish(which) => {
+                let running = world.tables.iter::<Task>().filter(|task| is_running(task));
+                let task = running.cloned().nth(which);
+                if let Some(task) = task.filter(|task| self.answers(&task.node_id)) {
+                    self.world.report(&task.id, TaskState::Complete);
+                }
+            }
+            Command::Reboot(node) => {
+                if self.answers(NODES[node]) {
+                    self.world.reboot(NODES[node]);
+                }
+            }
+            // Any update runs a job again, as in Docker, so the model leaves a job's specification alone.
+            _ if self.shape.is_job() => {}
+            Command::Deploy(build) => {
+                self.versions += 1;
+                let name = if build == Build::Good { "good" } else { CRASHING };
+                world.update(SERVICE, |spec| set_image(spec, &format!("{name}:{}", self.versions)));
+            }
+            Command::Redeploy => world.update(SERVICE, |_| {}),
+            Command::Relabel => world.update(SERVICE, |spec| {
+                let labels = &mut spec.annotations.get_or_insert_default().labels;
+                labels.entry("team".to_owned()).or_default().push('x');
+            }),
+            Command::Scale(replicas) if self.shape.kind == Kind::Replicated => {
+                world.update(SERVICE, |spec| set_replicas(spec, replicas));
+            }
+            Command::Scale(_) => {}
+            Command::RollBack => world.roll_back(SERVICE),
+        }
+    }
+
+    fn answers(&self, node_id: &str) -> bool {
+        self.world.tables.get::<Node>(node_id).is_some_and(|node| !is_down(node))
+    }
+}
