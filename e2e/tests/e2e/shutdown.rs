@@ -86,20 +86,24 @@ fn a_task_that_a_shutdown_has_stopped_is_not_complete() {
 }
 
 #[test]
-fn a_reboot_of_the_only_node_uses_one_restart_attempt() {
+fn reboots_and_power_cuts_use_no_restart_attempts() {
     if !can_run() {
         return;
     }
     let mut cluster = swarm(1);
-    let create =
-        "service create --detach --no-resolve-image --name web --restart-max-attempts 1 --init";
+    let create = "service create --detach --no-resolve-image --name web --restart-max-attempts 1 --restart-delay 100ms --init";
     start_script(&cluster[0], create, "exec sleep 1000");
     await_running(&cluster[0], "web", 1);
 
-    assert_eq!(cluster[0].shut_down(), 0);
-    cluster[0].kill_machine();
-    cluster[0].restart();
-    await_output(&cluster[0], &["ps", "--quiet"], |running| running.lines().count() == 1);
+    // If either kind used an attempt, its second time would be one too many.
+    for is_orderly in [true, false, true, false] {
+        if is_orderly {
+            assert_eq!(cluster[0].shut_down(), 0);
+        }
+        cluster[0].kill_machine();
+        cluster[0].restart();
+        await_output(&cluster[0], &["ps", "--quiet"], |running| running.lines().count() == 1);
+    }
 }
 
 #[test]

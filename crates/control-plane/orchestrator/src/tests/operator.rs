@@ -1,8 +1,9 @@
 //! A model of the operator: draws a service, and commands and faults at any moment, and checks what a user relies on.
 //!
-//! [`shape`] draws the service, [`command`] what happens to it, and [`rules`] has the promises. The seed is fixed.
+//! [`shape`] draws the service, [`command`] what happens to it, [`client`] sends the commands, and [`rules`] has the promises. The seed is fixed.
 //! `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7` searches further.
 
+mod client;
 mod command;
 mod rules;
 mod shape;
@@ -15,7 +16,8 @@ use swarm_proto::v1::node_spec::Availability;
 
 use super::properties::{Event, NODES};
 use super::world::{ROUNDS_MAX, World};
-use command::{Build, Command, commands};
+use client::Client;
+use command::{Command, Quality, Source, commands};
 use rules::Rules;
 use shape::{Shape, shapes};
 
@@ -29,21 +31,22 @@ struct Operator {
     world: World,
     shape: Shape,
     rules: Rules,
-    /// How many versions were deployed.
-    versions: u32,
+    client: Client,
 }
 
 impl Operator {
     fn new(shape: Shape) -> Self {
-        let mut operator =
-            Self { world: shape.world(), shape, rules: Rules::new(shape), versions: 0 };
+        let mut world = shape.world();
+        let client = Client::new(&mut world);
+        let mut operator = Self { world, shape, rules: Rules::new(shape), client };
         operator.wait(60);
         operator
     }
 
     fn run(&mut self, command: &Command) {
         let before = self.world.tables.clone();
-        self.apply(command);
+        let asked_for = self.apply(command);
+        rules::only_the_operator_chooses_the_build(command, asked_for, &before, &self.world.tables);
         self.world.plan();
         self.rules.after_command(command, &before, &self.world.tables);
         self.rules.after_step(&self.world.tables);
@@ -76,7 +79,7 @@ impl Operator {
         self.rules.when_healthy(&self.world.tables);
 
         let before = self.world.tables.clone();
-        self.run(&Command::Deploy(Build::Good));
+        self.run(&Command::Deploy(Quality::Good, Source::Registry));
         self.wait(LONG_SECONDS);
         self.rules.when_settled(&self.world.tables);
         self.rules.after_good_update(&before, &self.world.tables);

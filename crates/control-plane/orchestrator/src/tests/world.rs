@@ -23,8 +23,8 @@ use crate::{Reports, revise};
 /// The clusters of these tests settle in fewer rounds; more means that two loops work against each other.
 pub(crate) const ROUNDS_MAX: usize = 100;
 
-/// Tasks of an image whose name begins with this fail when they have run for [`CRASH_AFTER`].
-pub(crate) const CRASHING: &str = "crashing";
+/// Tasks of a [build](build_of) that begins with this fail when they have run for [`CRASH_AFTER`].
+pub(crate) const CRASHING: &str = "sha256:dead";
 const CRASH_AFTER: Duration = Duration::from_secs(3);
 
 pub(crate) struct World {
@@ -239,7 +239,7 @@ impl World {
     fn fails(&self, task: &Task) -> bool {
         let life = match &self.failing_node {
             Some((node, after)) if *node == task.node_id => *after,
-            _ if image(task).is_some_and(|image| image.starts_with(CRASHING)) => CRASH_AFTER,
+            _ if build(task).starts_with(CRASHING) => CRASH_AFTER,
             _ => return false,
         };
         let since = task.status.as_ref().and_then(|status| status.timestamp.as_ref());
@@ -395,11 +395,6 @@ impl World {
         });
     }
 
-    pub(crate) fn roll_back(&mut self, id: &str) {
-        let now = self.now;
-        self.change::<Service>(id, |service| revise::roll_back(service, now));
-    }
-
     /// Sets `--task-history-limit`.
     pub(crate) fn limit_history(&mut self, limit: i64) {
         let mut cluster = Cluster { id: "cluster".into(), ..Cluster::default() };
@@ -488,6 +483,20 @@ pub(crate) fn image_of(spec: &TaskSpec) -> Option<&str> {
     match spec.runtime.as_ref()? {
         Runtime::Container(container) => Some(&container.image),
         _ => None,
+    }
+}
+
+pub(crate) fn build(task: &Task) -> &str {
+    task.spec.as_deref().map(build_of).unwrap_or_default()
+}
+
+/// What a task really runs: the ID of a manager's image, or else the digest, or else the name.
+pub(crate) fn build_of(spec: &TaskSpec) -> &str {
+    let Some(Runtime::Container(container)) = &spec.runtime else { return "" };
+    match (&container.local_image, container.image.split_once('@')) {
+        (Some(local), _) => &local.id,
+        (None, Some((_, digest))) => digest,
+        (None, None) => &container.image,
     }
 }
 

@@ -5,26 +5,37 @@ use proptest::sample::select;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Task, TaskState};
 
+use super::Operator;
 use super::shape::Kind;
-use super::{Operator, SERVICE};
 use crate::options::scale::set_replicas;
 use crate::task::is_down;
 use crate::tests::properties::{Event, NODES, apply_event};
-use crate::tests::world::{CRASHING, is_running, set_image};
+use crate::tests::world::is_running;
 
 /// How a version behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Build {
+pub(super) enum Quality {
     Good,
     /// Its tasks exit with an error three seconds after their start.
     Crashing,
 }
 
+/// Where an image is made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Registry,
+    Manager,
+}
+
 #[derive(Debug, Clone)]
 pub(super) enum Command {
-    Deploy(Build),
+    Deploy(Quality, Source),
+    /// Builds an unfinished version under the service's name, and does not deploy it.
+    Rebuild,
     /// Deploys the version that the service has.
     Redeploy,
+    /// The same while the registry is down, and on a manager that has only an old build.
+    RedeployInDoubt,
     /// Changes a label of the service, which replaces no task.
     Relabel,
     Scale(u64),
@@ -40,7 +51,7 @@ pub(super) enum Command {
 impl Command {
     /// Whether the command gives the service another version.
     pub(super) fn changes_version(&self) -> bool {
-        matches!(self, Self::Deploy(_) | Self::RollBack)
+        matches!(self, Self::Deploy(..) | Self::RollBack)
     }
 }
 
@@ -48,6 +59,8 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
     use Availability::{Active, Drain, Pause};
     let node = || 0..NODES.len();
     let availability = (node(), select(vec![Active, Active, Drain, Pause]));
+    let qualities = select(vec![Quality::Good, Quality::Crashing]);
+    let sources = select(vec![Source::Registry, Source::Manager]);
     let cluster = prop_oneof![
         4 => any::<u64>().prop_map(Event::Agents),
         3 => availability.prop_map(|(node, to)| Event::Availability(node, to)),
@@ -58,7 +71,9 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
     prop_oneof![
         8 => select(vec![1, 1, 2, 4, 7, 20, 100]).prop_map(Command::Wait),
         11 => cluster.prop_map(Command::Cluster),
-        3 => select(vec![Build::Good, Build::Crashing]).prop_map(Command::Deploy),
+        3 => (qualities, sources).prop_map(|(quality, source)| Command::Deploy(quality, source)),
+        1 => Just(Command::Rebuild),
+        1 => Just(Command::RedeployInDoubt),
         1 => Just(Command::Redeploy),
         1 => Just(Command::Relabel),
         2 => (0..7_u64).prop_map(Command::Scale),
@@ -69,7 +84,8 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
 }
 
 impl Operator {
-    pub(super) fn apply(&mut self, command: &Command) {
+    /// Carries out a command. Returns the build that the command deploys, if it names one.
+    pub(super) fn apply(&mut self, command: &Command) -> Option<String> {
         let world = &mut self.world;
         match *command {
             Command::Wait(seconds) => self.wait(seconds),
@@ -88,22 +104,27 @@ impl Operator {
             }
             // Any update runs a job again, as in Docker, so the model leaves a job's specification alone.
             _ if self.shape.is_job() => {}
-            Command::Deploy(build) => {
-                self.versions += 1;
-                let name = if build == Build::Good { "good" } else { CRASHING };
-                world.update(SERVICE, |spec| set_image(spec, &format!("{name}:{}", self.versions)));
+            // Stock engines can't fetch a manager's build.
+            Command::Deploy(quality, Source::Manager) if self.shape.shares_images => {
+                let id = self.client.build(world, quality);
+                self.client.deploy_build(world);
+                return Some(id);
             }
-            Command::Redeploy => world.update(SERVICE, |_| {}),
-            Command::Relabel => world.update(SERVICE, |spec| {
+            Command::Deploy(quality, _) => return Some(self.client.release(world, quality)),
+            Command::Rebuild => drop(self.client.build(world, Quality::Crashing)),
+            Command::RedeployInDoubt => self.client.redeploy_in_doubt(world),
+            Command::Redeploy => self.client.update(world, |_| {}),
+            Command::Relabel => self.client.update(world, |spec| {
                 let labels = &mut spec.annotations.get_or_insert_default().labels;
                 labels.entry("team".to_owned()).or_default().push('x');
             }),
             Command::Scale(replicas) if self.shape.kind == Kind::Replicated => {
-                world.update(SERVICE, |spec| set_replicas(spec, replicas));
+                self.client.update(world, |spec| set_replicas(spec, replicas));
             }
             Command::Scale(_) => {}
-            Command::RollBack => world.roll_back(SERVICE),
+            Command::RollBack => self.client.roll_back(world),
         }
+        None
     }
 
     fn answers(&self, node_id: &str) -> bool {

@@ -16,7 +16,7 @@ use super::shape::{Kind, Shape};
 use crate::options::scale::replicas;
 use crate::task::{availability, is_down};
 use crate::tests::properties::{Event, NODES};
-use crate::tests::world::{CRASHING, image, image_of, is_running, state};
+use crate::tests::world::{CRASHING, build, build_of, is_running, state};
 
 /// The name of a slot in `docker service ps`: its number, or the node of a global service.
 type Slot = String;
@@ -101,7 +101,7 @@ impl Rules {
         let is_updating =
             matches!(update_state(tables), UpdateState::Updating | UpdateState::RollbackStarted);
         let is_left = |task: &Arc<Task>| {
-            image(task) != Some(current_image(tables)) && is_active(tables, &task.node_id)
+            build(task) != current_image(tables) && is_active(tables, &task.node_id)
         };
         let is_held = is_updating && containers(tables).any(is_left);
         assert!(!is_held || is_crash_loop, "the update doesn't reach every slot{}", ps(tables));
@@ -122,7 +122,7 @@ impl Rules {
         if self.shape.is_job() {
             return;
         }
-        let updated = containers(after).filter(|task| image(task) == Some(current_image(after)));
+        let updated = containers(after).filter(|task| build(task) == current_image(after));
         assert_eq!(updated.count(), self.wanted(after), "a good version runs{}", ps(after));
         // Several old tasks may together fill their node's limit, and then all new ones must start elsewhere.
         let may_be_displaced = self.shape.order == UpdateOrder::StartFirst
@@ -173,7 +173,7 @@ impl Rules {
             // The reaper may have deleted the task already.
             let has_ended = after.get::<Task>(&task.id).is_none_or(|task| !runs(task));
             if has_ended && !containers(after).any(|other| self.slot(other) == slot) {
-                self.completed.insert(slot, image(task).unwrap_or_default().to_owned());
+                self.completed.insert(slot, build(task).to_owned());
             }
         }
     }
@@ -193,8 +193,7 @@ impl Rules {
         let stays = self.shape.is_global() || self.shape.restart == RestartCondition::None;
         for task in before.tasks_by_node(node_id).filter(|task| runs(task)) {
             self.cut_off.insert(task.id.clone());
-            if stays && is_updated && is_wanted(task) && image(task) == Some(current_image(before))
-            {
+            if stays && is_updated && is_wanted(task) && build(task) == current_image(before) {
                 self.irreplaceable.insert(task.id.clone());
             }
         }
@@ -238,6 +237,27 @@ impl Rules {
     }
 }
 
+/// Checks the answer to a command, before the control loops have seen it.
+pub(super) fn only_the_operator_chooses_the_build(
+    command: &Command,
+    asked_for: Option<String>,
+    before: &Tables,
+    after: &Tables,
+) {
+    let previous = service(before).previous_spec.as_ref().map(image_in);
+    let expected = match command {
+        // An update that fails may be rolled back meanwhile.
+        Command::Wait(_) | Command::Cluster(_) => return,
+        Command::RollBack => previous,
+        _ => asked_for.as_deref(),
+    };
+    assert_eq!(
+        current_image(after),
+        expected.unwrap_or(current_image(before)),
+        "after {command:?}"
+    );
+}
+
 fn scaling_is_no_new_version(before: &Tables, after: &Tables) {
     let count = |tables| service(tables).spec.as_ref().and_then(replicas);
     if count(before) == count(after) {
@@ -262,7 +282,11 @@ fn scaling_keeps_the_running_tasks(before: &Tables, after: &Tables) {
     let is_removed = |task: &Arc<Task>| {
         after.get::<Task>(&task.id).is_none_or(|it| it.desired_state == TaskState::Remove as i32)
     };
-    if !working().any(is_removed) {
+    // A task that has a successor may be about to stop anyway.
+    let is_alone = |task: &Arc<Task>| {
+        before.tasks_by_slot(SERVICE, task.slot).filter(|other| is_wanted(other)).count() == 1
+    };
+    if !working().any(|task| is_alone(task) && is_removed(task)) {
         return;
     }
     for kept in after.iter::<Task>().filter(|task| is_wanted(task)) {
@@ -293,7 +317,7 @@ fn is_wanted(task: &Task) -> bool {
 }
 
 fn is_working(task: &Task) -> bool {
-    is_running(task) && !image(task).is_some_and(is_crashing)
+    is_running(task) && !is_crashing(build(task))
 }
 
 fn is_crashing(image: &str) -> bool {
@@ -318,20 +342,24 @@ fn current_image(tables: &Tables) -> &str {
 }
 
 fn image_in(spec: &ServiceSpec) -> &str {
-    spec.task.as_deref().and_then(image_of).unwrap_or_default()
+    spec.task.as_deref().map(build_of).unwrap_or_default()
+}
+
+fn short(build: &str) -> String {
+    build.trim_start_matches("sha256:").replace("00", "")
 }
 
 /// The service and its tasks, for the message of a failure.
 fn ps(tables: &Tables) -> String {
     let message = service(tables).update_status.as_ref().map(|status| &status.message);
     let mut lines =
-        vec![format!("\n{}: {:?} {message:?}", current_image(tables), update_state(tables))];
+        vec![format!("\n{}: {:?} {message:?}", short(current_image(tables)), update_state(tables))];
     let mut tasks: Vec<_> = tables.iter::<Task>().collect();
     tasks.sort_by_key(|task| task.slot);
     for task in tasks {
         let status = task.status.clone().unwrap_or_default();
         let states = format!("{:?}/{:?}", task.desired_state(), status.state());
-        let image = image(task).unwrap_or_default();
+        let image = short(build(task));
         lines.push(format!("{} {} {image} {states} {}", task.slot, task.node_id, status.err));
     }
     lines.join("\n")

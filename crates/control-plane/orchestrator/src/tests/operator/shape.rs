@@ -8,8 +8,8 @@ use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::{
-    GlobalJob, GlobalService, ReplicatedJob, ReplicatedService, RestartPolicy, Service,
-    UpdateConfig,
+    GlobalJob, GlobalService, Node, NodeRole, ReplicatedJob, ReplicatedService, RestartPolicy,
+    Service, UpdateConfig,
 };
 
 use super::SERVICE;
@@ -40,7 +40,7 @@ pub(super) struct Shape {
     stop_seconds: u64,
     history_limit: i64,
     /// False for stock engines, whose tasks don't wait for the image of their successors.
-    shares_images: bool,
+    pub(super) shares_images: bool,
 }
 
 pub(super) fn shapes() -> impl Strategy<Value = Shape> {
@@ -90,6 +90,8 @@ impl Shape {
         let nodes = NODES.len();
         let mut world =
             if self.shares_images { World::sharing_images(nodes) } else { World::new(nodes) };
+        // The operator's commands go to this node.
+        world.change::<Node>(NODES[0], |node| node.set_role(NodeRole::Manager));
         world.stop_time = Duration::from_secs(self.stop_seconds);
         world.limit_history(self.history_limit);
         world.service(SERVICE, self.mode());
