@@ -20,6 +20,7 @@ use swarm_store::{Change, ControlLoop, PORTION, Tables, Write};
 
 use crate::options::cron::{Concurrency, Schedule, text};
 use crate::orchestrator::jobs;
+use crate::orchestrator::returned_node::awaits_return;
 use crate::plan::first;
 
 /// If a recorded tick is further ahead than this, the clock was wrong, and the tick is ignored.
@@ -143,7 +144,7 @@ fn update_schedule(now: SystemTime, mut service: Service) -> Service {
 /// Handles a due tick: starts the job or skips the tick.
 fn tick(now: SystemTime, at: SystemTime, tables: &Tables, mut service: Service) -> Service {
     let schedule = Schedule::of(service.spec.as_ref());
-    let is_over = jobs::is_over(tables, &service);
+    let is_over = jobs::is_over(tables, &service) && !awaits_return(now, tables, &service);
     let job = service.job_status.get_or_insert_default();
     let status = job.cron.get_or_insert_default();
     let Some(schedule) = schedule else {

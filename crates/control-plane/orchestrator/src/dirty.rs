@@ -55,6 +55,11 @@ pub(crate) fn is_outdated(service: &Service, task: &Task) -> bool {
         && Difference::of_task(service, task) != Difference::default()
 }
 
+/// Whether `task` runs what the service asks for now. Its placement and its registry credentials may be outdated.
+pub(crate) fn is_of_current_version(service: &Service, task: &Task) -> bool {
+    service.spec_version == task.spec_version || !Difference::of_task(service, task).in_substance
+}
+
 /// Whether `node` meets the constraints of a placement. Malformed constraints are refused when a service is created.
 pub(crate) fn suits(placement: Option<&Placement>, node: &Node) -> bool {
     let constraints = placement.map_or(&[][..], |placement| &placement.constraints);

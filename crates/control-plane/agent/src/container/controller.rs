@@ -448,10 +448,11 @@ impl ContainerController {
     /// Takes an unhealthy task out of names and virtual IPs, since its stop may take long. The first call has the status
     /// reported, and the second waits for the effect.
     async fn withdraw(&self) -> Result<(), ControllerError> {
-        let Some(lease) = networks::leases(&self.task).next() else { return Ok(()) };
+        // An update must learn of this too, even if the task is on no network.
         if !self.is_withdrawn.swap(true, Ordering::Relaxed) {
             return Err(ControllerError::StatusChanged);
         }
+        let Some(lease) = networks::leases(&self.task).next() else { return Ok(()) };
         self.set_ready(false).await?;
         self.overlays.await_drain(&lease.network_id, lease.address).await;
         Ok(())

@@ -11,7 +11,7 @@ use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
 use super::{Handover, may_keep, shares_images};
-use crate::dirty::is_outdated;
+use crate::dirty::is_of_current_version;
 use crate::restart::policy::should_restart;
 use crate::task::{availability, is_dead, is_draining, is_invalid, is_orphaned, observed};
 use crate::update::phase::UpdatePhase;
@@ -105,7 +105,7 @@ pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> 
 
 /// Whether a task has ended for good while it waited, and no update asks for another.
 fn is_done(tables: &Tables, service: &Service, task: &Task) -> bool {
-    is_dead(task) && !is_outdated(service, task) && !should_restart(tables, service, task)
+    is_dead(task) && is_of_current_version(service, task) && !should_restart(tables, service, task)
 }
 
 /// Whether a task's node is down, drained or removed, or was paused before it took the task of a global service.

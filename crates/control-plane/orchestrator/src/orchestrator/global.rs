@@ -14,9 +14,10 @@ use crate::restart::Restarts;
 use crate::restart::hold;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_invalid};
+use crate::task::{availability, is_invalid, is_serving};
 use crate::update::Updates;
 use crate::update::phase::UpdatePhase;
+use crate::update::trial::is_proven;
 
 /// Creates tasks on the nodes that should have one, and shuts down tasks on the others.
 pub(crate) fn reconcile(
@@ -57,10 +58,9 @@ pub(crate) fn reconcile(
     updates.start(plan, restarts, service, &current);
 }
 
-/// Reconciles a service on one node that changed. This is not a rolling update: when a node becomes active again after
-/// a pause, its outdated tasks are replaced immediately. There are two exceptions. A running update replaces them in
-/// its own order, and tasks that a paused update has not replaced stay: SwarmKit would give every node that changes the
-/// version that has just failed.
+/// Reconciles a service on one node that changed. When a node becomes active again or returns, its outdated task is
+/// replaced at once if the current version works elsewhere. Otherwise the task is left to an update, and stays while that
+/// update is paused. SwarmKit would give every node that changes the version that has just failed.
 pub(crate) fn reconcile_node(
     plan: &mut Plan,
     restarts: &mut Restarts,
@@ -80,11 +80,17 @@ pub(crate) fn reconcile_node(
         return add(plan, restarts, service, node);
     }
     let (outdated, current): (Vec<_>, Vec<_>) =
-        tasks.into_iter().partition(|task| is_dirty(service, task, Some(node)));
+        tasks.iter().cloned().partition(|task| is_dirty(service, task, Some(node)));
     match updates.phase(service) {
         UpdatePhase::Paused => {}
         UpdatePhase::Updating if outdated.is_empty() => {}
         UpdatePhase::Updating => updates.revisit(slot),
+        UpdatePhase::Settled
+            if outdated.iter().any(|task| is_serving(task))
+                && !is_proven(plan.now, &plan.tables, service) =>
+        {
+            updates.start(plan, restarts, service, &[tasks]);
+        }
         UpdatePhase::Settled => {
             shut_down(plan, &outdated);
             shut_down(plan, current.get(1..).unwrap_or_default());

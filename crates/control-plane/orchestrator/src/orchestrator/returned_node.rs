@@ -14,7 +14,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
@@ -24,12 +24,18 @@ use crate::dirty::{is_dirty, placement, suits};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
+use crate::restart::hold;
 use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
 use crate::task::{
-    created_at, has_started, is_complete, is_dead, is_invalid, is_wanted, observed, running_state,
+    created_at, has_started, is_complete, is_dead, is_down, is_invalid, is_wanted, observed,
+    running_state,
 };
 use crate::update::Updates;
+
+/// How long a lost task that nothing has replaced still counts as running for the schedule of its job. This covers a
+/// short cut, and a machine that is gone for good delays the schedule only for so long.
+const EXPECTED_BACK: Duration = Duration::from_secs(30);
 
 /// What becomes of a task whose node has returned.
 enum Verdict {
@@ -80,6 +86,25 @@ pub(crate) fn restore_tasks(
         resume(plan, restarts, &task);
     }
     duplicated
+}
+
+/// Whether a service has a task that will go on if its node returns soon.
+pub(crate) fn awaits_return(now: SystemTime, tables: &Tables, service: &Service) -> bool {
+    let is_expected = |node: &Arc<Node>| {
+        let away = hold::down_since(node).and_then(|since| now.duration_since(since).ok());
+        is_down(node) && away.is_some_and(|away| away < EXPECTED_BACK)
+    };
+    let is_unfinished = |task: &Task| {
+        !SlotKey::of(service, task)
+            .tasks(tables)
+            .iter()
+            .any(|other| is_complete(other) && other.job_iteration == task.job_iteration)
+    };
+    tables.tasks_by_service(&service.id).any(|task| {
+        was_shut_down(task)
+            && tables.get::<Node>(&task.node_id).is_some_and(is_expected)
+            && is_unfinished(task)
+    })
 }
 
 fn verdict(

@@ -11,8 +11,7 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::balance::{Site, sites};
 use swarm_store::Tables;
 
-use crate::defaults::{is_rolled_back, update_config};
-use crate::dirty::is_outdated;
+use crate::dirty::is_of_current_version;
 use crate::slot::SlotKey;
 use crate::task::{
     has_ended_by_itself, is_dead, is_down, is_draining, is_runnable, is_serving, observed,
@@ -98,9 +97,7 @@ fn is_in_doubt(now: SystemTime, tables: &Tables, service: &Service) -> bool {
     match UpdatePhase::recorded(service) {
         UpdatePhase::Settled => false,
         UpdatePhase::Paused => true,
-        UpdatePhase::Updating => {
-            !is_proven(now, tables, service, &update_config(service, is_rolled_back(service)))
-        }
+        UpdatePhase::Updating => !is_proven(now, tables, service),
     }
 }
 
@@ -137,7 +134,7 @@ impl Appraisal<'_> {
             Worth::Unstable
         } else if node.is_some_and(|node| is_draining(node)) {
             Worth::Leaving
-        } else if self.is_in_doubt && !is_outdated(self.service, task) {
+        } else if self.is_in_doubt && is_of_current_version(self.service, task) {
             Worth::Doubtful
         } else {
             Worth::Serving

@@ -47,7 +47,7 @@ pub(crate) fn is_shorter(old: &Service, new: &Service) -> bool {
 
 /// When a node went down. A stock manager doesn't store this, so the last write of the node is used: nodes that are
 /// down are rarely written.
-fn down_since(node: &Node) -> Option<SystemTime> {
+pub(crate) fn down_since(node: &Node) -> Option<SystemTime> {
     let recorded = node.status.as_ref().and_then(|status| status.down_since.as_ref());
     let written = node.meta.as_ref().and_then(|meta| meta.updated_at.as_ref());
     recorded.or(written).map(to_system_time)

@@ -15,7 +15,7 @@ use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_store::Tables;
 
 use crate::defaults::{restart_condition, restart_policy};
-use crate::dirty::is_outdated;
+use crate::dirty::is_of_current_version;
 use crate::slot::SlotKey;
 use crate::task::{
     created_at, ended_at, has_completed_job, has_ended_by_itself, is_complete, is_dead,
@@ -94,7 +94,7 @@ pub(crate) fn evidence<'a>(
 
 /// Whether a task has completed the work that the service asks for now.
 fn is_done(service: &Service, task: &Task) -> bool {
-    is_complete(task) && !is_outdated(service, task)
+    is_complete(task) && is_of_current_version(service, task)
 }
 
 /// Whether a task should run, or has ended and is still to be replaced. A job's completed task keeps its desired state.

@@ -390,3 +390,24 @@ fn a_run_without_a_node_yet_is_not_deleted() {
     update(&mut world, |spec| spec.task.get_or_insert_default().force_update += 1);
     assert_eq!(runs(&world), ((0..6).collect(), 6));
 }
+
+#[test]
+fn a_short_cut_across_a_tick_does_not_end_a_run() {
+    for (down_at, survives) in [(110, true), (70, false)] {
+        let mut world = scheduled(Mode::GlobalJob(GlobalJob {}), &[]);
+        advance_to(&mut world, 61);
+        let tasks: Vec<_> = world.tables.iter::<Task>().cloned().collect();
+        let (cut_off, others) = tasks.split_first().expect("a run has begun");
+        others.iter().for_each(|task| world.report(&task.id, TaskState::Complete));
+        advance_to(&mut world, down_at);
+        world.down(&cut_off.node_id);
+        advance_to(&mut world, 125);
+        world.up(&cut_off.node_id);
+        world.settle();
+        let runs = world
+            .tables
+            .get::<Task>(&cut_off.id)
+            .is_some_and(|task| state(task) == TaskState::Running as i32);
+        assert_eq!(runs, survives, "down at {down_at}");
+    }
+}

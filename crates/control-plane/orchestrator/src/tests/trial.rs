@@ -5,9 +5,10 @@ use std::time::Duration;
 use swarm_proto::timestamp::from_duration;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::restart_policy::RestartCondition;
+use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
-use swarm_proto::v1::{Service, ServiceSpec, Task, UpdateConfig};
+use swarm_proto::v1::{GlobalService, Service, ServiceSpec, Task, UpdateConfig};
 
 use super::world::{CRASHING, World, image, is_running, set_image};
 use crate::options::scale::set_replicas;
@@ -119,4 +120,43 @@ fn a_paused_node_keeps_its_task_and_holds_no_other_slot() {
     world.availability("swarm1", Availability::Active);
     world.pass(60);
     assert_eq!((world.update_status("s").0, running(&world, "new")), (UpdateState::Completed, 3));
+}
+
+#[test]
+fn a_new_task_that_loses_its_node_does_not_end_the_trial() {
+    let mut world = world(1, |spec| config(spec).set_order(UpdateOrder::StartFirst));
+    // This keeps the new task off the old one's node.
+    let old_node = world.running().into_keys().next().expect("a task runs").to_owned();
+    world.availability(&old_node, Availability::Pause);
+    world.update("s", |spec| set_image(spec, CRASHING));
+    tick(&mut world, 1);
+    let new_node =
+        world.running().into_keys().find(|node| *node != old_node).expect("two run").to_owned();
+    world.availability(&new_node, Availability::Drain);
+    tick(&mut world, 30);
+    assert_eq!((world.update_status("s").0, running(&world, "alpine")), (UpdateState::Paused, 1));
+}
+
+#[test]
+fn a_task_that_takes_no_traffic_passes_no_trial() {
+    let mut world = world(2, |_| {});
+    world.update("s", |spec| set_image(spec, "new"));
+    world.pass(3);
+    let new = world.tables.iter::<Task>().find(|task| image(task) == Some("new"));
+    let id = new.expect("a new task").id.clone();
+    world.change::<Task>(&id, |task| task.status.get_or_insert_default().is_withdrawn = true);
+    world.pass(60);
+    assert_eq!(running(&world, "alpine"), 1);
+}
+
+#[test]
+fn a_global_service_has_a_trial_when_its_paused_nodes_become_active() {
+    let nodes = ["swarm1", "swarm2", "swarm3"];
+    let mut world = world(0, |spec| spec.mode = Some(Mode::Global(GlobalService {})));
+    nodes.iter().for_each(|node| world.availability(node, Availability::Pause));
+    world.update("s", |spec| set_image(spec, CRASHING));
+    world.pass(60);
+    nodes.iter().for_each(|node| world.availability(node, Availability::Active));
+    tick(&mut world, 30);
+    assert_eq!((world.update_status("s").0, running(&world, "alpine")), (UpdateState::Paused, 2));
 }

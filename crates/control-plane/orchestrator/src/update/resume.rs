@@ -15,7 +15,7 @@ use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use super::rollout::{Inherited, Rollout};
 use super::worker::is_slot_dirty;
 use crate::defaults::{monitor, update_config};
-use crate::dirty::is_outdated;
+use crate::dirty::is_of_current_version;
 use crate::plan::Plan;
 use crate::slot::SlotKey;
 use crate::task::{created_at, has_ended_by_itself, is_runnable, observed, status_at};
@@ -29,7 +29,9 @@ pub(super) fn superseded(plan: &Plan, service: &Service, superseded: &Rollout) -
     });
     let unplaced = superseded.unplaced;
     let mut created = superseded.failures.watched().clone();
-    created.retain(|id, _| plan.tables.get::<Task>(id).is_some_and(|it| !is_outdated(service, it)));
+    created.retain(|id, _| {
+        plan.tables.get::<Task>(id).is_some_and(|it| is_of_current_version(service, it))
+    });
     Inherited { slots: created.len(), created, in_flight: in_flight.collect(), unplaced }
 }
 

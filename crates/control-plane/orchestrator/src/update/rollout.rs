@@ -207,7 +207,7 @@ impl Rollout {
             return;
         }
         self.queue.push_back(slot);
-        if self.workers.is_empty() {
+        if self.workers.len() < self.parallelism {
             self.workers.push(Worker::Idle);
         }
         self.monitor_until = None;

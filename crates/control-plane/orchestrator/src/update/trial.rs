@@ -12,12 +12,13 @@ use swarm_proto::v1::{Node, Service, Task, TaskState, UpdateConfig};
 use swarm_store::Tables;
 
 use super::worker::is_refused;
-use crate::defaults::monitor;
-use crate::dirty::is_outdated;
+use crate::defaults::{is_rolled_back, monitor, update_config};
+use crate::dirty::is_of_current_version;
 use crate::restart::policy::final_task;
 use crate::slot::SlotKey;
 use crate::task::{
-    has_ended_by_itself, is_complete, is_dead, is_down, is_runnable, observed, status_at,
+    has_ended_by_itself, is_complete, is_dead, is_down, is_runnable, is_serving, observed,
+    status_at,
 };
 
 /// The longest trial. Some services are monitored for minutes, and their updates should not stand still for that long.
@@ -144,13 +145,11 @@ impl Trial {
 }
 
 /// Whether a task of the service's current version has run for as long as a trial takes.
-pub(crate) fn is_proven(
-    now: SystemTime,
-    tables: &Tables,
-    service: &Service,
-    config: &UpdateConfig,
-) -> bool {
-    Survey::new(tables, service).running().any(|task| now >= status_at(task) + period(config))
+pub(crate) fn is_proven(now: SystemTime, tables: &Tables, service: &Service) -> bool {
+    let period = period(&update_config(service, is_rolled_back(service)));
+    let has_lasted = |task: &&Arc<Task>| is_serving(task) && now >= status_at(task) + period;
+    let mut lasting = tables.tasks_by_service(&service.id).filter(has_lasted);
+    lasting.any(|task| can_tell(tables, task) && is_of_current_version(service, task))
 }
 
 fn period(config: &UpdateConfig) -> Duration {
@@ -163,13 +162,11 @@ impl Survey {
         for task in tables.tasks_by_service(&service.id) {
             slots.entry(SlotKey::of(service, task)).or_default().push(task.clone());
         }
-        // Tasks of one version have the same specification, so one comparison is enough for all of them.
-        let mut outdated = BTreeMap::new();
-        let mut is_new = |task: &Task| match task.spec_version {
-            Some(version) => {
-                !*outdated.entry(version.index).or_insert_with(|| is_outdated(service, task))
-            }
-            None => !is_outdated(service, task),
+        // Tasks with one `spec_version` have the same specification, so one comparison is enough for all of them.
+        let mut known = BTreeMap::new();
+        let mut is_new = |task: &Task| {
+            let version = task.spec_version.map(|version| version.index);
+            *known.entry(version).or_insert_with(|| is_of_current_version(service, task))
         };
         let mut survey = Self::default();
         for slot in slots.values() {
@@ -194,8 +191,9 @@ impl Survey {
         survey
     }
 
+    /// The candidates that work. A task that is unhealthy or not ready proves nothing, although it still runs.
     fn running(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.candidates.iter().filter(|task| observed(task) == TaskState::Running as i32)
+        self.candidates.iter().filter(|task| is_serving(task))
     }
 
     fn refusal(mut self) -> Admission {

@@ -20,14 +20,14 @@ use swarm_store::{PORTION, Tables};
 use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
 use super::stranded::{is_stranded, postpone, takes_tasks};
-use crate::dirty::{has_cluster_volumes, is_dirty, is_outdated, placement};
+use crate::dirty::{has_cluster_volumes, is_dirty, is_of_current_version, placement};
 use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, is_runnable, observed};
+use crate::task::{has_ended_by_itself, is_dead, is_runnable, observed};
 
 impl Rollout {
     /// Proceeds with one step of a worker. Returns its next state, and whether it has to wait there.
@@ -87,7 +87,8 @@ impl Rollout {
         postpone(&plan.tables, &mut self.queue);
         let slot = self.queue.front()?;
         if let Some(trial) = &mut self.trial {
-            let is_new = |task: &Arc<Task>| is_runnable(task) && !is_outdated(service, task);
+            let is_new =
+                |task: &Arc<Task>| is_runnable(task) && is_of_current_version(service, task);
             let has_begun = slot.tasks(&plan.tables).iter().any(is_new);
             if has_begun || !keeps_running(&plan.tables, slot, "") {
                 // This slot is a part of the trial already, or has nothing to lose. It still counts for the others.
@@ -276,8 +277,14 @@ impl Rollout {
             return (self.delay_next(plan.now), false);
         };
         let state = observed(&new);
-        // The task's node was lost before the task started, so nobody may ever report on it: check the slot again.
-        if state < TaskState::Running as i32 && new.desired_state > TaskState::Running as i32 {
+        // If the task's node was lost before the task started, nobody may ever report on it. If the task was stopped
+        // beside its predecessor, its replacement has to pass the trial. So check the slot again.
+        let was_stopped = !is_runnable(&new) || is_dead(&new);
+        let has_predecessor = self.is_start_first() && keeps_running(&plan.tables, &slot, &task);
+        if was_stopped
+            && !has_ended_by_itself(&new)
+            && (state < TaskState::Running as i32 || has_predecessor)
+        {
             self.queue.push_back(slot);
             return (self.delay_next(plan.now), false);
         }

@@ -38,6 +38,8 @@ pub(super) enum Command {
     RedeployInDoubt,
     /// Changes a label of the service, which replaces no task.
     Relabel,
+    /// Adds a constraint that every node meets, which replaces no task either.
+    Constrain,
     Scale(u64),
     RollBack,
     /// One of the running tasks exits with the status 0.
@@ -75,7 +77,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         1 => Just(Command::Rebuild),
         1 => Just(Command::RedeployInDoubt),
         1 => Just(Command::Redeploy),
-        1 => Just(Command::Relabel),
+        1 => select(vec![Command::Relabel, Command::Constrain]),
         2 => (0..7_u64).prop_map(Command::Scale),
         1 => Just(Command::RollBack),
         1 => (0..6_usize).prop_map(Command::Finish),
@@ -117,6 +119,11 @@ impl Operator {
             Command::Relabel => self.client.update(world, |spec| {
                 let labels = &mut spec.annotations.get_or_insert_default().labels;
                 labels.entry("team".to_owned()).or_default().push('x');
+            }),
+            Command::Constrain => self.client.update(world, |spec| {
+                let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+                let number = placement.constraints.len();
+                placement.constraints.push(format!("node.hostname!=absent{number}"));
             }),
             Command::Scale(replicas) if self.shape.kind == Kind::Replicated => {
                 self.client.update(world, |spec| set_replicas(spec, replicas));

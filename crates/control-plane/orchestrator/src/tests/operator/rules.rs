@@ -64,7 +64,9 @@ impl Rules {
                 scaling_is_no_new_version(before, after);
                 scaling_keeps_the_running_tasks(before, after);
             }
-            Command::Relabel => a_label_keeps_the_version_to_roll_back_to(before, after),
+            Command::Relabel | Command::Constrain => {
+                a_label_keeps_the_version_to_roll_back_to(before, after)
+            }
             Command::Finish(_) => self.note_completion(before, after),
             Command::Reboot(_) => self.is_calm = false,
             Command::Cluster(Event::Down(node)) => self.note_loss(before, NODES[*node]),
