@@ -25,7 +25,7 @@ pub(crate) mod trial;
 mod worker;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::slice;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -103,8 +103,7 @@ impl Updates {
             if service.update_status.is_none() {
                 status::mark_started(plan, &service.id);
             }
-            // Scaling may have removed the tasks that the update waits for.
-            return self.step(plan, restarts, &service.id, Changed::Tasks(&BTreeSet::new()));
+            return;
         }
         let superseded = self.running.remove(&service.id);
         let state = service.update_status.as_ref().map(UpdateStatus::state);
