@@ -93,8 +93,8 @@ impl Operator {
             Command::Wait(seconds) => self.wait(seconds),
             Command::Cluster(ref event) => apply_event(world, event),
             Command::Finish(which) => {
-                let mut running = world.tables.iter::<Task>().filter(|task| is_running(task));
-                let task = running.nth(which).cloned();
+                let tasks = world.tables.iter::<Task>();
+                let task = tasks.filter(|task| is_running(task)).nth(which).cloned();
                 if let Some(task) = task.filter(|task| self.answers(&task.node_id)) {
                     self.world.report(&task.id, TaskState::Complete);
                 }
