@@ -154,7 +154,9 @@ fn follow(manager: &Daemon) {
 /// At most two tasks of the new version start at once, with the delay between the batches.
 fn update(manager: &Daemon) {
     let flags = ["--update-parallelism", "2", "--update-delay", "1s", "--env-add", "VERSION=2"];
-    let output = manager.docker(&[&["service", "update"][..], &flags, &["web"]].concat()).ok();
+    // With another failure action, the second of three tasks would wait for the trial of the first.
+    let command = ["service", "update", "--update-failure-action", "continue"];
+    let output = manager.docker(&[&command[..], &flags, &["web"]].concat()).ok();
     assert!(output.contains("converged"), "{output}");
     let state = [
         "service",
