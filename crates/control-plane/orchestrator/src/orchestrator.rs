@@ -300,6 +300,10 @@ impl Orchestrator {
                 let back =
                     returned_node::restore_tasks(plan, &mut self.restarts, &self.updates, &node);
                 back.iter().for_each(|id| self.back.add(plan.now + duplicates::SETTLING, id));
+                for slot in returned_node::outdated_slots(&plan.tables, &node) {
+                    self.services.insert(slot.service_id.to_string());
+                    self.updates.revisit(slot);
+                }
             }
         }
     }

@@ -16,10 +16,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
 
+use crate::defaults::mode;
 use crate::dirty::{is_dirty, placement, suits};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
@@ -86,6 +88,17 @@ pub(crate) fn restore_tasks(
         resume(plan, restarts, &task);
     }
     duplicated
+}
+
+/// The slots of replicated services whose tasks on a returned node an update may have passed over meanwhile.
+pub(crate) fn outdated_slots(tables: &Tables, node: &Node) -> Vec<SlotKey> {
+    let outdated_slot = |task: &Arc<Task>| {
+        let service = tables.get::<Service>(&task.service_id)?;
+        let is_replicated = matches!(mode(service), Some(Mode::Replicated(_)));
+        (is_replicated && is_wanted(task) && is_dirty(service, task, Some(node)))
+            .then(|| SlotKey::of(service, task))
+    };
+    tables.tasks_by_node(&node.id).filter_map(outdated_slot).collect()
 }
 
 /// Whether a service has a task that will go on if its node returns soon.

@@ -160,3 +160,21 @@ fn a_global_service_has_a_trial_when_its_paused_nodes_become_active() {
     tick(&mut world, 30);
     assert_eq!((world.update_status("s").0, running(&world, "alpine")), (UpdateState::Paused, 2));
 }
+
+#[test]
+fn an_outdated_task_that_returns_with_its_node_is_updated() {
+    let mut world = world(1, |spec| {
+        let task = spec.task.get_or_insert_default();
+        task.restart.get_or_insert_default().set_condition(RestartCondition::None);
+        task.placement.get_or_insert_default().constraints.push("node.id==swarm1".to_owned());
+    });
+    world.stalled_image = Some("new".into());
+    world.update("s", |spec| set_image(spec, "new"));
+    world.pass(1);
+    world.down("swarm1");
+    world.pass(60);
+    world.stalled_image = None;
+    world.up("swarm1");
+    world.pass(60);
+    assert_eq!((running(&world, "alpine"), running(&world, "new")), (0, 1));
+}
