@@ -12,7 +12,9 @@ const ADDRESS: &str = "127.0.0.1:9323";
 /// Returns the answer to `GET /metrics` on a daemon's host.
 fn scrape(daemon: &Daemon) -> String {
     daemon.host().in_network(|| {
-        let mut stream = TcpStream::connect(ADDRESS).expect("the endpoint listens");
+        // The API's socket, for which the start of a daemon waits, opens before this address does.
+        let connect = || TcpStream::connect(ADDRESS).ok();
+        let mut stream = wait_until(PATIENCE, "the endpoint to listen", connect);
         stream
             .write_all(b"GET /metrics HTTP/1.1\r\nHost: engine\r\nConnection: close\r\n\r\n")
             .expect("asked");
