@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use crate::tree_removal::remove_tree;
-use nix::fcntl::AT_FDCWD;
 use nix::unistd::syncfs;
+
+use crate::rename;
+use crate::tree_removal::remove_tree;
 
 /// Writes `bytes` to `dest` atomically; `scratch` is a directory on the same file system.
 pub fn write(scratch: &Path, dest: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -33,19 +34,13 @@ pub fn publish_directory(from: &Path, dest: &Path) -> io::Result<bool> {
 /// Moves a directory whose content has reached the disk to `dest`. Returns whether `dest` was free: an existing
 /// directory stays, as both have the same content.
 pub fn move_directory(from: &Path, dest: &Path) -> io::Result<bool> {
-    match nix::fcntl::renameat2(
-        AT_FDCWD,
-        from,
-        AT_FDCWD,
-        dest,
-        nix::fcntl::RenameFlags::RENAME_NOREPLACE,
-    ) {
+    match rename::to_free_name(from, dest) {
         Ok(()) => {}
-        Err(nix::Error::EEXIST | nix::Error::ENOTEMPTY) => {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             remove_tree(from)?;
             return Ok(false);
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(error),
     }
     sync_directory(dest.parent().unwrap_or(dest))?;
     Ok(true)

@@ -1,7 +1,8 @@
 //! Files on disk, for the engine and its parts. Everything here blocks.
 //!
 //! Three modules keep the engine's own data whole through a crash or a full disk: [`record_file`] replaces small
-//! records, [`durable`] publishes files and directories, and [`set_aside`] keeps damaged ones for repair.
+//! records, [`durable`] publishes files and directories, and [`set_aside`] keeps damaged ones for repair. They
+//! [`rename`] in ways that every file system allows.
 //!
 //! Three others handle files whose names and links a container or an image has chosen: [`root`] opens them without
 //! leaving their root, [`tree_removal`] removes them, and [`overlay`] stacks layers to a root file system.
@@ -9,6 +10,7 @@
 pub mod durable;
 pub mod overlay;
 pub mod record_file;
+pub mod rename;
 pub mod root;
 pub mod set_aside;
 pub mod tree_removal;

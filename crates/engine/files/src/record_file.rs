@@ -9,11 +9,12 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
+
+use crate::rename;
 
 /// The size of a record is a multiple of this, the block size of file systems.
 const BLOCK_BYTES: usize = 4096;
@@ -126,11 +127,7 @@ fn write_into_spare(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
     file.write_all(&content)?;
     // Data written in place reaches the disk in any order, so sync it before the swap makes it current.
     file.sync_all()?;
-    match renameat2(AT_FDCWD, &spare, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
-        // There is no record to swap with, or the file system can't swap.
-        Err(nix::Error::ENOENT | nix::Error::EINVAL) => fs::rename(&spare, path)?,
-        exchanged => exchanged?,
-    }
+    rename::swap_or_replace(&spare, path)?;
     sync_directory(path)
 }
 

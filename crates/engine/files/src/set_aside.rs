@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use crate::rename;
 
 /// The directory for damaged records in each store's directory.
 pub(crate) const DIRECTORY: &str = ".set-aside";
@@ -22,9 +22,9 @@ pub fn set_aside(store: &Path, path: &Path) -> io::Result<PathBuf> {
             0 => directory.join(&name),
             _ => directory.join(format!("{name}.{number}")),
         };
-        match renameat2(AT_FDCWD, path, AT_FDCWD, &place, RenameFlags::RENAME_NOREPLACE) {
-            Err(nix::Error::EEXIST | nix::Error::ENOTEMPTY) => number += 1,
-            moved => return moved.map(|()| place).map_err(io::Error::from),
+        match rename::to_free_name(path, &place) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            moved => return moved.map(|()| place),
         }
     }
 }

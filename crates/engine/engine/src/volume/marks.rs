@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io};
 use swarm_files::durable::{self, ScratchDirectory};
@@ -91,14 +90,7 @@ impl VolumeStore {
         }
         let failed = |error| io(format!("rename volume {from} to {to}"))(error);
         let target = self.directory(to);
-        renameat2(
-            AT_FDCWD,
-            &self.directory(from),
-            AT_FDCWD,
-            &target,
-            RenameFlags::RENAME_NOREPLACE,
-        )
-        .map_err(|errno| failed(errno.into()))?;
+        swarm_files::rename::to_free_name(&self.directory(from), &target).map_err(failed)?;
         if let Some(volume) = volumes.remove(from) {
             volumes.insert(to.to_owned(), volume);
         }
