@@ -1,7 +1,9 @@
 //! Which image a service runs after an update, if a registry or a manager fails, or a manager has a leftover build.
 
+use std::time::Duration;
+
 use swarm_e2e::{await_output, await_task_error, can_run, file};
-use swarm_testkit::{Cluster, Daemon, Engine, require_command, start_registry};
+use swarm_testkit::{Cluster, Daemon, Engine, require_command, start_registry, wait_until};
 
 use crate::image_sharing::{
     ON_REGISTRY, SHOP, await_image, build, create, log_in, publish, running_tasks,
@@ -59,6 +61,36 @@ fn a_service_keeps_its_image_while_the_registry_refuses_or_is_down() {
     let said = deploy("--with-registry-auth");
     assert!(said.contains("the service keeps its image"), "{said}");
     assert_eq!(template(manager, "s_web"), before);
+}
+
+#[test]
+fn a_new_stack_does_not_take_a_build_unasked_while_its_registry_is_out_of_order() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    let manager = &cluster[0];
+    let answer = "printf 'HTTP/1.1 503 Service Unavailable\\r\\nConnection: close\\r\\nContent-Length: 0\\r\\n\\r\\n'; sleep 1";
+    let name = "127.0.0.1:5000/shop:live";
+    let leftover = build(manager, name, "leftover");
+    let server = ["nc", "-ll", "-p", "5000", "-e", "sh", "-c", answer];
+    let run = ["run", "--detach", "--network", "host", "--entrypoint", "busybox", name];
+    manager.docker(&[&run[..], &server[..]].concat()).ok();
+    wait_until(Duration::from_secs(60), "the registry answers", || {
+        manager.docker(&["pull", name]).to_string().contains("503").then_some(())
+    });
+
+    let said = manager.docker_line(&format!("service create --detach --replicas 0 {name}"));
+    assert!(said.to_string().contains("may be another image"), "{said}");
+    let stack = format!("version: '3.8'\nservices:\n  web:\n    image: {name}\n");
+    let stack = file(&cluster, "stack.yml", stack.as_bytes());
+    let deploy = |flags: &str| {
+        manager.docker_line(&format!("stack deploy {flags} -c {} s", stack.display()))
+    };
+    let said = deploy("").refused();
+    assert!(said.contains("is out of order"), "{said}");
+    deploy("--resolve-image never").ok();
+    await_image(manager, "s_web", &leftover);
 }
 
 #[test]

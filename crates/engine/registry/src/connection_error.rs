@@ -51,6 +51,11 @@ pub(super) fn describe(error: Cause<'_>, route: &Route) -> String {
     }
 }
 
+/// Whether a server was reached, and TLS has failed.
+pub(super) fn is_tls(error: Cause<'_>) -> bool {
+    std::iter::successors(Some(error), |it| inner(*it)).any(|cause| cause.is::<rustls::Error>())
+}
+
 /// The next cause. `io::Error` leaves the error that it wraps out of its sources.
 fn inner(error: Cause<'_>) -> Option<Cause<'_>> {
     match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {

@@ -5,6 +5,7 @@
 
 pub mod changes;
 pub mod files;
+pub mod lookup;
 pub mod transfer;
 
 use std::pin::Pin;
@@ -23,6 +24,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use self::lookup::LookupError;
 use crate::Filters;
 use crate::error::ApiError;
 
@@ -166,7 +168,11 @@ pub trait EngineBackend:
     /// Events from `since` (new ones only if absent) to `until` (endless if absent), in nanoseconds since 1970.
     fn events(&self, since: Option<u64>, until: Option<u64>) -> BoxStream<'static, EventMessage>;
     /// Information about an image from its registry; `auth` is the header `X-Registry-Auth` as sent.
-    async fn distribution(&self, name: &str, auth: &str) -> EngineResult<DistributionInspect>;
+    async fn distribution(
+        &self,
+        name: &str,
+        auth: &str,
+    ) -> Result<DistributionInspect, LookupError>;
 
     /// Creates a container. The image must be present, and match the platform (`os/arch/variant`) if one is given.
     async fn create_container(

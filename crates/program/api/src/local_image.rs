@@ -13,18 +13,21 @@ use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
 use swarm_proto::images::{Build, FindBuildRequest};
 use swarm_proto::v1::image_lookup::Registry;
-use swarm_proto::v1::{ContainerSpec, ImageLookup, LocalImage, Platform};
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{ContainerSpec, ImageLookup, ListServicesRequest, LocalImage, Platform};
 use tonic::Code;
 
 use crate::distribution::lookup::{Failure, ask, verdict};
+use crate::engine_backend::lookup::LookupFault;
+use crate::error::ApiError;
 use crate::http::client::is_docker;
 use crate::state::ApiState;
 
 const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 /// How long the leader may take to say what other managers have. Without it, the request fails later anyway.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a registry gets to confirm the tag of a service that has its digest. This is longer than a client's lookup,
-/// or a distant registry could never deploy.
+/// How long a registry gets to answer before a service keeps its digest or gets a build. This is longer than a client's
+/// lookup, or a distant registry could never deploy.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the managers have under a name.
@@ -47,6 +50,14 @@ struct Meaning {
     /// The client's lookup of the name, if it has made one.
     failure: Option<Failure>,
     is_by_id: bool,
+}
+
+/// What the client should know about the image that it has named.
+#[derive(Default)]
+pub(crate) struct Caveats {
+    pub(crate) warnings: Vec<String>,
+    /// A build stands in for the image of a registry that says that it is out of order.
+    is_stand_in: bool,
 }
 
 /// The leader has not answered.
@@ -75,18 +86,18 @@ pub(crate) async fn describe(
     Some(DistributionInspect { descriptor, platforms: Vec::new() })
 }
 
-/// Tells the leader what the container's name stands for, and returns warnings for the client. `current` is the
+/// Tells the leader what the container's name stands for, and returns what the client should know. `current` is the
 /// container that the service has.
 pub(crate) async fn offer(
     state: &ApiState,
     container: &mut ContainerSpec,
     current: Option<&ContainerSpec>,
     headers: &HeaderMap,
-) -> Vec<String> {
+) -> Caveats {
     let Some(Meaning { name, found, failure, is_by_id }) =
         interpret(state, &container.image, current).await
     else {
-        return Vec::new();
+        return Caveats::default();
     };
     container.image = name;
     let mut lookup = ImageLookup {
@@ -96,30 +107,61 @@ pub(crate) async fn offer(
         is_pulled: found.is_pulled,
         ..ImageLookup::default()
     };
-    lookup.set_registry(failure.as_ref().map_or(Registry::NotAsked, |failure| failure.verdict));
+    let mut fault = failure.map(|failure| failure.fault);
+    lookup.set_registry(fault.map_or(Registry::NotAsked, verdict));
     // The `docker` command sends a bare tag without a lookup only if the user has said not to ask the registry.
     let may_ask = !is_by_id && (lookup.wants_digest || !is_docker(headers));
-    if may_ask && current.is_some_and(|current| pins(current, &container.image)) {
-        ask_registry(state, container, &mut lookup).await;
+    let wants_build = !is_by_id && found.image.as_ref().is_some_and(|image| image.is_requested);
+    let is_in_doubt = |fault: Option<LookupFault>, name: &str| {
+        wants_build && fault.is_some_and(|fault| may_hide_release(fault, name, current))
+    };
+    if may_ask && current.is_some_and(|current| pins(current, &container.image))
+        || is_in_doubt(fault, &container.image)
+    {
+        fault = ask_registry(state, container, &mut lookup).await;
     }
 
     // The `docker` command has got an ID for a digest, so it has no warning of its own.
-    let mut warnings = Vec::new();
+    let mut caveats = Caveats::default();
     let name = &container.image;
-    if !is_by_id && found.image.as_ref().is_some_and(|image| image.is_requested) {
-        if failure.is_some_and(|failure| may_hide_release(&failure, name, current)) {
-            warnings.push(format!(
-                "the registry of {name} does not answer, or refuses to: a manager's build has that name, and may be another image"
-            ));
-        }
-        if !found.silent_managers.is_empty() {
-            let managers = found.silent_managers.join(", ");
-            warnings.push(format!("these managers can't be asked for a newer {name}: {managers}"));
-        }
+    if is_in_doubt(fault, name) {
+        caveats.is_stand_in = fault == Some(LookupFault::Outage);
+        caveats.warnings.push(format!(
+            "the registry of {name} does not answer, or refuses to: a manager's build has that name, and may be another image"
+        ));
+    }
+    if wants_build && !found.silent_managers.is_empty() {
+        let managers = found.silent_managers.join(", ");
+        caveats
+            .warnings
+            .push(format!("these managers can't be asked for a newer {name}: {managers}"));
     }
     container.local_image = found.image;
     container.image_lookup = Some(Box::new(lookup));
-    warnings
+    caveats
+}
+
+/// Refuses a new service that would run a build because its registry is out of order. This is for `docker stack deploy`,
+/// which prints no warnings about the services that it creates. Other faults may last for ever, as in a network without
+/// a way out, and must not keep a stack from being deployed.
+pub(crate) async fn refuse_stand_in(
+    state: &ApiState,
+    name: &str,
+    caveats: &Caveats,
+) -> Result<(), ApiError> {
+    if !caveats.is_stand_in {
+        return Ok(());
+    }
+    // The leader prefers the digest that another service has for the name.
+    let services = state.control()?.list_services(ListServicesRequest::default()).await?.services;
+    let mut runtimes =
+        services.iter().filter_map(|it| it.spec.as_ref()?.task.as_ref()?.runtime.as_ref());
+    if runtimes.any(|it| matches!(it, Runtime::Container(container) if pins(container, name))) {
+        return Ok(());
+    }
+    Err(ApiError::unavailable(format!(
+        "the registry of {name} is out of order, and a manager's build of that name may be another image: deploy again when the registry is back, or with \"--resolve-image never\" to run the build"
+    )))
 }
 
 /// What the client means by the image that it has sent; `None` if that is a registry's digest.
@@ -156,17 +198,15 @@ async fn interpret(
 
 /// Whether a service gets a name whose registry may have an image, although its lookup has failed. If the service has
 /// that name already, the leader knows better.
-fn may_hide_release(failure: &Failure, name: &str, current: Option<&ContainerSpec>) -> bool {
+fn may_hide_release(fault: LookupFault, name: &str, current: Option<&ContainerSpec>) -> bool {
     let Ok(name) = Reference::parse(name).map(Reference::or_latest) else { return false };
     let old = current.and_then(|current| Reference::parse(&current.image).ok());
     let old = old.map(Reference::or_latest).filter(|old| old.name_only() == name.name_only());
-    if failure.verdict != Registry::Failed
-        || old.as_ref().is_some_and(|old| old.tag() == name.tag())
-    {
+    if fault == LookupFault::Missing || old.as_ref().is_some_and(|old| old.tag() == name.tag()) {
         return false;
     }
     // Docker Hub refuses to tell about every name that is not there.
-    let is_there = !failure.is_absent && name.domain() != "docker.io";
+    let is_there = fault != LookupFault::Absent && name.domain() != "docker.io";
     is_there || old.is_some_and(|old| old.digest().is_some())
 }
 
@@ -177,16 +217,22 @@ fn pins(container: &ContainerSpec, tag: &str) -> bool {
 }
 
 /// Asks with the service's credentials, which a client's lookup lacks unless it sends them again.
-async fn ask_registry(state: &ApiState, container: &ContainerSpec, lookup: &mut ImageLookup) {
+async fn ask_registry(
+    state: &ApiState,
+    container: &ContainerSpec,
+    lookup: &mut ImageLookup,
+) -> Option<LookupFault> {
     let auth = container.pull_options.as_ref().map_or("", |options| &options.registry_auth);
     match ask(state, &container.image, auth, REGISTRY_TIMEOUT).await {
         Ok(found) => {
             lookup.set_registry(Registry::HasTag);
             lookup.digest = found.descriptor.digest.unwrap_or_default();
+            None
         }
         Err(error) => {
             tracing::warn!(image = container.image, %error, "the registry has not resolved the tag of a service");
-            lookup.set_registry(verdict(&error));
+            lookup.set_registry(verdict(error.fault));
+            Some(error.fault)
         }
     }
 }

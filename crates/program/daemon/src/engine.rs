@@ -29,6 +29,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use swarm_api::engine_backend::lookup::LookupError;
 use swarm_api::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
     ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, OutputStream,
@@ -124,9 +125,16 @@ impl EngineBackend for EmbeddedEngine {
         self.engine.events().subscribe(since, until).boxed()
     }
 
-    async fn distribution(&self, name: &str, auth: &str) -> EngineResult<DistributionInspect> {
-        let reference = Reference::parse(name).map_err(refused)?;
-        self.registry.distribution_inspect(&reference, &credentials(auth)).await.map_err(refused)
+    async fn distribution(
+        &self,
+        name: &str,
+        auth: &str,
+    ) -> Result<DistributionInspect, LookupError> {
+        let reference = Reference::parse(name).map_err(error::lookup_failed)?;
+        self.registry
+            .distribution_inspect(&reference, &credentials(auth))
+            .await
+            .map_err(error::lookup_failed)
     }
 
     async fn create_container(

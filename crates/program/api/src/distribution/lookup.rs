@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::v1::image_lookup::Registry;
 
-use crate::error::{ApiError, Class};
+use crate::engine_backend::lookup::{LookupError, LookupFault};
+use crate::error::ApiError;
 use crate::state::ApiState;
 
 /// `docker service create` waits for a lookup, so a network that drops packets must not delay it for longer.
@@ -28,9 +29,7 @@ pub(crate) struct FailedLookups(Arc<Mutex<VecDeque<Failure>>>);
 
 /// A lookup that has given its client no digest.
 pub(crate) struct Failure {
-    pub(crate) verdict: Registry,
-    /// Nothing listens at the registry's address, or its host has none. Builds often have such names.
-    pub(crate) is_absent: bool,
+    pub(crate) fault: LookupFault,
     key: String,
     at: Instant,
 }
@@ -41,11 +40,10 @@ pub(crate) async fn look_up(
     name: &str,
     auth: &str,
 ) -> Result<DistributionInspect, ApiError> {
-    let found = ask(state, name, auth, LOOKUP_TIMEOUT).await;
-    if let Err(error) = &found {
-        state.failed_lookups.note(name, error, Instant::now());
-    }
-    found
+    ask(state, name, auth, LOOKUP_TIMEOUT).await.map_err(|failed| {
+        state.failed_lookups.note(name, failed.fault, Instant::now());
+        failed.error
+    })
 }
 
 /// Asks the registry, and waits for at most `patience`.
@@ -54,19 +52,17 @@ pub(crate) async fn ask(
     name: &str,
     auth: &str,
     patience: Duration,
-) -> Result<DistributionInspect, ApiError> {
+) -> Result<DistributionInspect, LookupError> {
     let found = tokio::time::timeout(patience, state.engine.distribution(name, auth)).await;
-    found.map_err(|_| ApiError::unavailable(format!("the registry of {name} does not answer")))?
+    found.map_err(|_| LookupError {
+        fault: LookupFault::Silent,
+        error: ApiError::unavailable(format!("the registry of {name} does not answer")),
+    })?
 }
 
-/// Whether an error is the registry's answer that it lacks the tag, or no answer at all.
-pub(crate) fn verdict(error: &ApiError) -> Registry {
-    // Docker gives a denial the same class as a missing manifest.
-    if error.class == Class::NotFound && !error.message.starts_with("pull access denied") {
-        Registry::LacksTag
-    } else {
-        Registry::Failed
-    }
+/// What the leader is told about a failed lookup.
+pub(crate) fn verdict(fault: LookupFault) -> Registry {
+    if fault == LookupFault::Missing { Registry::LacksTag } else { Registry::Failed }
 }
 
 impl FailedLookups {
@@ -79,14 +75,12 @@ impl FailedLookups {
         all.remove(position)
     }
 
-    fn note(&self, name: &str, error: &ApiError, at: Instant) {
+    fn note(&self, name: &str, fault: LookupFault, at: Instant) {
         let mut all = self.0.lock();
         if all.len() >= FAILURES_MAX {
             all.pop_front();
         }
-        // These are the words of Go's dialer, which the registry client imitates.
-        let is_absent = error.message.contains("dial tcp");
-        all.push_back(Failure { verdict: verdict(error), is_absent, key: key(name), at });
+        all.push_back(Failure { fault, key: key(name), at });
     }
 }
 
@@ -102,24 +96,11 @@ mod tests {
     fn a_failure_counts_for_one_request_that_follows_soon() {
         let failures = FailedLookups::default();
         let now = Instant::now();
-        let error = ApiError::unavailable("no answer");
-        failures.note("shop", &error, now);
+        failures.note("shop", LookupFault::Silent, now);
         assert!(failures.take("shop:1", now).is_none());
         assert!(failures.take("docker.io/library/shop:latest", now).is_some());
         assert!(failures.take("shop", now).is_none());
-        failures.note("shop", &error, now);
+        failures.note("shop", LookupFault::Silent, now);
         assert!(failures.take("shop", now + MEMORY).is_none());
-    }
-
-    #[test]
-    fn a_refusal_does_not_say_that_the_tag_is_gone() {
-        for (error, expect) in [
-            (ApiError::not_found("manifest for shop:1 not found"), Registry::LacksTag),
-            (ApiError::not_found("pull access denied for shop"), Registry::Failed),
-            (ApiError::new(Class::Unauthorized, "unauthorized"), Registry::Failed),
-            (ApiError::system("toomanyrequests"), Registry::Failed),
-        ] {
-            assert_eq!(verdict(&error), expect, "{error}");
-        }
     }
 }

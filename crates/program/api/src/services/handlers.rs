@@ -31,6 +31,8 @@ use crate::wire;
 const FILTERS: [&str; 5] = ["name", "id", "label", "mode", "runtime"];
 /// Clients of older API versions leave it to the daemon to pin images to digests.
 const CLIENT_PINS_SINCE: ApiVersion = ApiVersion(1, 30);
+/// `docker stack deploy` gives this label to every service.
+const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 
 pub(super) async fn list(
     State(state): State<ApiState>,
@@ -109,6 +111,8 @@ pub(super) async fn create(
     let mut spec = service::service_spec(&body)?;
     stock_leader::check_ports(&control, &spec, None).await?;
     let encoded_auth = registry_auth::encoded(&headers);
+    let is_stack_deploy = is_docker(&headers)
+        && spec.annotations.as_ref().is_some_and(|it| it.labels.contains_key(STACK_IMAGE_LABEL));
     let mut warnings = Vec::new();
     if let Some(container) = container_of(&mut spec) {
         if !encoded_auth.is_empty() {
@@ -117,7 +121,11 @@ pub(super) async fn create(
         if version < CLIENT_PINS_SINCE {
             warnings = pin_image(&state, container, &encoded_auth).await;
         }
-        warnings.extend(local_image::offer(&state, container, None, &headers).await);
+        let caveats = local_image::offer(&state, container, None, &headers).await;
+        if is_stack_deploy {
+            local_image::refuse_stand_in(&state, &container.image, &caveats).await?;
+        }
+        warnings.extend(caveats.warnings);
     }
     let answer = control.create_service(v1::CreateServiceRequest { spec: Some(spec) }).await?;
     warnings.extend(answer.warnings);
@@ -180,7 +188,9 @@ pub(super) async fn update(
             warnings = pin_image(&state, container, &encoded_auth.unwrap_or_default()).await;
         }
         let stored = current.spec.as_mut().and_then(container_of);
-        warnings.extend(local_image::offer(&state, container, stored.as_deref(), &headers).await);
+        warnings.extend(
+            local_image::offer(&state, container, stored.as_deref(), &headers).await.warnings,
+        );
     }
     let wanted = replicas(Some(&spec)).filter(|_| rollback == Rollback::None);
     let request = v1::UpdateServiceRequest {

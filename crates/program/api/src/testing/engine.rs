@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 
 use crate::Filters;
+use crate::engine_backend::lookup::{LookupError, LookupFault};
 use crate::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
     ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, OutputStream,
@@ -90,7 +91,7 @@ impl EngineBackend for FakeEngine {
         stream::iter([event("create"), event("start")]).boxed()
     }
 
-    async fn distribution(&self, name: &str, _: &str) -> EngineResult<DistributionInspect> {
+    async fn distribution(&self, name: &str, _: &str) -> Result<DistributionInspect, LookupError> {
         match name {
             "slow" => std::future::pending().await,
             "alpine" => {
@@ -98,7 +99,10 @@ impl EngineBackend for FakeEngine {
                 let descriptor = OciDescriptor { digest, ..Default::default() };
                 Ok(DistributionInspect { descriptor, platforms: Vec::new() })
             }
-            _ => Err(ApiError::unavailable("connection refused")),
+            _ => Err(LookupError {
+                fault: LookupFault::Other,
+                error: ApiError::unavailable("connection refused"),
+            }),
         }
     }
 
