@@ -14,12 +14,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use listenfd::ListenFd;
 use nix::fcntl::OFlag;
+use nix::sys::socket::{setsockopt, sockopt::IpFreebind};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Gid, Group, chown};
 use rustls::ServerConfig;
 use swarm_api::{Listener, server_config};
 use swarm_engine::{ApiSocket, KeptSocket};
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, UnixListener, UnixStream};
 use tracing::{info, warn};
 
 use super::access::{self, Access, VERIFY_VARIABLE};
@@ -28,6 +29,8 @@ use super::flags::Flags;
 
 /// Root and the members of the socket's group may connect, nobody else.
 const SOCKET_MODE: u32 = 0o660;
+/// How many connections may wait to be accepted, as for other listeners.
+const BACKLOG: u32 = 4096;
 
 /// The sockets to bind.
 pub(crate) struct Sockets {
@@ -206,7 +209,23 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpListener> {
     // Prefer a name's IPv4 address, as dockerd does.
     let address = found.iter().find(|address| address.is_ipv4()).or(found.first());
     let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?;
-    TcpListener::from_std(swarm_base::listen_tcp(*address)?)
+    tcp_at(*address)
+}
+
+/// Listens at an address, even if the machine gets it only later, as it does that of a VPN. The containers must not wait
+/// for that, and systemd would soon give up on a daemon that fails.
+pub(crate) fn tcp_at(address: SocketAddr) -> io::Result<TcpListener> {
+    match swarm_base::listen_tcp(address) {
+        Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+        bound => return TcpListener::from_std(bound?),
+    }
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    // Linux applies this option to IPv6 too.
+    setsockopt(&socket, IpFreebind, &true)?;
+    socket.bind(address)?;
+    warn!(%address, "this machine does not have the address; clients can connect once it does");
+    socket.listen(BACKLOG)
 }
 
 /// Takes back the unix socket that containers have mounted, or else binds a new one, unless another daemon serves it.

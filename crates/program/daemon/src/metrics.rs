@@ -30,7 +30,7 @@ pub(crate) async fn bind(address: &str) -> anyhow::Result<TcpListener> {
     let bound = async {
         let found = tokio::net::lookup_host(address).await?.next();
         let found = found.ok_or(std::io::ErrorKind::AddrNotAvailable)?;
-        TcpListener::from_std(swarm_base::listen_tcp(found)?)
+        crate::listen::tcp_at(found)
     };
     let listener = bound.await;
     listener.with_context(|| format!("listening for metrics on {address} (--metrics-addr)"))

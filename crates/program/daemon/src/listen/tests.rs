@@ -100,3 +100,14 @@ async fn tcp_without_a_host_binds_to_localhost() {
         assert!(bound.warnings[0].contains("without encryption"), "{:?}", bound.warnings);
     }
 }
+
+#[tokio::test]
+async fn an_address_may_come_later() {
+    // This range is reserved for documentation, so no machine has it.
+    let bound = bind("-H tcp://203.0.113.77:0").await.expect("bound");
+    let [Listener::Tcp(listener)] = &bound.listeners[..] else { panic!("{:?}", bound.listeners) };
+    let address = listener.local_addr().expect("an address");
+    assert_eq!(address.ip().to_string(), "203.0.113.77");
+    let taken = crate::metrics::bind(&address.to_string()).await.expect_err("the port is taken");
+    assert!(format!("{taken:#}").contains("in use"), "{taken:#}");
+}
