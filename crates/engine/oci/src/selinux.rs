@@ -15,8 +15,8 @@ pub const ATTRIBUTE: &str = "security.selinux";
 /// The number of categories in the policy.
 const CATEGORIES: u16 = 1024;
 /// The host would stop working if these had the label of a container.
-const SYSTEM_DIRECTORIES: &str = "/ /bin /boot /dev /etc /home /lib /lib64 /media /opt /proc /root /run /sbin /srv /sys /tmp \
-                              /usr /var /var/lib /var/log";
+const SYSTEM_PATHS: &str = "/ /bin /boot /dev /etc /etc/passwd /etc/pki /etc/shadow /home /lib /lib64 /media /opt /proc /root \
+                            /run /sbin /srv /sys /tmp /usr /var /var/lib /var/log";
 
 /// The labels of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +100,7 @@ impl Labels {
     pub fn relabel(&self, path: &Path, is_shared: bool) -> Result<()> {
         let failed = || io_error(format!("relabeling {}", path.display()));
         let path = path.canonicalize().map_err(failed())?;
-        if SYSTEM_DIRECTORIES.split_whitespace().any(|directory| path == Path::new(directory)) {
+        if is_spared(&path, spared_paths()) {
             return Err(Error::invalid(format!(
                 "SELinux relabeling of {} is not allowed",
                 path.display()
@@ -115,6 +115,22 @@ impl Labels {
             other => other.map_err(failed()),
         }
     }
+}
+
+/// The system's paths, and the homes of the daemon and of the user who has started it with sudo.
+fn spared_paths() -> impl Iterator<Item = PathBuf> {
+    let sudo_user = std::env::var("SUDO_USER").ok();
+    let sudo_user = sudo_user.and_then(|name| nix::unistd::User::from_name(&name).ok()?);
+    let homes = std::env::var_os("HOME")
+        .map(PathBuf::from)
+        .into_iter()
+        .chain(sudo_user.map(|user| user.dir));
+    SYSTEM_PATHS.split_whitespace().map(PathBuf::from).chain(homes)
+}
+
+/// Whether one of `spared` leads to the canonical `path`. Most systems have links among them, such as `/bin`.
+fn is_spared(path: &Path, spared: impl IntoIterator<Item = PathBuf>) -> bool {
+    spared.into_iter().any(|spared| spared.canonicalize().is_ok_and(|target| target == path))
 }
 
 /// Looks at every file, as Docker does. Under some policies, a new file gets the categories of the container that creates
@@ -194,6 +210,17 @@ mod tests {
         mounts.retain(|mount| mount.options().as_ref().is_some_and(|all| all.contains(&option)));
         let places: Vec<_> = mounts.iter().map(|mount| mount.destination().as_path()).collect();
         assert_eq!(places, ["/dev", "/dev/pts", "/dev/shm"].map(Path::new));
+    }
+
+    #[test]
+    fn the_systems_paths_are_spared_behind_links_too() {
+        let is_refused = |path: &str| {
+            is_spared(&Path::new(path).canonicalize().expect("a path"), spared_paths())
+        };
+        for path in ["/etc/passwd", "/etc/../etc/", "/bin", "/lib"] {
+            assert!(is_refused(path), "{path}");
+        }
+        assert!(!is_refused(env!("CARGO_MANIFEST_DIR")));
     }
 
     #[test]
