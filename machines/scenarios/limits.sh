@@ -134,7 +134,8 @@ check "update --kernel-memory is ignored" docker update --kernel-memory 64m --pi
 docker run --name greedy --network none --memory 16m --memory-swap 16m localhost/busybox tail /dev/zero || true
 check "a container that exceeds its memory is reported as killed" prints 'true 137' \
   docker inspect --format '{{.State.OOMKilled}} {{.State.ExitCode}}' greedy
-check "there is an event for it" shows oom docker events --since 10m --until 0s --filter container=greedy --format '{{.Action}}'
+# The command line rounds `--until` down to a whole second of its own clock, which may be before the event.
+check "there is an event for it" eventually shows oom docker events --since 10m --until 0s --filter container=greedy --format '{{.Action}}'
 
 # An engine or systemd in a container moves its processes below the container's cgroup, which can then hold none.
 docker run --detach --name nested --network none --privileged --health-cmd 'test -e /tmp/moved' --health-interval 3s \

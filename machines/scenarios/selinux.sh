@@ -43,6 +43,7 @@ check "other containers can use it too" shell --volume /srv/shared:/data 'echo >
 check "a bind with :Z is writable" shell --volume /srv/private:/data:Z 'echo >>/data/file'
 check "it has categories" shows ':container_file_t:s0:c[0-9]+,c[0-9]+ ' machine ls -Z /srv/private/file
 check "other containers can't use it" fails_with 'Permission denied' shell --volume /srv/private:/data 'cat /data/file'
+check "the host's accounts are not relabelled" fails_with 'relabeling of /etc/passwd is not allowed' shell --volume /etc/passwd:/data:Z true
 check "--privileged may use a bind without a label" shell --privileged --volume /srv/unlabelled:/data 'echo >>/data/file'
 check "label=disable may use it" shell --security-opt label=disable --volume /srv/unlabelled:/data 'echo >>/data/file'
 
