@@ -20,7 +20,7 @@ use crate::ports::{PortMapping, Protocol};
 use crate::{DirectAccess, Error, GatewayMode, Result};
 
 /// The link group of all our bridges. With it, the rules of one bridge know the others without naming them.
-pub(crate) const BRIDGE_GROUP: u32 = 2377;
+pub const BRIDGE_GROUP: u32 = 2377;
 
 /// The settings that determine the rules.
 #[derive(Debug, Clone)]

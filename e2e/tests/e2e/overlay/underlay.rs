@@ -204,3 +204,32 @@ fn a_port_that_another_program_has_is_named() {
     drop(socket);
     await_running(node, "web", 1);
 }
+
+#[test]
+fn a_node_routes_the_tunnels_between_other_nodes() {
+    if !can_run() {
+        return;
+    }
+    let cluster = probe::swarm(1, 2);
+    let [hub, near, far] = [0, 1, 2].map(|node| &cluster[node]);
+    hub.host()
+        .strict_shell(
+            "sysctl -qw net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0
+             sysctl -qw net.ipv4.ip_forward=1
+             nft add chain ip filter FORWARD '{ policy accept; }' || true",
+        )
+        .ok();
+    for (from, to) in [(near, far), (far, near)] {
+        let route = format!("{} via {}", to.host().address(), hub.host().address());
+        from.host().shell(&format!("ip route add {route}")).ok();
+    }
+    for network in ["front", "back"] {
+        hub.docker_line(&format!("network create -d overlay --attachable {network}")).ok();
+    }
+    // The hub accepts VXLAN from one of the two.
+    client(far, "web", "--network front");
+    client(hub, "proxy", "--network front")
+        .await_answer((super::address_of(far, "web", "front"), 80));
+    client(far, "db", "--network back");
+    client(near, "app", "--network back").await_answer((super::address_of(far, "db", "back"), 80));
+}

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
+use swarm_network::nft::BRIDGE_GROUP;
 
 use super::balancing::INDEX_BITS_MAX;
 use super::recipients::NEXT_HOP_PREFIX;
@@ -185,9 +186,19 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
         script.rule("input", &format!("{ours} {ip} daddr != {local} counter drop"));
     }
     script.rule("input", &format!("{ours} goto source"));
+    // A container can forge a node's address. The data path's own interface may be a bridge with asymmetric routes.
+    let not_own = interface.as_ref().map_or(String::new(), |own| format!("iifname != \"{own}\""));
+    let forged =
+        format!("{not_own} meta iifkind \"bridge\" fib saddr . iif oif missing counter drop");
+    // This node may be the router between others, which share networks that it does not know. They check their senders
+    // themselves.
+    script.add("chain", "passing");
     for side in ["daddr", "saddr"] {
-        script.rule("forward", &format!("udp dport {port} {ip} {side} @{name} goto source"));
+        script.rule("forward", &format!("udp dport {port} {ip} {side} @{name} goto passing"));
     }
+    script.rule("passing", &format!("iifgroup {BRIDGE_GROUP} goto source"));
+    script.rule("passing", &format!("iifname \"{}\" goto source", HostLink::NAME));
+    script.rule("passing", &forged);
     // A container's packet must not leave with this node's address, which the others trust. A node behind a NAT has
     // addresses that we don't know, so the destination says nothing.
     script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
@@ -197,12 +208,15 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
         let forwarded = format!("meta iifkind \"{kind}\" ct status snat ct direction original");
         script.rule("masqueraded", &format!("udp dport {port} {forwarded} {as_node} counter drop"));
     }
-    // A container can forge a node's address. The data path's own interface may be a bridge with asymmetric routes.
-    let not_own = interface.as_ref().map_or(String::new(), |own| format!("iifname != \"{own}\""));
-    script.rule(
-        "source",
-        &format!("{not_own} meta iifkind \"bridge\" fib saddr . iif oif missing counter drop"),
+    // Nor must the packet of a stranger for whom this node is a NAT gateway.
+    let stranger = format!(
+        "meta iif != 0 ct status snat ct direction original ct original {ip} saddr != @{name}"
     );
+    script.rule(
+        "masqueraded",
+        &format!("udp dport {port} {ip} daddr @{name} {stranger} counter drop"),
+    );
+    script.rule("source", &forged);
     script.rule("source", &format!("{ip} saddr @{name} accept"));
     script.rule("source", "counter drop");
     script.text
