@@ -9,6 +9,7 @@ mod load;
 mod site;
 mod truth;
 
+mod connections;
 mod leaks;
 mod nights;
 mod outages;

@@ -104,7 +104,10 @@ impl Host {
         let found = read(&mut Elements::open()?).unwrap_or_default();
         let script = ruleset::host(router.definition.has_ipv6());
         let mut differences = link_faults(router)?;
-        differences.extend(faults::of_rules(Family::Inet, HOST_TABLE, &script)?);
+        let of_rules = |script: &str| faults::of_rules(Family::Inet, HOST_TABLE, script);
+        if !of_rules(&script)?.is_empty() {
+            differences.extend(of_rules(&(script + &ruleset::host_timeouts()))?);
+        }
         differences.extend(compare(&found, &entries(ports)));
         Ok(differences)
     }
@@ -123,7 +126,12 @@ impl Host {
 
 impl Rules {
     fn load(&mut self) -> Result<()> {
-        nft::apply(&ruleset::host(self.has_ipv6))?;
+        let required = ruleset::host(self.has_ipv6);
+        // A kernel may lack timeouts for single connections.
+        if let Err(error) = nft::apply(&(required.clone() + &ruleset::host_timeouts())) {
+            nft::apply(&required)?;
+            tracing::warn!(%error, "ingress ports may lose late answers on half-closed connections");
+        }
         let found = read(&mut self.elements)?;
         self.write(&found, &entries(&self.ports))
     }

@@ -45,6 +45,9 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
     };
     netns::run_in(path, || {
         let mut netlink = Netlink::open()?;
+        // A complete router of an older daemon lacks this.
+        let seconds = ruleset::HALF_CLOSED_MAX.as_secs().to_string();
+        sysctl::set_if_present("netfilter/nf_conntrack_tcp_timeout_close_wait", &seconds)?;
         if netlink.link_alias(TUNNEL)? == Some(tunnel.description())
             && faults::of_router(definition, tunnel)?.is_empty()
         {

@@ -5,6 +5,7 @@
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use swarm_network::nft::BRIDGE_GROUP;
@@ -29,6 +30,10 @@ pub(crate) const RETURN_LINK: [&str; 2] = ["return0", "return1"];
 /// How often a random index is drawn before the choice falls back to the first half of the backends. Each draw hits
 /// with a probability above one half, so no backend gets less than 98 % of its share.
 const DRAWS: usize = 6;
+
+/// How long a TCP connection that one side has closed keeps its translation without a packet. The kernel's minute is too
+/// short for a slow answer. Its five days for open connections would fill the table with clients that have vanished.
+pub(crate) const HALF_CLOSED_MAX: Duration = Duration::from_secs(3600);
 
 const TRANSPORT: &str = "meta l4proto { tcp, udp, sctp }";
 const PORT: &str = "meta l4proto . th dport";
@@ -144,6 +149,7 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     script.hook("output", "nat hook output priority -100", "accept");
     script.hook("postrouting", "nat hook postrouting priority 100", "accept");
     script.add("chain", "publish");
+    script.add("chain", "timeouts");
     for chain in ["prerouting", "output"] {
         script.rule(chain, &format!("{TRANSPORT} {PORT} @ports fib daddr type local jump publish"));
     }
@@ -155,12 +161,22 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     script.rule("postrouting", &format!("oifname \"{link}\" ip saddr 127.0.0.0/8 masquerade"));
     // The kernel can't forward packets for these addresses. A client that is refused on ::1 tries 127.0.0.1.
     script.rule("publish", "ip6 daddr { ::1, fe80::/10 } return");
+    script.rule("publish", "jump timeouts");
     for is_ipv6 in std::iter::once(false).chain(has_ipv6.then_some(true)) {
         let (ip, _) = family(is_ipv6);
         let router = HostLink::of(is_ipv6).router.addr();
         script.rule("publish", &format!("dnat {ip} to {router}"));
         script.rule("postrouting", &format!("{ip} saddr {router} masquerade"));
     }
+    script.text
+}
+
+/// Follows [`host`], and applies [`HALF_CLOSED_MAX`] to ingress ports alone: the host's own settings are not ours to change.
+pub(crate) fn host_timeouts() -> String {
+    let mut script = Script { table: HOST_TABLE, text: String::new() };
+    let policy = format!("policy = {{ close_wait: {} }}", HALF_CLOSED_MAX.as_secs());
+    script.add("ct timeout", &format!("patient {{ protocol tcp; l3proto inet; {policy}; }}"));
+    script.rule("timeouts", "meta l4proto tcp ct timeout set \"patient\"");
     script.text
 }
 
