@@ -1,5 +1,5 @@
-//! Deletes tracked UDP flows. The kernel translates only a flow's first packet, so a client that keeps sending from one
-//! port would otherwise never follow a published port or a virtual IP to its new container.
+//! Deletes tracked flows. The kernel translates only a flow's first packet, so a client that keeps sending from one
+//! port would otherwise never leave a container that is gone.
 //!
 //! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
 
@@ -11,7 +11,7 @@ use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
 
 use crate::addresses::host_addresses;
 use crate::nfnetlink::{self, attribute, nested};
-use crate::{Error, Result};
+use crate::{Error, Protocol, Result};
 
 const MESSAGE_GET: u16 = 0x101;
 const MESSAGE_DELETE: u16 = 0x102;
@@ -32,9 +32,7 @@ const FILTER: u16 = 25;
 const FILTER_BY_SOURCE: u32 = 1;
 const FILTER_BY_PROTOCOL: u32 = 1 << 3;
 
-const UDP: [u8; 1] = [libc::IPPROTO_UDP as u8];
-
-/// A tracked UDP flow.
+/// A tracked flow.
 #[derive(Debug, Clone, Copy)]
 pub struct Flow {
     /// Where its client sends to.
@@ -49,33 +47,46 @@ pub fn forget_udp(ports: &BTreeSet<u16>, has_ipv6: bool) -> Result<()> {
         return Ok(());
     }
     let own: BTreeSet<IpAddr> = host_addresses()?.iter().map(|own| own.address.addr()).collect();
-    forget_udp_where(has_ipv6, None, |Flow { destination: to, .. }| {
+    forget_where(Protocol::Udp, has_ipv6, None, |Flow { destination: to, .. }| {
         ports.contains(&to.port()) && (to.ip().is_loopback() || own.contains(&to.ip()))
     })
 }
 
-/// Deletes UDP flows in the calling thread's namespace. If all stale IPv4 flows have one backend, naming it saves reading the others.
-pub fn forget_udp_where(
+/// Deletes flows in the calling thread's namespace. If all stale IPv4 flows have one backend, naming it saves reading the others.
+pub fn forget_where(
+    protocol: Protocol,
     has_ipv6: bool,
     backend: Option<Ipv4Addr>,
     is_stale: impl Fn(Flow) -> bool,
 ) -> Result<()> {
+    let number = match protocol {
+        Protocol::Tcp => libc::IPPROTO_TCP,
+        Protocol::Udp => libc::IPPROTO_UDP,
+        Protocol::Sctp => libc::IPPROTO_SCTP,
+    };
     std::iter::once(libc::AF_INET)
         .chain(has_ipv6.then_some(libc::AF_INET6))
         .try_for_each(|family| {
-            delete_udp(family as u8, backend.filter(|_| family == libc::AF_INET), &is_stale)
+            delete(
+                family as u8,
+                number as u8,
+                backend.filter(|_| family == libc::AF_INET),
+                &is_stale,
+            )
         })
-        .map_err(|source| Error::Netlink { operation: "delete UDP flows".into(), source })
+        .map_err(|source| Error::Netlink { operation: format!("delete {protocol} flows"), source })
 }
 
-fn delete_udp(
+fn delete(
     family: u8,
+    protocol: u8,
     backend: Option<Ipv4Addr>,
     is_stale: impl Fn(Flow) -> bool,
 ) -> io::Result<()> {
     let list = Socket::new(NETLINK_NETFILTER)?;
     let changes = Socket::new(NETLINK_NETFILTER)?;
-    let mut filter = vec![nested(ORIGINAL, &[nested(TRANSPORT, &[attribute(PROTOCOL, &UDP)])])];
+    let mut filter =
+        vec![nested(ORIGINAL, &[nested(TRANSPORT, &[attribute(PROTOCOL, &[protocol])])])];
     let mut fields = vec![attribute(ORIGINAL, &FILTER_BY_PROTOCOL.to_ne_bytes())];
     if let Some(backend) = backend {
         filter
@@ -84,7 +95,7 @@ fn delete_udp(
     }
     filter.push(nested(FILTER, &fields));
     nfnetlink::dump(&list, MESSAGE_GET, &nfnetlink::payload(family, &filter), |payload| {
-        if udp_flow(nfnetlink::attributes_of(payload)).is_some_and(&is_stale) {
+        if flow(protocol, nfnetlink::attributes_of(payload)).is_some_and(&is_stale) {
             changes.send(&nfnetlink::request(MESSAGE_DELETE, 0, payload), 0)?;
             // An error does not matter: the flow may have expired.
             let _ = nfnetlink::take_errors(&changes);
@@ -93,7 +104,7 @@ fn delete_udp(
     })
 }
 
-fn udp_flow(attributes: &[u8]) -> Option<Flow> {
+fn flow(protocol: u8, attributes: &[u8]) -> Option<Flow> {
     let value = |path: [u16; 3]| nfnetlink::value(attributes, &path);
     let end = |direction, [ipv4, ipv6, port]: [u16; 3]| {
         let address = match value([direction, ADDRESSES, ipv4]) {
@@ -104,5 +115,5 @@ fn udp_flow(attributes: &[u8]) -> Option<Flow> {
         Some(SocketAddr::new(address, port))
     };
     let flow = Flow { destination: end(ORIGINAL, DESTINATION)?, backend: end(REPLY, SOURCE)? };
-    (value([ORIGINAL, TRANSPORT, PROTOCOL])? == UDP).then_some(flow)
+    (value([ORIGINAL, TRANSPORT, PROTOCOL])? == [protocol]).then_some(flow)
 }

@@ -2,6 +2,7 @@
 
 mod balancing;
 pub(crate) mod entry;
+mod holders;
 mod ingress;
 mod names;
 mod recipients;
@@ -24,6 +25,7 @@ use crate::suspensions::Suspended;
 use crate::view::{NetworkView, Part};
 pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Key, PlanEntry, Value};
+pub(crate) use holders::Holders;
 pub(crate) use ingress::{HostLink, Port, answering_ports};
 use sets::{Field, HAIRPINS};
 

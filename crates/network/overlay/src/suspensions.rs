@@ -49,6 +49,13 @@ impl Suspended<'_> {
         self.ended.is_some_and(|ended| ended.get(&record.address.into()) == Some(record))
     }
 
+    /// Whether the managers have given an endpoint up, and this node can't reach it either. One of the two alone says
+    /// little: a task that drains still answers, and a short silence ends.
+    pub(crate) fn is_lost(&self, record: &EndpointRecord) -> bool {
+        record.state() == State::Draining
+            && self.silent.contains(&(self.path, NodeNumber::of(record.node)))
+    }
+
     /// Leaves out the backends on silent nodes, unless that would leave none: the silence may be this node's own fault.
     pub(crate) fn keep_reachable<T>(&self, backends: &mut Vec<T>, node_of: impl Fn(&T) -> u32) {
         let is_reachable =

@@ -1,12 +1,14 @@
 //! A network's router: reads its entries, and changes them by difference.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use swarm_network::conntrack::{self, Flow};
 use swarm_network::netlink::{MAIN_TABLE, Neighbour, NeighbourTable, Netlink, Route, link_name};
 use swarm_network::nft::elements::{Element, Elements, SetName};
-use swarm_network::{conntrack, netns};
+use swarm_network::{Protocol, netns};
 
 use super::router_setup::set_up;
 use super::tunnel::Tunnel;
@@ -14,7 +16,7 @@ use crate::Result;
 use crate::definition::Definition;
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
-use crate::plan::{LostBackends, Plan, TUNNEL};
+use crate::plan::{Holders, LostBackends, Plan, TUNNEL};
 use crate::view::Part;
 
 /// A router that is set up. Dropping it leaves the kernel as it is.
@@ -32,6 +34,7 @@ pub(crate) struct Router {
     links: HashMap<String, u32>,
     /// What the kernel has.
     entries: BTreeMap<Part, Vec<PlanEntry>>,
+    holders: Holders,
 }
 
 impl Router {
@@ -41,9 +44,9 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let netlink = netlink?;
         let elements = elements?;
-        let (links, entries) = Default::default();
+        let (links, entries, holders) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
-        Ok(Self { netns, inode, definition, tunnel, netlink, elements, links, entries })
+        Ok(Self { netns, inode, definition, tunnel, netlink, elements, links, entries, holders })
     }
 
     /// Removes whatever exists of a router.
@@ -68,13 +71,27 @@ impl Router {
         }
         let found = self.read()?;
         self.entries.clear();
-        self.replan(plan, &plan.parts(), found)
+        let parts = plan.parts();
+        self.replan(plan, &parts, found)?;
+        // Only the kernel knows where the connections of an earlier daemon lead.
+        self.holders = Holders::default();
+        self.holders.follow(plan, &parts);
+        let held = self.in_all_families(self.holders.addresses());
+        self.reset_connections(None, |backend| !held.contains(&backend));
+        Ok(())
     }
 
     /// Changes the entries of some parts. After an error, only [`Router::synchronize`] helps.
     pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> Result<()> {
         let old = parts.iter().filter_map(|part| self.entries.remove(part)).flatten().collect();
-        self.replan(plan, parts, old)
+        self.replan(plan, parts, old)?;
+        let gone = self.holders.follow(plan, parts);
+        if !gone.is_empty() {
+            let only = gone.first().copied().filter(|_| gone.len() == 1);
+            let gone = self.in_all_families(gone.into_iter());
+            self.reset_connections(only, |backend| gone.contains(&backend));
+        }
+        Ok(())
     }
 
     /// The index of the tunnel, if it exists.
@@ -184,17 +201,34 @@ impl Router {
         if lost.is_empty() {
             return;
         }
-        let has_ipv6 = self.definition.has_ipv6();
         let is_ingress = self.definition.is_ingress;
-        let forget = || {
-            conntrack::forget_udp_where(has_ipv6, lost.only_ipv4(), |flow| {
-                lost.contains(flow, is_ingress)
-            })
-        };
+        self.forget(Protocol::Udp, lost.only_ipv4(), |flow| lost.contains(flow, is_ingress));
+    }
+
+    /// The next segment of a forgotten connection is balanced like a first one. It reaches another task or the router
+    /// itself, and either answers with a reset.
+    fn reset_connections(&self, only: Option<Ipv4Addr>, is_gone: impl Fn(IpAddr) -> bool + Sync) {
+        self.forget(Protocol::Tcp, only, |Flow { destination, backend }| {
+            destination.ip() != backend.ip() && is_gone(backend.ip())
+        });
+    }
+
+    fn forget(
+        &self,
+        protocol: Protocol,
+        only: Option<Ipv4Addr>,
+        is_stale: impl Fn(Flow) -> bool + Send,
+    ) {
+        let has_ipv6 = self.definition.has_ipv6();
+        let forget = move || conntrack::forget_where(protocol, has_ipv6, only, is_stale);
         if let Err(error) = netns::run_in(&self.netns, forget).flatten() {
             let error = swarm_base::log::causes(&error);
-            tracing::warn!(error, "UDP clients may not follow a service to its new tasks");
+            tracing::warn!(%protocol, error, "clients may not follow a service to its new tasks");
         }
+    }
+
+    fn in_all_families(&self, addresses: impl Iterator<Item = Ipv4Addr>) -> BTreeSet<IpAddr> {
+        addresses.flat_map(|address| self.definition.addresses(address)).collect()
     }
 }
 

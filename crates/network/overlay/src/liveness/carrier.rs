@@ -48,11 +48,16 @@ impl<'a> Carrier<'a> {
     }
 
     /// Whether a living node has its router by now. A WireGuard handshake that comes too early is repeated only after 5 s,
-    /// and real packets would wait for it.
+    /// and real packets would wait for it. Without that risk, a task that drains counts too: it may have connections.
     pub(super) fn expects_answer(&self, node: NodeNumber) -> bool {
+        let has_router = |record: &EndpointRecord| match record.state() {
+            State::Starting => false,
+            State::Serving => true,
+            State::Draining => self.path == Path::Plain,
+        };
         node != self.view.own
             && (self.reaches_all() && self.view.peers.contains_key(&node)
-                || self.network.endpoints_on(node).any(|record| record.state() == State::Serving))
+                || self.network.endpoints_on(node).any(has_router))
     }
 
     pub(super) fn backends_on(

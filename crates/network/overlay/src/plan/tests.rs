@@ -236,6 +236,37 @@ fn only_flows_to_a_lost_backend_are_stale() {
 }
 
 #[test]
+fn a_container_is_gone_once_it_has_ended_or_both_drains_and_is_silent() {
+    for case @ (record, is_silent, is_gone) in [
+        (Some((2, State::Serving)), true, false),
+        (Some((2, State::Draining)), false, false),
+        (Some((2, State::Draining)), true, true),
+        (Some((3, State::Starting)), false, true),
+        (Some((1, State::Serving)), false, true),
+        (None, false, true),
+    ] {
+        let frame = |record: Option<(u32, State)>| {
+            let endpoints = record.map(|(node, state)| endpoint(5, 1, node, state));
+            snapshot(network(false, false), Vec::from_iter(endpoints))
+        };
+        let mut holders = Holders::default();
+        let locals = Locals::new();
+        let parts = planned(frame(Some((2, State::Serving))), &locals, |plan| {
+            assert!(holders.follow(&plan, &plan.parts()).is_empty());
+            plan.parts()
+        });
+        planned(frame(record), &locals, |plan| {
+            let path = plan.definition.path();
+            let silent = is_silent.then_some((path, NodeNumber(2))).into_iter().collect();
+            let suspensions = Suspensions { silent, ..Suspensions::default() };
+            let plan = Plan { suspended: suspensions.on(ID, path), ..plan };
+            assert_eq!(holders.follow(&plan, &parts).contains(&address(5)), is_gone, "{case:?}");
+            assert!(holders.follow(&plan, &parts).is_empty(), "{case:?}");
+        });
+    }
+}
+
+#[test]
 fn answering_ports_form_ranges() {
     let mut ports = [7, 5, 6, 9, 65535].map(|target| udp(8000 + target % 100, target)).to_vec();
     ports.push(PortConfig { protocol: Protocol::Sctp.into(), ..udp(9000, 8) });
