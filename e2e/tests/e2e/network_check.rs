@@ -70,7 +70,10 @@ const ROUNDS: [[&[Damage]; 3]; 3] = [
             ("plain", "sysctl -w net.ipv4.ip_forward=0", "the router does not forward IPv4"),
             ("", "ip address flush dev swarm_ingress", "swarm_ingress does not lead from"),
         ],
-        &[("ingress", "nft flush ruleset", "network ingress: the table inet swarm is missing")],
+        &[
+            ("ingress", "nft flush ruleset", "network ingress: the table inet swarm is missing"),
+            ("", "ip route delete 172.16.0.0", "does not lead from 169.254.254.1 to 172.16.0.0"),
+        ],
     ],
 ];
 

@@ -33,6 +33,7 @@ use crate::{Error, MacAddress, Result};
 
 pub use changes::RoutingChanges;
 pub use lan_links::LanKind;
+pub(crate) use routing::destination_v4;
 pub use routing::{MAIN_TABLE, Neighbour, NeighbourTable, Route, Selector};
 pub use virtual_links::{NewLink, Vxlan, delete_link_promptly, link_mtu};
 

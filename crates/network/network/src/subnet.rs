@@ -5,6 +5,20 @@ use std::net::Ipv4Addr;
 
 use ipnet::{IpNet, Ipv4Net};
 
+/// The addresses to which a host may translate its ingress ports, in the order of preference. They are private, like that
+/// of Docker's ingress sandbox, because users' firewalls recognize containers by that. Each is the first address of every
+/// subnet that contains it, so it takes nothing from any network.
+pub const INGRESS_ADDRESSES: [Ipv4Addr; 3] =
+    [Ipv4Addr::new(172, 16, 0, 0), Ipv4Addr::new(192, 168, 0, 0), Ipv4Addr::new(10, 0, 0, 0)];
+
+/// The first of [`INGRESS_ADDRESSES`] that no machine has, by the host's addresses and the destinations of its routes.
+pub fn choose_ingress_address(own: &[Ipv4Addr], routes: &[Ipv4Net]) -> Option<Ipv4Addr> {
+    // Only in a /31 or a /32 is the first address that of a machine.
+    let is_routed =
+        |address| routes.iter().any(|to| to.prefix_len() >= 31 && to.network() == address);
+    INGRESS_ADDRESSES.into_iter().find(|address| !own.contains(address) && !is_routed(*address))
+}
+
 /// The first default range that overlaps with none of the subnets in use.
 pub fn choose(in_use: &[Ipv4Net]) -> Option<Ipv4Net> {
     candidates().find(|candidate| !in_use.iter().any(|used| overlap(candidate, used)))
@@ -67,6 +81,21 @@ mod tests {
             let subnets: Vec<Ipv4Net> =
                 in_use.iter().map(|s| s.parse().expect("a subnet")).collect();
             assert_eq!(choose(&subnets).map(|s| s.to_string()).as_deref(), expect, "{in_use:?}");
+        }
+    }
+
+    #[test]
+    fn the_ingress_address_is_that_of_no_machine() {
+        let [first, second, third] = INGRESS_ADDRESSES;
+        for (own, routes, expect) in [
+            (vec![], vec!["0.0.0.0/0", "172.16.0.0/12", "172.16.0.0/30"], Some(first)),
+            (vec![first], vec!["172.16.0.0/24"], Some(second)),
+            (vec![], vec!["172.16.0.0/31", "192.168.0.0/32"], Some(third)),
+            (vec![first, second, third], vec![], None),
+        ] {
+            let routes: Vec<Ipv4Net> =
+                routes.iter().map(|to| to.parse().expect("a subnet")).collect();
+            assert_eq!(choose_ingress_address(&own, &routes), expect, "{own:?} {routes:?}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod container;
 pub(crate) mod encryption;
+mod entrance;
 pub(crate) mod faults;
 pub(crate) mod host;
 pub(crate) mod router;

@@ -180,3 +180,39 @@ fn thousands_of_ports_take_few_descriptors() {
         std::fs::read_dir(format!("/proc/{}/fd", worker.pid())).expect("a process").count();
     assert!(descriptors < 500, "{descriptors}");
 }
+
+/// Users close Docker's ports by dropping what goes to private addresses. Cloud images guard link-local ones.
+#[test]
+fn the_hosts_firewall_sees_a_private_address() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = probe::swarm(1, 0);
+    serve(&cluster[0], "web", 1, PORTS);
+    let outside = cluster.lab().host("outside");
+    let (from, on_node) = (Place::host(&outside), Place::host(cluster[0].host()));
+    let address = cluster[0].host().address();
+    let filter = |host: &Host, rule: &str| {
+        for hook in ["forward", "output"] {
+            let chain = format!("ip users {hook}");
+            let script = format!(
+                "add table ip users; add chain {chain} {{ type filter hook {hook} priority 0; }}; \
+                 flush chain {chain}; add rule {chain} {rule}"
+            );
+            host.shell(&format!("nft '{script}'")).ok();
+        }
+    };
+    for (entrance, range) in [("172.16.0.0", "172.16.0.0/12"), ("192.168.0.0", "192.168.0.0/16")] {
+        filter(cluster[0].host(), "ip daddr 169.254.0.0/16 reject");
+        assert_eq!(seen_by(&from, address, 8080), [outside.address(); 2]);
+        assert_eq!(seen_by(&on_node, Ipv4Addr::LOCALHOST, 8080), [HOST_LINK; 2]);
+        filter(cluster[0].host(), &format!("ip daddr {range} ct state new reject"));
+        from.ask((address, 8080)).expect_err("the port is closed");
+
+        // The next daemon avoids an address that the host has.
+        cluster[0].kill();
+        cluster[0].host().shell(&format!("ip address add {entrance}/32 dev lo")).ok();
+        cluster[0].restart();
+        cluster[0].docker_line("ps").ok();
+    }
+}

@@ -4,10 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 
 use crate::firewall::forwarding::{self, IpVersion};
-use crate::netlink::{Netlink, link_kind};
+use crate::netlink::{Netlink, destination_v4, link_kind};
 use crate::{Error, MacAddress, Result, nft, subnet, sysctl};
 
 use super::{BridgeConfig, GatewayMode};
@@ -114,9 +113,11 @@ fn choose(
     let in_use: Vec<Ipv4Net> = addresses
         .iter()
         .filter_map(address_v4)
-        .chain(routes.iter().filter_map(destination))
+        .chain(routes.iter().filter_map(destination_v4))
         // VPNs replace the default route with two routes of half the address space each.
         .filter(|subnet| subnet.prefix_len() > 1)
+        // The route of ingress ports leaves the subnets around it free.
+        .filter(|route| !subnet::INGRESS_ADDRESSES.map(Ipv4Net::from).contains(route))
         .chain(taken.iter().copied())
         .collect();
     if pools.iter().all(|(base, _)| base.addr().is_ipv6()) {
@@ -138,15 +139,6 @@ fn address_v4(address: &AddressMessage) -> Option<Ipv4Net> {
     address.attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Local(IpAddr::V4(ip)) => {
             Ipv4Net::new(*ip, address.header.prefix_len).ok()
-        }
-        _ => None,
-    })
-}
-
-fn destination(route: &RouteMessage) -> Option<Ipv4Net> {
-    route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Destination(RouteAddress::Inet(ip)) => {
-            Ipv4Net::new(*ip, route.header.destination_prefix_length).ok()
         }
         _ => None,
     })

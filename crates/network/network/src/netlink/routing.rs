@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::neighbour::{
@@ -92,6 +92,16 @@ impl Netlink {
         self.change_unless(libc::ESRCH, Message::DelRoute(route.message()), 0, || {
             format!("delete the route to {}", route.destination)
         })
+    }
+
+    /// The destinations of the IPv4 routes in the main table, except those through one link.
+    pub fn destinations_beside(&mut self, link: u32) -> Result<Vec<Ipv4Net>> {
+        let mut routes = self.routes_v4()?;
+        routes.retain(|route| {
+            route.header.table == MAIN_TABLE
+                && !route.attributes.contains(&RouteAttribute::Oif(link))
+        });
+        Ok(routes.iter().filter_map(destination_v4).collect())
     }
 
     /// The routes of all tables that were added by [`Netlink::set_route`], except default routes.
@@ -274,6 +284,16 @@ impl Neighbour {
             Self { link: message.header.ifindex, address: address?, mac: MacAddress(mac?) };
         (message.header.state == NeighbourState::Permanent).then_some(neighbour)
     }
+}
+
+/// The destination of an IPv4 route; none for a default route.
+pub(crate) fn destination_v4(route: &RouteMessage) -> Option<Ipv4Net> {
+    route.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet(ip)) => {
+            Ipv4Net::new(*ip, route.header.destination_prefix_length).ok()
+        }
+        _ => None,
+    })
 }
 
 fn ip_of(address: &NeighbourAddress) -> Option<IpAddr> {

@@ -3,7 +3,7 @@
 //! Both exist only while the node has the ingress network, which it has while a port is published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use swarm_network::{MacAddress, conntrack, netns, nft, sysctl};
 
 use super::router::{Router, elements};
 use super::router_setup::{TO_HOST, add_default_route};
-use super::{GATEWAY_MAC, faults};
+use super::{GATEWAY_MAC, entrance, faults};
 use crate::Result;
 use crate::plan::entry::{Difference, Entries, Key, Value, compare};
 use crate::plan::sets::{HOST_TABLE, PORTS};
@@ -45,6 +45,7 @@ pub(crate) struct Host {
 
 #[derive(Debug)]
 struct Rules {
+    entrance: IpAddr,
     has_ipv6: bool,
     ports: BTreeSet<Port>,
     elements: Elements,
@@ -54,8 +55,9 @@ impl Host {
     /// Creates the host's side or takes it over, and publishes exactly these ports.
     pub(crate) fn open(router: &Router, ports: BTreeSet<Port>) -> Result<Self> {
         connect(router)?;
+        let entrance = entrance::open(router)?;
         let has_ipv6 = router.definition.has_ipv6();
-        let mut rules = Rules { has_ipv6, ports, elements: Elements::open()? };
+        let mut rules = Rules { entrance, has_ipv6, ports, elements: Elements::open()? };
         rules.load()?;
         let rules = Arc::new(Mutex::new(rules));
         let kept = rules.clone();
@@ -100,10 +102,19 @@ impl Host {
     }
 
     /// How the kernel differs from a host that publishes these ports.
-    pub(crate) fn compare(router: &Router, ports: &BTreeSet<Port>) -> Result<Vec<String>> {
+    pub(crate) fn compare(
+        host: Option<&Self>,
+        router: &Router,
+        ports: &BTreeSet<Port>,
+    ) -> Result<Vec<String>> {
         let found = read(&mut Elements::open()?).unwrap_or_default();
-        let script = ruleset::host(router.definition.has_ipv6());
+        let entrance =
+            host.map_or(HostLink::of(false).router.addr(), |host| lock(&host.rules).entrance);
+        let script = ruleset::host(entrance, router.definition.has_ipv6());
         let mut differences = link_faults(router)?;
+        if differences.is_empty() {
+            differences.extend(entrance::fault(entrance));
+        }
         let of_rules = |script: &str| faults::of_rules(Family::Inet, HOST_TABLE, script);
         if !of_rules(&script)?.is_empty() {
             differences.extend(of_rules(&(script + &ruleset::host_timeouts()))?);
@@ -126,7 +137,7 @@ impl Host {
 
 impl Rules {
     fn load(&mut self) -> Result<()> {
-        let required = ruleset::host(self.has_ipv6);
+        let required = ruleset::host(self.entrance, self.has_ipv6);
         // A kernel may lack timeouts for single connections.
         if let Err(error) = nft::apply(&(required.clone() + &ruleset::host_timeouts())) {
             nft::apply(&required)?;

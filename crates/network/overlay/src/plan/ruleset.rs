@@ -14,9 +14,9 @@ use super::balancing::INDEX_BITS_MAX;
 use super::recipients::NEXT_HOP_PREFIX;
 use super::senders::Scope;
 use super::sets::{
-    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, CLASHES, HAIRPINS, HOST_TABLE, MARKS, NODES,
-    PORT_BACKENDS, PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE, TARGETS, VXLAN_TABLE,
-    ZONES,
+    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, CLASHES, DEPARTURES_TABLE, HAIRPINS, HOST_TABLE,
+    MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE,
+    TARGETS, VXLAN_TABLE, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -140,8 +140,18 @@ pub(crate) fn forwarded_answers(addresses: &[IpAddr], mark: u32) -> String {
     script.text
 }
 
-/// The rules that pass the host's published ports to the ingress router.
-pub(crate) fn host(has_ipv6: bool) -> String {
+/// The rule that shows the host the ingress router's `entrance` as the source of tasks' own datagrams. It precedes the
+/// router's masquerading.
+pub(crate) fn departures(entrance: IpAddr) -> String {
+    let mut script = Script::new(DEPARTURES_TABLE, []);
+    script.hook("source", "nat hook postrouting priority 99", "accept");
+    let way = format!("iifname \"{LINK_PREFIX}*\" oifname \"{}\"", HostLink::ROUTER_NAME);
+    script.rule("source", &format!("meta nfproto ipv4 {way} snat ip to {entrance}"));
+    script.text
+}
+
+/// The rules that pass the host's published ports to the ingress router, over IPv4 to its address `entrance`.
+pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
     let mut script = Script::new(HOST_TABLE, [PORTS]);
     let link = HostLink::NAME;
     script.hook("raw", "filter hook prerouting priority -300", "accept");
@@ -165,9 +175,11 @@ pub(crate) fn host(has_ipv6: bool) -> String {
     for is_ipv6 in std::iter::once(false).chain(has_ipv6.then_some(true)) {
         let (ip, _) = family(is_ipv6);
         let router = HostLink::of(is_ipv6).router.addr();
-        script.rule("publish", &format!("dnat {ip} to {router}"));
+        let to = if is_ipv6 { router } else { entrance };
+        script.rule("publish", &format!("dnat {ip} to {to}"));
         script.rule("postrouting", &format!("{ip} saddr {router} masquerade"));
     }
+    script.rule("postrouting", &format!("ip saddr {entrance} masquerade"));
     script.text
 }
 

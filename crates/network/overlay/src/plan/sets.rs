@@ -11,6 +11,8 @@ use super::entry::{Key, PlanEntry, Value};
 pub(crate) const TABLE: &str = "swarm";
 /// The name of a router's table for the frames that arrive through its tunnel.
 pub(crate) const ARRIVALS_TABLE: &str = "swarm-arrivals";
+/// The name of the ingress router's table for what tasks send to the host.
+pub(crate) const DEPARTURES_TABLE: &str = "swarm-departures";
 /// The name of the table in a task that has guests.
 pub(crate) const ANSWERS_TABLE: &str = "swarm-answers";
 /// The names of the tables in the host's namespace.

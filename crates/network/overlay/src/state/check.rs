@@ -88,7 +88,7 @@ impl OverlayState {
         checked.differences.extend(unreachable(&plan));
         checked.differences.extend(self.filter.compare(&plan)?);
         if definition.is_ingress {
-            checked.differences.extend(Host::compare(router, &plan.ports())?);
+            checked.differences.extend(Host::compare(self.host.as_ref(), router, &plan.ports())?);
         } else {
             checked.zone = plan.zone();
             checked.containers = locals.values().map(|local| local.container_id.clone()).collect();
