@@ -16,11 +16,10 @@ use rustix::io::Errno;
 use swarm_files::root::through_proc;
 
 use crate::frame::{Attributes, Entry, ExtendedAttribute, Time};
+use crate::portable::is_portable;
 
 /// The kernel's limit for one value, and for the list of names (XATTR_SIZE_MAX, XATTR_LIST_MAX).
 const XATTR_BYTES_MAX: usize = 64 << 10;
-/// The label of SELinux belongs to the machine, which sets it when a container mounts the volume.
-const SELINUX: &[u8] = b"security.selinux";
 
 pub(crate) fn read(handle: &OwnedFd, entry: &Entry) -> io::Result<Attributes> {
     let path = through_proc(handle);
@@ -46,14 +45,13 @@ pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) ->
     chown(&path, Some(entry.uid), Some(entry.gid))?;
     // The file may have attributes from an earlier pass, or access lists from its directory.
     for name in names(&path)? {
-        match removexattr(&path, name) {
-            // XFS lists an access list under two names.
-            Err(Errno::NODATA) => {}
-            removed => removed?,
-        }
+        removexattr(&path, &*name).map_err(|errno| failed(&name, errno))?;
     }
-    for attribute in attributes.extended.iter().filter(|attribute| attribute.name != SELINUX) {
-        setxattr(&path, &*attribute.name, &attribute.value, XattrFlags::empty())?;
+    for ExtendedAttribute { name, value } in &attributes.extended {
+        if is_portable(name) {
+            setxattr(&path, &**name, value, XattrFlags::empty())
+                .map_err(|errno| failed(name, errno))?;
+        }
     }
     if !entry.kind().is_symlink() {
         fs::set_permissions(&path, Permissions::from_mode(entry.mode))?;
@@ -70,6 +68,11 @@ pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
     Ok(utimensat(CWD, through_proc(handle), &times, AtFlags::empty())?)
 }
 
+/// Names the attribute, since a file system may lack a whole kind, as ZFS lacks access lists by default.
+fn failed(name: &[u8], errno: Errno) -> io::Error {
+    io::Error::new(errno.kind(), format!("attribute {}: {errno}", name.escape_ascii()))
+}
+
 fn names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     // Most files have none, and need no buffer. With an empty one, `listxattr` would always return 0.
     if matches!(listxattr_query(path), Ok(0) | Err(Errno::OPNOTSUPP)) {
@@ -78,5 +81,5 @@ fn names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     let mut list = vec![0; XATTR_BYTES_MAX];
     let length = listxattr(path, &mut list[..])?;
     let names = list[..length].split(|byte| *byte == 0);
-    Ok(names.filter(|name| !name.is_empty() && *name != SELINUX).map(<[u8]>::to_vec).collect())
+    Ok(names.filter(|name| is_portable(name)).map(<[u8]>::to_vec).collect())
 }

@@ -20,6 +20,7 @@ mod frame;
 mod links;
 mod manifest;
 mod merge;
+mod portable;
 mod receive;
 mod send;
 mod tree;

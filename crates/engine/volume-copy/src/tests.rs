@@ -12,7 +12,7 @@ use rustix::fs::{FileType, XattrFlags, lgetxattr, lremovexattr, lsetxattr};
 use tempfile::TempDir;
 
 use crate::error::Result;
-use crate::frame::{Attributes, Data, Entry, Frame, Listing, Range};
+use crate::frame::{Attributes, Data, Entry, ExtendedAttribute, Frame, Listing, Range};
 use crate::send::CTIME_STEP;
 use crate::tree::Tree;
 use crate::walk::Walk;
@@ -151,6 +151,24 @@ fn extended_attributes_access_lists_and_capabilities_arrive() {
     lremovexattr(pair.source.join("large"), "user.removed").expect("removed");
     check(Pass::Final, &all[1..]);
     assert_eq!(copied("large", "user.removed"), None);
+}
+
+#[test]
+fn attributes_of_the_file_system_are_neither_sent_nor_set() {
+    const OF_XFS: &str = "trusted.SGI_DMI_state";
+    let Some(pair) = Pair::new() else { return };
+    pair.change("touch file");
+    lsetxattr(pair.source.join("file"), OF_XFS, b"x", XattrFlags::empty()).expect("set");
+    assert!(describe(&pair.source).1.iter().all(|read| read.extended.is_empty()));
+
+    // An older version sends them.
+    let names = [OF_XFS, "btrfs.compression", "system.nfs4_acl"];
+    let extended = names.map(|name| ExtendedAttribute { name: name.into(), value: vec![1] }).into();
+    let path = pair.root.path().join("received");
+    let handle = fs::File::create(&path).expect("a file").into();
+    let entry = Entry { mode: 0o100_600, ..Entry::default() };
+    attributes::apply(&handle, &entry, &Attributes { extended, target: vec![] }).expect("applied");
+    assert!(lgetxattr(&path, OF_XFS, &mut [0; 1][..]).is_err());
 }
 
 #[test]
