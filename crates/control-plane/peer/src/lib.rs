@@ -10,6 +10,9 @@
 //! holder, the data goes through the tunnel. The holder's port is the managers' port; a worker listens on it only while
 //! it expects a reader.
 //!
+//! A stream fails when the other machine is gone: a direct one after 10 s without an answer from its kernel, and a tunnel
+//! after the 15 s in which the connections to managers notice that.
+//!
 //! [`Peers`] is a node's handle. [`BlockingStream`] lets a thread use a stream.
 
 mod blocking;

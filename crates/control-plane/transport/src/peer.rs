@@ -10,6 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::liveness::Watched;
+
 /// Bytes in both directions.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -40,5 +42,5 @@ pub async fn connect_peer(
         let why = format!("{addr} is not node {node_id} of this swarm");
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
-    Ok(Box::new(stream))
+    Ok(Box::new(Watched::new(stream.into())?))
 }

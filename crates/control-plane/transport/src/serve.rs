@@ -28,6 +28,7 @@ use tonic::transport::server::Connected;
 use tracing::debug;
 
 use crate::anonymous_peers::{AnonymousPeers, PeerSlot};
+use crate::liveness::Watched;
 use crate::peer::PeerSink;
 use swarm_ca::tls::{PEER_PROTOCOL, RAFT_PROTOCOL};
 use swarm_ca::{Identity, PeerIdentity, Role, TlsMaterials};
@@ -164,7 +165,10 @@ impl Queues {
     async fn dispatch(&self, mut connection: Connection) {
         if connection.stream.get_ref().1.alpn_protocol() == Some(PEER_PROTOCOL) {
             if let Some((peers, identity)) = self.peers.as_ref().zip(connection.peer.identity) {
-                peers(identity.node_id, Box::new(connection.stream));
+                match Watched::new(connection.stream.into()) {
+                    Ok(stream) => peers(identity.node_id, Box::new(stream)),
+                    Err(error) => debug!(%error, "a peer's connection could not be watched"),
+                }
             }
             return;
         }
