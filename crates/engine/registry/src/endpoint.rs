@@ -5,6 +5,7 @@
 //! certificate.
 
 use std::net::{IpAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
 
 use swarm_archive::transfer::blocking;
 use swarm_base::error::Result;
@@ -34,6 +35,8 @@ pub struct RegistryConfig {
 pub(super) struct Endpoint {
     /// Host and port.
     pub(super) host: String,
+    /// What precedes `/v2/` in the URLs of a mirror, such as `/hub`.
+    pub(super) path: String,
     /// Whether to use TLS.
     pub(super) tls: bool,
     /// Whether its certificate must be valid.
@@ -48,7 +51,14 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// A server with a valid certificate.
     pub(super) fn secure(host: String) -> Self {
-        Self { host, tls: true, verify: true, mirror: false, pinned: Vec::new() }
+        Self {
+            host,
+            path: String::new(),
+            tls: true,
+            verify: true,
+            mirror: false,
+            pinned: Vec::new(),
+        }
     }
 
     /// The host without its port.
@@ -58,6 +68,22 @@ impl Endpoint {
 
     pub(super) fn scheme(&self) -> &'static str {
         if self.tls { "https" } else { "http" }
+    }
+
+    /// Host, port and path. One host may have several mirrors.
+    pub(super) fn location(&self) -> String {
+        format!("{}{}", self.host, self.path)
+    }
+
+    /// The root of the registry's API.
+    pub(super) fn url(&self) -> String {
+        format!("{}://{}/v2/", self.scheme(), self.location())
+    }
+
+    /// Its directory in `certs.d`: that of the host, unless the mirror has one of its own below it.
+    pub(super) fn certificates(&self, all: &Path) -> PathBuf {
+        let own = all.join(self.location());
+        if own.is_dir() { own } else { all.join(&self.host) }
     }
 }
 
@@ -79,12 +105,7 @@ impl RegistryConfig {
         let is_hub = domain == DEFAULT_DOMAIN;
         let mut endpoints = Vec::new();
         for mirror in self.mirrors.iter().filter(|_| is_hub) {
-            let (tls, host) = match mirror.split_once("://") {
-                Some((scheme, host)) => (scheme != "http", host),
-                None => (true, mirror.as_str()),
-            };
-            let host = host.trim_end_matches('/').to_owned();
-            endpoints.push(Endpoint { tls, mirror: true, ..self.endpoint(host, resolve) });
+            endpoints.push(self.mirror(mirror));
         }
         let own = if is_hub {
             Endpoint::secure(HUB.to_owned())
@@ -94,6 +115,15 @@ impl RegistryConfig {
         let plain = (!own.verify).then(|| Endpoint { tls: false, ..own.clone() });
         endpoints.extend([own].into_iter().chain(plain));
         endpoints
+    }
+
+    fn mirror(&self, url: &str) -> Endpoint {
+        let (scheme, location) = url.split_once("://").unwrap_or(("https", url));
+        let location = location.trim_end_matches('/');
+        let (host, path) = location.split_at(location.find('/').unwrap_or(location.len()));
+        let of_host = self.endpoint(host.to_owned(), resolve);
+        let verify = of_host.verify && !self.insecure.iter().any(|listed| listed == location);
+        Endpoint { path: path.to_owned(), tls: scheme != "http", verify, mirror: true, ..of_host }
     }
 
     /// The endpoint of a host with TLS.
@@ -173,6 +203,23 @@ mod tests {
         assert_eq!(endpoint(&[other]), Endpoint::secure("r.example".into()));
         let mixed = endpoint(&[other, loopback, listed]);
         assert_eq!((mixed.verify, mixed.pinned), (false, vec![loopback, listed]));
+    }
+
+    #[test]
+    fn a_mirror_with_a_path_has_the_settings_of_its_host() {
+        let insecure = ["listed.example", "192.0.2.1/hub", "10.1.0.0/16"].map(String::from).into();
+        let config = RegistryConfig { insecure, ..RegistryConfig::default() };
+        for (url, host, verify) in [
+            ("https://listed.example/a/b/", "listed.example", false),
+            ("https://10.1.2.3/hub/", "10.1.2.3", false),
+            ("https://192.0.2.1/hub/", "192.0.2.1", false),
+            ("https://192.0.2.1:5000/hub/", "192.0.2.1:5000", true),
+        ] {
+            let mirror = config.mirror(url);
+            assert_eq!((mirror.url(), mirror.verify), (format!("{url}v2/"), verify));
+            let all = Path::new("/nonexistent/certs.d");
+            assert_eq!(mirror.certificates(all), all.join(host));
+        }
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Failure {
             }
             _ => (true, true),
         };
-        let message = format!("Get \"{}://{}/v2/\": {cause}", endpoint.scheme(), endpoint.host);
+        let message = format!("Get \"{}\": {cause}", endpoint.url());
         let error = Error::system(message).with_source(problem);
         Self { error, unreachable, timed_out, temporary: unreachable }
     }
@@ -107,7 +107,7 @@ fn plain_error(problem: &Problem, endpoint: &Endpoint, login: Login) -> Error {
             }
         },
         Problem::Token(reason) => {
-            let url = format!("{}://{}/v2/", endpoint.scheme(), endpoint.host);
+            let url = endpoint.url();
             Error::new(
                 ErrorClass::Unauthorized,
                 format!("Get \"{url}\": unauthorized: {}", details(reason)),

@@ -71,11 +71,11 @@ impl Remote {
         repository: &str,
         auth: &RegistryAuth,
     ) -> Result<Self> {
-        let base = Url::parse(&format!("{}://{}/v2/", endpoint.scheme(), endpoint.host));
+        let base = Url::parse(&endpoint.url());
         let base =
             base.map_err(|e| Error::invalid(format!("invalid registry {}: {e}", endpoint.host)))?;
         Ok(Self {
-            client: http::client(endpoint, &certificates.join(&endpoint.host))?,
+            client: http::client(endpoint, &endpoint.certificates(certificates))?,
             endpoint: endpoint.clone(),
             access: Access::at(&base),
             base,

@@ -102,11 +102,11 @@ pub(super) async fn first_working<T, F: Future<Output = std::result::Result<T, F
     let mut failed: Option<Failure> = None;
     let mut given_up: Option<String> = None;
     for endpoint in endpoints {
-        if given_up.as_ref() == Some(&endpoint.host) {
+        let host = endpoint.location();
+        if given_up.as_ref() == Some(&host) {
             continue;
         }
 
-        let host = endpoint.host.clone();
         let mirror = endpoint.mirror;
         match attempt(endpoint).await {
             Ok(opened) => return Ok(opened),
