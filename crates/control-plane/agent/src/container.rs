@@ -13,6 +13,7 @@ mod executor;
 mod expand;
 mod files;
 mod generic;
+mod host;
 mod images;
 mod local_volumes;
 mod mounts;

@@ -145,6 +145,11 @@ pub trait Executor: Send + Sync {
         std::future::pending().await
     }
 
+    /// Returns when the machine's name or size differs from that in a description.
+    async fn host_changed(&self, _described: &NodeDescription) {
+        std::future::pending().await
+    }
+
     /// Returns when the subnet of the gateway bridge differs from that in a description.
     async fn gateway_changed(&self, _described: &str) {
         std::future::pending().await

@@ -84,7 +84,7 @@ impl Session<'_> {
         let description = self.describe().await;
         let data_path = description.data_path.as_ref();
         let gateway = data_path.map(|path| path.gateway_subnet.clone()).unwrap_or_default();
-        let registering = self.register(description, session_id.clone().into());
+        let registering = self.register(description.clone(), session_id.clone().into());
         let registered =
             tokio::time::timeout(self.patience.scale(REGISTRATION_MAX), registering).await;
         let (first, messages) = match registered {
@@ -137,6 +137,7 @@ impl Session<'_> {
             ended = self.config.executor.follow_networks(self.channel.clone(), &id) => ended,
             ended = description_change(labels, "list of labels") => ended,
             () = self.config.executor.plugins_changed() => Err(Status::ok("this node's plugins have changed")),
+            () = self.config.executor.host_changed(&description) => Err(Status::ok("this node's host name or size has changed")),
             () = self.config.executor.gateway_changed(&gateway) => Err(Status::ok("this node's gateway bridge has changed")),
             ended = description_change(tls_info, "root CA") => ended,
             ended = description_change(data_path_addr, "address") => ended,

@@ -315,7 +315,6 @@ fn registry_config(flags: &Flags) -> RegistryConfig {
 }
 
 fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
-    let hostname = nix::unistd::gethostname().context("reading the hostname")?;
     Ok(ExecutorConfig {
         engine_version: format!(
             "{}+swarm.{}",
@@ -323,7 +322,6 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             env!("CARGO_PKG_VERSION")
         ),
         labels: flags.labels()?,
-        hostname: hostname.to_string_lossy().into_owned(),
         generic_resources: parse_generic_resources(&flags.generic_resources)?,
         policy: TaskPolicy {
             allows_privileged: flags.allow_service_privileged,

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::fs;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -25,6 +24,7 @@ use super::attachment::{AttachmentController, Attachments};
 use super::controller::ContainerController;
 use super::endpoints;
 use super::expand::Machine;
+use super::host::{self, Host};
 use super::images::TaskImages;
 use super::local_volumes::LocalVolumes;
 use super::plugins::DescribedPlugins;
@@ -56,8 +56,6 @@ pub struct ExecutorConfig {
     pub engine_version: String,
     /// The daemon's labels (`--label`).
     pub labels: HashMap<String, String>,
-    /// The hostname.
-    pub hostname: String,
     /// The node's resources other than CPU and memory (`--node-generic-resource`).
     pub generic_resources: Vec<GenericResource>,
     /// The privileges and devices that tasks may have.
@@ -152,7 +150,7 @@ impl ContainerExecutor {
 
     fn machine(&self) -> Machine {
         Machine {
-            hostname: self.config.hostname.clone(),
+            hostname: host::name(),
             os: std::env::consts::OS.to_owned(),
             architecture: std::env::consts::ARCH.to_owned(),
         }
@@ -175,10 +173,10 @@ impl ContainerExecutor {
 #[async_trait]
 impl Executor for ContainerExecutor {
     async fn describe(&self) -> NodeDescription {
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let host = Host::read();
         let resources = Resources {
-            nano_cpus: i64::try_from(cpus).unwrap_or(1) * 1_000_000_000,
-            memory_bytes: memory_bytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default()),
+            nano_cpus: host.nano_cpus,
+            memory_bytes: host.memory_bytes,
             generic: self.config.generic_resources.clone(),
         };
         let engine = self.engine_description().await;
@@ -198,7 +196,7 @@ impl Executor for ContainerExecutor {
                 tracks_volumes: true,
                 ..self.config.policy.clone()
             })),
-            hostname: self.config.hostname.clone(),
+            hostname: host.name,
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),
                 os: std::env::consts::OS.to_owned(),
@@ -216,6 +214,10 @@ impl Executor for ContainerExecutor {
 
     async fn plugins_changed(&self) {
         self.plugins.changed(&self.engine).await;
+    }
+
+    async fn host_changed(&self, described: &NodeDescription) {
+        host::changed(described).await;
     }
 
     async fn gateway_changed(&self, described: &str) {
@@ -295,27 +297,4 @@ impl Executor for ContainerExecutor {
 
 fn text_of(subnet: &Option<impl ToString>) -> String {
     subnet.as_ref().map(ToString::to_string).unwrap_or_default()
-}
-
-/// The machine's memory from `/proc/meminfo`; 0 if it is not listed.
-fn memory_bytes(meminfo: &str) -> i64 {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kibibytes = line.and_then(|line| line.split_whitespace().next()?.parse::<i64>().ok());
-    kibibytes.unwrap_or_default() * 1024
-}
-
-#[cfg(test)]
-mod tests {
-    use super::memory_bytes;
-
-    #[test]
-    fn reads_the_memory() {
-        for (text, expect) in [
-            ("MemTotal:       24672316 kB\nMemFree: 1 kB\n", 24_672_316 * 1024),
-            ("MemFree: 1 kB\n", 0),
-            ("", 0),
-        ] {
-            assert_eq!(memory_bytes(text), expect);
-        }
-    }
 }
