@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_proto::id::{NodeId, ServiceId, TaskId};
-use swarm_proto::v1::{SubscriptionMessage, Task, TaskState};
+use swarm_proto::v1::{Node, SubscriptionMessage, Task, TaskState};
 use swarm_store::Tables;
 
 /// Identifies one listening stream of a node, so that the end of an old stream does not affect a newer one.
@@ -199,8 +199,10 @@ impl Subscription {
             self.add(task);
         }
         for task in selector.service_ids.iter().flat_map(|id| tables.tasks_by_service(id)) {
+            // The logs of a removed node are gone for good, like those of a task that has left the history.
+            let is_gone = !task.node_id.is_empty() && tables.get::<Node>(&task.node_id).is_none();
             // Without `follow`, tasks that have not written anything yet are irrelevant.
-            if self.follows() || state(task) >= TaskState::Running as i32 {
+            if !is_gone && (self.follows() || state(task) >= TaskState::Running as i32) {
                 self.add(task);
             }
         }

@@ -20,6 +20,9 @@ fn task(id: &str, service_id: &str, node_id: &str, state: TaskState) -> Task {
 /// Service `s`: t1 runs on n1, t2 failed on n2, t3 is being prepared on n3, t4 waits for a node.
 fn tables() -> Tables {
     let mut tables = Tables::default();
+    for id in ["n1", "n2", "n3", "n4"] {
+        tables.create(Node { id: id.into(), ..Node::default() }).expect("created");
+    }
     for task in [
         task("t1", "s", "n1", TaskState::Running),
         task("t2", "s", "n2", TaskState::Failed),
@@ -86,6 +89,19 @@ fn ends_when_all_nodes_are_done() {
     assert_eq!(registry.outcome("sub"), Some(Ok(())));
     registry.unsubscribe("sub");
     assert_eq!(registry.outcome("sub"), None);
+}
+
+#[test]
+fn a_removed_node_is_missed_only_in_the_log_of_its_own_task() {
+    let mut tables = tables();
+    tables.create(task("u2", "u", "removed", TaskState::Orphaned)).expect("created");
+    let of_task = LogSelector { task_ids: vec!["u2".into()], ..LogSelector::default() };
+    for (selector, is_complete) in [(service("u"), true), (of_task, false)] {
+        let mut registry = with_listeners(&["n4"]);
+        registry.subscribe(message(selector, false), &tables);
+        registry.done("sub", "n4", None);
+        assert_eq!(registry.outcome("sub").map(|outcome| outcome.is_ok()), Some(is_complete));
+    }
 }
 
 #[test]
