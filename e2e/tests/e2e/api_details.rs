@@ -1,5 +1,7 @@
 //! Options and answers of the Engine API on which clients other than the command line rely.
 
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -182,4 +184,50 @@ fn a_swarm_takes_the_requests_that_ansible_sends() {
     );
     manager.docker_line(&format!("{force} 3")).ok();
     assert_eq!(request(manager, "GET", r#"/tasks?filters={"service":["none"]}"#, b"").0, 404);
+}
+
+#[test]
+fn long_queries_are_served_and_every_refusal_has_a_message() {
+    if !can_run() {
+        return;
+    }
+    let daemon = daemon();
+    let long = "x".repeat(900_000);
+    // dockerode repeats the body in the query.
+    let path = format!("/v1.41/containers/create?Env={long}&name=web");
+    assert_eq!(
+        send_json(&daemon, "POST", &path, &json!({ "Image": IMAGE, "Cmd": ["true"] })).0,
+        201
+    );
+    let list = |label: &str| {
+        get(&daemon, &format!(r#"/containers/json?all=1&filters={{"label":[{label}]}}"#))
+    };
+    assert_eq!(list("")[0]["Names"], json!(["/web"]));
+    assert_eq!(list(&format!("{long:?}")), json!([]));
+
+    let (status, answer) = request(&daemon, "GET", &format!("/info?a={long}{long}"), b"");
+    assert_eq!(status, 414);
+    assert!(answer["message"].as_str().is_some_and(|text| text.contains("1 MiB")), "{answer}");
+    for (head, message) in [
+        ("GET /in fo HTTP/1.1\r\n\r\n".to_owned(), "not valid HTTP/1.1\n"),
+        (format!("GET /info HTTP/1.1\r\n{}\r\n", "A: b\r\n".repeat(200)), "too large headers\n"),
+    ] {
+        let mut stream = UnixStream::connect(daemon.socket()).expect("connect to the API");
+        stream.write_all(head.as_bytes()).expect("send a head");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("an answer");
+        assert!(answer.ends_with(message), "{answer}");
+    }
+}
+
+#[test]
+fn a_node_follows_its_host_name() {
+    if !can_run() {
+        return;
+    }
+    let cluster = Cluster::swarm(1);
+    cluster[0].host().shell("hostname renamed").ok();
+    swarm_testkit::wait_until(swarm_e2e::PATIENCE, "the new name", || {
+        (cluster[0].docker_line("node ls --format {{.Hostname}}").ok() == "renamed").then_some(())
+    });
 }

@@ -5,7 +5,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_request};
 use axum::response::{IntoResponse as _, Response};
 use http::{Method, StatusCode};
-use swarm_http::{BodyDrain, origin};
+use swarm_http::{BodyDrain, origin, request_line};
 
 use crate::error::{ApiError, Class};
 use crate::http::params::Params;
@@ -49,14 +49,17 @@ pub(crate) fn build(state: ApiState) -> Router {
         .layer(from_fn(drain_refused))
 }
 
-/// Refuses requests from pages of other sites before anything else. If a request is refused while the client is still
-/// sending (such as the context of a build), reads the rest, so that the client
-/// gets the error.
+/// Refuses requests from pages of other sites, and overlong URLs, before anything else. If a request is refused while
+/// the client is still sending (such as the context of a build), reads the rest, so that the client gets the error.
 async fn drain_refused(request: Request, next: Next) -> Response {
     let (request, drain) = BodyDrain::of(request);
-    let response = match origin::check(&request) {
-        Ok(()) => next.run(request).await,
-        Err(foreign) => ApiError::new(Class::Forbidden, foreign.to_string()).into_response(),
+    let too_long = request_line::long_query(request.extensions()).err();
+    let response = match (origin::check(&request), too_long) {
+        (Ok(()), None) => next.run(request).await,
+        (Ok(()), Some(error)) => {
+            (StatusCode::URI_TOO_LONG, ApiError::invalid(error.to_string())).into_response()
+        }
+        (Err(foreign), _) => ApiError::new(Class::Forbidden, foreign.to_string()).into_response(),
     };
     drain.read_if_refused(response.status()).await;
     response

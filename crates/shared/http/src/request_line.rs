@@ -1,28 +1,38 @@
 //! Accepts the characters in a URL that Go's server accepts and hyper refuses, such as the quotes in
-//! `?filters={"status":["running"]}`.
+//! `?filters={"status":["running"]}`, and URLs as long as Go's.
 //!
-//! hyper has no option for this, so a [`LenientStream`] percent-encodes them before hyper reads them. It must change no
-//! other byte, and only hyper knows where a request ends. So the server passes each request to [`Requests::track`].
+//! hyper has no options for this, so a [`LenientStream`] percent-encodes those characters before hyper reads them, and
+//! holds back the end of a long URL; see [`long_query`]. It must change no other byte, and only hyper knows where a
+//! request ends. So the server passes each request to [`Requests::track`].
+
+mod long_target;
+mod refusal;
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use http::{Request, header};
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use long_target::{HEAD_BYTES_MAX, TARGET_BYTES_MAX};
+pub use long_target::{TooLong, long_query};
+
 /// Wraps a client's connection.
 pub fn lenient<S>(stream: S) -> (LenientStream<S>, Requests) {
-    let requests = Requests(Arc::new(Mutex::new(Sequence { begun: 0, is_between: true })));
+    let sequence = Sequence { begun: 0, is_between: true, is_in_head: false, tail: Vec::new() };
+    let requests = Requests(Arc::new(Mutex::new(sequence)));
     let stream = LenientStream {
         inner: stream,
         requests: requests.clone(),
         position: Position::Elsewhere,
+        target_bytes: 0,
         pending: Bytes::new(),
+        refusal: Bytes::new(),
     };
     (stream, requests)
 }
@@ -37,18 +47,35 @@ struct Sequence {
     begun: u64,
     /// Whether the latest one has ended, and no byte was read since.
     is_between: bool,
+    /// Whether hyper has begun to read the next one, and has not accepted it yet.
+    is_in_head: bool,
+    /// The end of the next one's target, which hyper does not get.
+    tail: Vec<u8>,
 }
 
 impl Requests {
     /// Notes a request. The next one begins after its body, unless it asks for another protocol.
-    pub fn track<B: Body>(&self, request: Request<B>) -> Request<TrackedBody<B>> {
+    pub fn track<B: Body>(&self, mut request: Request<B>) -> Request<TrackedBody<B>> {
         let is_last = request.headers().contains_key(header::UPGRADE);
         let has_body = !request.body().is_end_stream();
         let mut sequence = self.0.lock();
+        let tail = std::mem::take(&mut sequence.tail);
+        if !tail.is_empty() {
+            long_target::complete(&mut request, &tail);
+        }
+        sequence.is_in_head = false;
         sequence.begun += 1;
         sequence.is_between = !is_last && !has_body;
         let requests = (!is_last && has_body).then(|| self.clone());
         request.map(|inner| TrackedBody { inner, number: sequence.begun, requests })
+    }
+
+    /// Notes that bytes were read, and returns whether they begin a request.
+    fn begins_head(&self) -> bool {
+        let mut sequence = self.0.lock();
+        let begins = std::mem::take(&mut sequence.is_between);
+        sequence.is_in_head |= begins;
+        begins
     }
 }
 
@@ -94,6 +121,8 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
 enum Position {
     Method,
     Target,
+    /// In the part of the target that is too long for hyper.
+    Tail,
     Elsewhere,
 }
 
@@ -103,31 +132,60 @@ pub struct LenientStream<S> {
     inner: S,
     requests: Requests,
     position: Position,
+    /// How much of the current target was passed on.
+    target_bytes: usize,
     /// Bytes that were read and encoded, but not passed on yet.
     pending: Bytes,
+    /// What is left to write of an answer that replaces one of hyper's.
+    refusal: Bytes,
 }
 
 impl<S> LenientStream<S> {
     fn encode(&mut self, bytes: &[u8]) -> Bytes {
         let mut encoded = Vec::with_capacity(bytes.len());
         let mut rest = bytes;
+        let mut sequence = self.requests.0.lock();
         while self.position != Position::Elsewhere
             && let Some((&byte, tail)) = rest.split_first()
         {
             rest = tail;
+            let continues_character =
+                matches!(byte, 0x80..0xC0) && self.target_bytes < HEAD_BYTES_MAX + 3;
+            if self.position == Position::Target
+                && self.target_bytes >= HEAD_BYTES_MAX
+                && !continues_character
+            {
+                self.position = Position::Tail;
+            }
             match (self.position, byte) {
+                (Position::Tail, b'!'..) => {
+                    // The rest is dropped, so that the client gets to read the refusal.
+                    if sequence.tail.len() < TARGET_BYTES_MAX {
+                        sequence.tail.push(byte);
+                    }
+                    continue;
+                }
                 (Position::Target, b'"' | b'<' | b'>' | b'`') => {
                     encoded.extend_from_slice(format!("%{byte:02X}").as_bytes());
+                    self.target_bytes += 3;
                     continue;
                 }
                 (Position::Method, b' ') => self.position = Position::Target,
-                (Position::Method, b'A'..=b'Z') | (Position::Target, b'!'..) => {}
+                (Position::Method, b'A'..=b'Z') => {}
+                (Position::Target, b'!'..) => self.target_bytes += 1,
                 _ => self.position = Position::Elsewhere,
             }
             encoded.push(byte);
         }
         encoded.extend_from_slice(rest);
         encoded.into()
+    }
+
+    /// Whether `bytes` are a refusal by hyper, which the next flush replaces.
+    fn takes_refusal(&mut self, bytes: &[u8]) -> bool {
+        let is_in_head = self.requests.0.lock().is_in_head;
+        let explained = is_in_head.then(|| refusal::explained(bytes)).flatten();
+        explained.map(|answer| self.refusal = answer).is_some()
     }
 }
 
@@ -137,11 +195,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.pending.is_empty() {
+        // If all that was read is held back, returning would look like the end of the stream.
+        while self.pending.is_empty() {
             let start = buffer.filled().len();
             ready!(Pin::new(&mut self.inner).poll_read(context, buffer))?;
-            if std::mem::take(&mut self.requests.0.lock().is_between) {
+            if buffer.filled().len() == start {
+                return Poll::Ready(Ok(()));
+            }
+            if self.requests.begins_head() {
                 self.position = Position::Method;
+                self.target_bytes = 0;
             }
             if self.position == Position::Elsewhere {
                 return Poll::Ready(Ok(()));
@@ -161,6 +224,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientStream<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.takes_refusal(bytes) {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         Pin::new(&mut self.inner).poll_write(context, bytes)
     }
 
@@ -169,6 +235,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientStream<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let [only] = slices
+            && self.takes_refusal(only)
+        {
+            return Poll::Ready(Ok(only.len()));
+        }
         Pin::new(&mut self.inner).poll_write_vectored(context, slices)
     }
 
@@ -177,7 +248,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(context)
+        let Self { inner, refusal, .. } = &mut *self;
+        while !refusal.is_empty() {
+            match ready!(Pin::new(&mut *inner).poll_write(context, refusal))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => refusal.advance(count),
+            }
+        }
+        Pin::new(inner).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -191,6 +269,36 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
+
+    /// The request that a server makes of this target.
+    async fn received(target: &str) -> Request<TrackedBody<Full<Bytes>>> {
+        let sent = format!("GET {target} HTTP/1.1\r\n\r\n");
+        let (mut stream, requests) = lenient(sent.as_bytes());
+        let mut head = String::new();
+        stream.read_to_string(&mut head).await.expect("a head");
+        let uri = head.strip_prefix("GET ").and_then(|rest| rest.strip_suffix(" HTTP/1.1\r\n\r\n"));
+        requests.track(Request::get(uri.expect("a line")).body(Full::default()).expect("a URI"))
+    }
+
+    #[tokio::test]
+    async fn a_long_query_arrives_beside_its_short_parameters() {
+        for (start, filler) in
+            [("", "x"), ("", "%20"), ("", "😀"), ("x", "😀"), ("xx", "😀"), ("xxx", "😀")]
+        {
+            let query = format!("b=1&long={start}{}&a=2", filler.repeat(200_000));
+            let request = received(&format!("/path?{query}")).await;
+            assert_eq!(request.uri(), "/path?b=1&a=2");
+            assert!(long_query(request.extensions()) == Ok(Some(&query)), "{start}{filler}");
+        }
+        let fits = received(&format!("/?{}", "x".repeat(HEAD_BYTES_MAX - 2))).await;
+        assert_eq!(long_query(fits.extensions()), Ok(None));
+        for (start, filler, count) in
+            [("/?", "x", 3 << 20), ("/", "x", 70_000), ("/?", "a&", 40_000)]
+        {
+            let request = received(&format!("{start}{}", filler.repeat(count))).await;
+            assert!(long_query(request.extensions()) == Err(TooLong), "{start}{filler}");
+        }
+    }
 
     #[tokio::test]
     async fn only_the_targets_of_requests_change() {

@@ -34,7 +34,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::{HeaderValue, Request, StatusCode};
 use parking_lot::Mutex;
 use swarm_http::json::Object;
-use swarm_http::{BodyDrain, body, origin, percent};
+use swarm_http::{BodyDrain, body, origin, percent, request_line};
 
 use crate::cluster::Cluster;
 use crate::engine::Engine;
@@ -52,6 +52,26 @@ const EXECS_MAX: usize = 10_000;
 /// Whether the response to a request may be an endless stream, such as that of `docker events`.
 pub(crate) fn may_last<B>(request: &Request<B>) -> bool {
     route(request.method(), request.uri().path()).is_some_and(|route| route.may_last())
+}
+
+/// Only the short parameters of a long query can be passed on to an engine or to the primary. Those suffice for a request
+/// with a JSON body, whose long parameters just repeat that body.
+fn check_length<B>(request: &Request<B>) -> Result<(), Failure> {
+    let kind = request.headers().get(http::header::CONTENT_TYPE);
+    let has_json = request.method() == http::Method::POST
+        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"))
+        && !matches!(
+            route(request.method(), request.uri().path()),
+            Some(Route::Build | Route::Commit)
+        );
+    let message = match request_line::long_query(request.extensions()) {
+        Err(error) => error.to_string(),
+        Ok(Some(_)) if !has_json => {
+            "the request's URL is too long: standalone Swarm passes on 64 KiB".to_owned()
+        }
+        Ok(_) => return Ok(()),
+    };
+    Err(Failure::new(StatusCode::URI_TOO_LONG, message))
 }
 
 /// Which filters of a container list make the manager refresh engines first.
@@ -130,8 +150,10 @@ impl Manager {
         let (mut request, leftover) = BodyDrain::of(request);
         // With CORS enabled, the operator has allowed pages of other sites.
         let allowed = if self.has_cors { Ok(()) } else { origin::check(&request) };
-        let answered = match allowed {
-            Err(foreign) => Err(Failure::new(StatusCode::FORBIDDEN, foreign.to_string())),
+        let allowed =
+            allowed.map_err(|foreign| Failure::new(StatusCode::FORBIDDEN, foreign.to_string()));
+        let answered = match allowed.and_then(|()| check_length(&request)) {
+            Err(failure) => Err(failure),
             Ok(()) => {
                 origin::forget(request.headers_mut());
                 match replica::pass_on(self, request).await {

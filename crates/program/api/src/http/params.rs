@@ -2,9 +2,11 @@
 //!
 //! Mirrors moby's `httputils` form helpers.
 
-use axum::extract::{FromRequestParts, Query};
+use axum::extract::FromRequestParts;
 use http::request::Parts;
 use swarm_docker_values::filter::check_keys;
+use swarm_http::percent;
+use swarm_http::request_line::long_query;
 
 use crate::Filters;
 use crate::error::ApiError;
@@ -17,9 +19,10 @@ impl<S: Sync> FromRequestParts<S> for Params {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        Query::try_from_uri(&parts.uri)
-            .map(|Query(pairs)| Self(pairs))
-            .map_err(|error| ApiError::invalid(format!("invalid query: {error}")))
+        let long =
+            long_query(&parts.extensions).map_err(|error| ApiError::invalid(error.to_string()))?;
+        let query = long.or(parts.uri.query()).unwrap_or_default();
+        Ok(Self(query.split('&').filter(|pair| !pair.is_empty()).map(decoded).collect()))
     }
 }
 
@@ -90,6 +93,12 @@ impl Params {
         check_keys(&filters, accepted).map_err(invalid)?;
         Ok(filters)
     }
+}
+
+/// The key and the value of a parameter.
+fn decoded(pair: &str) -> (String, String) {
+    let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    (percent::decoded_query(key), percent::decoded_query(value))
 }
 
 fn dimension(name: &str, text: &str) -> Result<u16, ApiError> {
