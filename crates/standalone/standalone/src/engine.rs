@@ -4,6 +4,7 @@
 //! resumes where it ended, so no event is missed. Three signs together show whether the engine is alive: its event
 //! stream, the requests sent to it, and a ping every second.
 
+pub(crate) mod api_versions;
 mod connect;
 mod error;
 mod events;

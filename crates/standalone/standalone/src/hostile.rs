@@ -56,6 +56,7 @@ pub(crate) fn honest(name: &str, path: &str) -> Answer {
         "/images/json" | "/networks" => json!([]),
         "/volumes" => json!({"Volumes": []}),
         "/_ping" => json!("OK"),
+        "/version" => json!({"ApiVersion": "1.52", "MinAPIVersion": "1.24"}),
         _ => json!({"Id": id, "Created": "2026-01-01T00:00:00Z", "Config": {"Labels": {}},
             "HostConfig": {}, "State": {"Running": true, "StartedAt": "2026-01-01T00:00:00Z"}}),
     })

@@ -276,7 +276,11 @@ pub(super) async fn create(manager: &Manager, query: &Query, request: Request<Bo
     if let Some(made) = manager.cluster.container(&id) {
         manager.cluster.remember(&made).await?;
     }
-    json_with(StatusCode::CREATED, &json!({ "Id": id, "Warnings": [] }))
+    let warnings: &[&str] = match query.text("platform") {
+        "" => &[],
+        _ => &["standalone Swarm ignores the platform: choose an engine with a constraint"],
+    };
+    json_with(StatusCode::CREATED, &json!({ "Id": id, "Warnings": warnings }))
 }
 
 /// Removes the engine's name from the names of networks: engines know their networks without it.

@@ -11,21 +11,24 @@ use swarm_docker_values::format_size;
 use swarm_http::url::masked;
 
 use super::Manager;
-use crate::engine::{Engine, Health, Picture};
+use crate::engine::{Engine, Health, Picture, api_versions};
 use crate::leadership::Role;
 use crate::text::{natural_order, rfc3339};
 
 /// The version that the manager reports: that of the original it behaves like.
 pub(crate) const SERVER_VERSION: &str = "swarm/1.2.9";
-/// The version of Docker's API that the manager serves.
-pub(crate) const API_VERSION: &str = "1.40";
 /// Stands for a value that is not known.
 const UNKNOWN: &str = "<unknown>";
+
+fn api_version(manager: &Manager) -> &'static str {
+    let engines = manager.cluster.engines();
+    api_versions::of_pool(engines.iter().filter_map(|engine| engine.target().api_versions()))
+}
 
 /// Adds the headers that describe the manager to each response, as engines do. The stock command line refuses
 /// `--device` without the operating system. An engine's own answer keeps its values: the engine may run on Windows.
 pub(super) fn add_headers(manager: &Manager, headers: &mut HeaderMap) {
-    headers.insert("Api-Version", HeaderValue::from_static(API_VERSION));
+    headers.insert("Api-Version", HeaderValue::from_static(api_version(manager)));
     for (name, value) in [
         ("Ostype", "linux"),
         ("Server", "swarm/1.2.9 (linux)"),
@@ -55,7 +58,7 @@ pub(super) fn version(manager: &Manager) -> Value {
     json!({
         "Platform": {"Name": "Docker Swarm - Community"},
         "Version": SERVER_VERSION,
-        "ApiVersion": API_VERSION,
+        "ApiVersion": api_version(manager),
         "GitCommit": UNKNOWN,
         "GoVersion": "none",
         "Os": "linux",
@@ -248,7 +251,7 @@ mod tests {
         ] {
             let (headers, body) = ask(method, path).await;
             for (name, value, is_of_all) in [
-                ("api-version", "1.40", true),
+                ("api-version", "1.44", true),
                 ("ostype", "linux", true),
                 ("server", "swarm/1.2.9 (linux)", true),
                 ("docker-experimental", "false", true),

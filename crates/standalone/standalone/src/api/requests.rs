@@ -120,3 +120,13 @@ async fn what_is_escaped_in_a_path_is_passed_on_escaped() {
         assert_eq!(status == StatusCode::MOVED_PERMANENTLY, expect.is_none(), "{uri}: {said}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_engine_gets_the_nearest_version_that_it_serves() {
+    let (manager, asked) = with_engine().await;
+    for (of_client, of_engine) in [("1.53", "1.52"), ("1.40", "1.40"), ("1.12", "1.24")] {
+        send(&manager, "GET", &format!("/v{of_client}/containers/on-n/top"), &[], "").await;
+        let path = asked.lock().iter().rfind(|path| path.ends_with("/top")).cloned();
+        assert!(path.expect("passed on").starts_with(&format!("/v{of_engine}/")), "{of_client}");
+    }
+}

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_http_client::read_body;
 
 use super::EngineError;
+use super::api_versions::ApiVersions;
 use super::connect::{Connections, Sender, Unsent};
 use super::error::message;
 use super::join::{Cut, join};
@@ -56,19 +58,35 @@ pub(crate) struct Target {
     loss: Arc<Loss>,
     /// Leadership of the manager that sends the requests: while it is not the primary, it sends no changes.
     leadership: Leadership,
+    /// `None` until an engine has named them, and for a manager, which serves every version.
+    api_versions: Arc<Mutex<Option<ApiVersions>>>,
 }
 
 impl Target {
     /// Uses TLS if a configuration is given.
     pub(crate) fn new(addr: impl Into<String>, tls: Option<Arc<ClientConfig>>) -> Self {
         let connections = Arc::new(Connections::new(addr.into(), tls));
-        Self { connections, loss: Arc::default(), leadership: Leadership::default() }
+        Self {
+            connections,
+            loss: Arc::default(),
+            leadership: Leadership::default(),
+            api_versions: Arc::default(),
+        }
     }
 
     /// Sends changes only while the manager is the primary.
     pub(crate) fn obeying(mut self, leadership: Leadership) -> Self {
         self.leadership = leadership;
         self
+    }
+
+    /// From now on, requests go out under one of these versions.
+    pub(super) fn serves(&self, versions: ApiVersions) {
+        *self.api_versions.lock() = Some(versions);
+    }
+
+    pub(crate) fn api_versions(&self) -> Option<ApiVersions> {
+        *self.api_versions.lock()
     }
 
     /// `host:port`
@@ -275,6 +293,11 @@ impl Target {
         }
         let host = HeaderValue::from_str(self.addr()).map_err(|error| self.nonsense(error))?;
         request.headers_mut().insert(header::HOST, host);
+        let versions = self.api_versions();
+        let path = request.uri().path_and_query().map_or("", |path| path.as_str());
+        if let Some(adapted) = versions.and_then(|versions| versions.adapt(path)) {
+            *request.uri_mut() = adapted.parse().map_err(|error| self.nonsense(error))?;
+        }
         let sent = sender.send_request(request).await;
         sent.map_err(|error| EngineError::Broken {
             addr: self.addr().to_owned(),

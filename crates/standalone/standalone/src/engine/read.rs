@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_http::percent::encoded;
 
+use super::api_versions::ApiVersions;
 use super::{
     Bounds, Engine, EngineError, Health, ImageRecord, Record, Run, Specs, Unsent, Verbatim,
 };
@@ -37,12 +38,18 @@ pub(crate) enum Depth {
     Changed,
 }
 
-/// Reads the engine's specifications, including its clock.
+/// Reads the engine's specifications, including its clock, and its versions of the API.
 pub(super) async fn read_specs(engine: &Engine) -> Result<Specs, EngineError> {
     let sent_at = SystemTime::now();
     let info: Value = engine.target().get("/info", ONE).await?;
     let specs = Specs::read(engine.addr(), &info).map(|specs| specs.requested_at(sent_at));
-    specs.map_err(|problem| engine.target().nonsense(problem))
+    let specs = specs.map_err(|problem| engine.target().nonsense(problem))?;
+    // A proxy in front of the engine may refuse this. Requests then keep the versions of their clients.
+    let answer = engine.target().get::<Value>("/version", ONE).await;
+    if let Some(versions) = answer.ok().as_ref().and_then(ApiVersions::read) {
+        engine.target().serves(versions);
+    }
+    Ok(specs)
 }
 
 /// Reads the specifications again.
