@@ -302,6 +302,34 @@ fn containers_pass_firewalld() {
         "1234/tcp",
         "runtime settings stay"
     );
+
+    let host = site.daemon.host().address();
+    site.outside.shell(&format!("ip route add 172.30.0.0/16 via {host}")).ok();
+    let reaches = |number, name: &str| {
+        let address = (Ipv4Addr::new(172, 30, number, 9), 80).into();
+        let stream = site.outside.in_network(|| TcpStream::connect_timeout(&address, ATTEMPT));
+        stream.is_ok_and(|stream| serves(stream, name, ATTEMPT))
+    };
+    let modes = [(0, "routed"), (1, "nat-unprotected"), (2, "nat")];
+    for (number, mode) in modes {
+        let option = format!("-o com.docker.network.bridge.gateway_mode_ipv4={mode}");
+        site.daemon
+            .docker_line(&format!("network create --subnet 172.30.{number}.0/24 {option} {mode}"))
+            .ok();
+        site.serve(mode, &format!("--network {mode} --ip 172.30.{number}.9 -p 80"));
+    }
+    // An older daemon has put all bridges into the built-in zone.
+    let older = "firewall-cmd --zone trusted --change-interface $(firewall-cmd --zone swarm --list-interfaces | cut -d' ' -f1)";
+    for change in ["true", "firewall-cmd --reload", older] {
+        site.sh(change);
+        wait_until(PATIENCE, &format!("only the open modes to answer after {change}"), || {
+            (modes.map(|(number, mode)| reaches(number, mode)) == [true, true, false]).then_some(())
+        });
+    }
+    site.assert_host_is_closed();
+    site.daemon.docker_line("rm -f routed").ok();
+    site.daemon.docker_line("network rm routed").ok();
+    assert_eq!(site.sh("firewall-cmd --zone swarm --list-interfaces | wc -w"), "1");
 }
 
 #[test]

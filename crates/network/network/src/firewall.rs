@@ -41,6 +41,15 @@ pub enum Family {
     Netdev,
 }
 
+/// How other hosts begin connections to what is behind an interface.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Inbound {
+    /// Only through ports of the host.
+    Translated,
+    /// Also at the containers' own addresses.
+    Routed,
+}
+
 /// Keeps an interface's rules in place. Dropping it waits for a running `restore`, and removes no rule.
 pub struct Guard(Arc<Kept>);
 
@@ -52,10 +61,11 @@ pub struct Guard(Arc<Kept>);
 /// called again with backoff.
 pub fn keep(
     interface: &str,
+    inbound: Inbound,
     tables: &[(Family, &str)],
     restore: Box<dyn Fn() + Send + Sync>,
 ) -> Guard {
-    let kept = Arc::new(Kept::new(interface, true, tables, restore));
+    let kept = Arc::new(Kept::new(interface, Some(inbound), tables, restore));
     watcher::add(kept.clone());
     // This must precede the creation of the chain below. The watcher repeats it if it fails.
     let _ = forwarding::restore();
@@ -70,7 +80,7 @@ pub fn keep(
 
 /// Like [`keep`], for a table that belongs to no interface.
 pub fn keep_table(family: Family, table: &str, restore: Box<dyn Fn() + Send + Sync>) -> Guard {
-    let kept = Arc::new(Kept::new(table, false, &[(family, table)], restore));
+    let kept = Arc::new(Kept::new(table, None, &[(family, table)], restore));
     watcher::add(kept.clone());
     Guard(kept)
 }

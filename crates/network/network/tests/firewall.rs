@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use swarm_network::firewall::{self, Family, Guard};
+use swarm_network::firewall::{self, Family, Guard, Inbound};
 use swarm_network::nft;
 
 const INSIDE: &str = "SWARM_NETWORK_TEST_INSIDE";
@@ -37,7 +37,7 @@ fn keep(script: &'static str) -> (Guard, Arc<AtomicUsize>) {
         counted.fetch_add(1, Ordering::SeqCst);
         nft::apply(script).expect("restore");
     });
-    (firewall::keep("veth0", &[(Family::Inet, "ours")], restore), calls)
+    (firewall::keep("veth0", Inbound::Translated, &[(Family::Inet, "ours")], restore), calls)
 }
 
 fn accept_rules() -> usize {

@@ -1,8 +1,8 @@
 //! Loads a bridge's rules: after a change of its ports, and after another firewall has removed them.
 
 use super::allocations::Allocations;
-use super::{Bridge, Inner, blocking};
-use crate::firewall::{self, Family};
+use super::{Bridge, DirectAccess, GatewayMode, Inner, blocking};
+use crate::firewall::{self, Family, Inbound};
 use crate::nft::{self, Rules};
 use crate::{Protocol, Result, conntrack};
 
@@ -45,7 +45,9 @@ impl Bridge {
             let mut tables = vec![(Family::Ip, table.as_str())];
             tables.extend(inner.config.ipv6.map(|_| (Family::Ip6, table.as_str())));
             let restore = Box::new(move || inner.restore_rules());
-            self.guard.get_or_init(|| firewall::keep(self.name(), &tables, restore));
+            self.guard.get_or_init(|| {
+                firewall::keep(self.name(), self.inner.inbound(), &tables, restore)
+            });
             Ok(self)
         })
         .await
@@ -53,6 +55,15 @@ impl Bridge {
 }
 
 impl Inner {
+    fn inbound(&self) -> Inbound {
+        let config = &self.config;
+        let is_open = |mode| matches!(mode, GatewayMode::Routed | GatewayMode::NatUnprotected);
+        let is_routed = is_open(config.mode_v4)
+            || config.ipv6.is_some() && is_open(config.mode_v6)
+            || !matches!(config.direct_access, DirectAccess::Nobody);
+        if is_routed && !config.internal { Inbound::Routed } else { Inbound::Translated }
+    }
+
     /// Returns the generation of the allocations that it loaded.
     fn load_rules(&self) -> Result<u64> {
         let _loading = self.loading.lock();

@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::forward::{Forward, Repair};
 use super::tables::Kept;
-use super::{Family, firewalld, iptables, legacy};
+use super::{Family, Inbound, firewalld, iptables, legacy};
 use crate::Result;
 
 #[derive(Debug, Clone, Copy)]
@@ -49,24 +49,33 @@ impl Firewall {
         match self {
             Self::Iptables(family) => iptables::apply(family, &repair),
             Self::Legacy(family) => legacy::apply(family, &repair),
-            Self::Firewalld => firewalld::admit(&repair.accept),
+            Self::Firewalld => {
+                let mut blocked = self.interfaces(kept);
+                blocked.retain(|(name, _)| repair.accept.contains(name));
+                firewalld::admit(&blocked)
+            }
         }
     }
 
-    fn repair(self, kept: &[Arc<Kept>], occasion: Occasion) -> Result<Option<Repair<'_>>> {
+    /// The interfaces whose packets this firewall sees.
+    fn interfaces(self, kept: &[Arc<Kept>]) -> Vec<(&str, Inbound)> {
         let is_concerned = |kept: &&Arc<Kept>| match self {
             Self::Iptables(family) | Self::Legacy(family) => kept.carries(family),
             Self::Firewalld => true,
         };
-        let concerned =
-            kept.iter().filter(is_concerned).filter(|kept| kept.has_interface && kept.is_active());
-        let interfaces: Vec<&str> = concerned.map(|kept| kept.interface.as_str()).collect();
+        let concerned = kept.iter().filter(is_concerned).filter(|kept| kept.is_active());
+        concerned.filter_map(|kept| Some((kept.interface.as_str(), kept.inbound?))).collect()
+    }
+
+    fn repair(self, kept: &[Arc<Kept>], occasion: Occasion) -> Result<Option<Repair<'_>>> {
+        let concerned = self.interfaces(kept);
+        let interfaces: Vec<&str> = concerned.iter().map(|(name, _)| *name).collect();
         let (forward, kind) = match self {
             _ if interfaces.is_empty() => return Ok(None),
             Self::Iptables(family) => (iptables::read(family, interfaces)?, "nft"),
             Self::Legacy(family) => (legacy::read(family, interfaces)?, "legacy"),
             Self::Firewalld => {
-                let unaccepted = firewalld::blocked(interfaces)?;
+                let unaccepted = firewalld::blocked(&concerned)?;
                 return Ok(Forward { drops: true, unaccepted, ..Forward::default() }.repair(false));
             }
         };

@@ -4,15 +4,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::Family;
 use super::ruleset::Ruleset;
 use super::watcher::Attempts;
+use super::{Family, Inbound};
 use crate::Result;
 
 pub(super) struct Kept {
     /// The table's name if there is no interface.
     pub(super) interface: String,
-    pub(super) has_interface: bool,
+    /// None if there is no interface.
+    pub(super) inbound: Option<Inbound>,
     tables: Vec<(Family, String)>,
     restore: Box<dyn Fn() + Send + Sync>,
     is_active: AtomicBool,
@@ -30,13 +31,13 @@ struct State {
 impl Kept {
     pub(super) fn new(
         interface: &str,
-        has_interface: bool,
+        inbound: Option<Inbound>,
         tables: &[(Family, &str)],
         restore: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
         let kept = Self {
             interface: interface.to_owned(),
-            has_interface,
+            inbound,
             tables: tables.iter().map(|(family, name)| (*family, (*name).to_owned())).collect(),
             restore,
             is_active: AtomicBool::new(true),

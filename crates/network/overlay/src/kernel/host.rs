@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use socket2::{Domain, Socket, Type};
 use swarm_base::log::causes;
 use swarm_network::firewall::forwarding::{self, IpVersion};
-use swarm_network::firewall::{self, Family, Guard};
+use swarm_network::firewall::{self, Family, Guard, Inbound};
 use swarm_network::netlink::{MAIN_TABLE, Netlink, NewLink, Route, delete_link_promptly};
 use swarm_network::nft::elements::Elements;
 use swarm_network::{MacAddress, conntrack, netns, nft, sysctl};
@@ -69,8 +69,12 @@ impl Host {
                 );
             }
         };
-        let _guard =
-            firewall::keep(HostLink::NAME, &[(Family::Inet, HOST_TABLE)], Box::new(restore));
+        let _guard = firewall::keep(
+            HostLink::NAME,
+            Inbound::Translated,
+            &[(Family::Inet, HOST_TABLE)],
+            Box::new(restore),
+        );
         let mut host =
             Self { netns: router.netns.clone(), rules, _guard, reservations: BTreeMap::new() };
         host.reserve();
