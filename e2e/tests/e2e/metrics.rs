@@ -89,11 +89,11 @@ fn metrics_have_dockers_names() {
 }
 
 #[test]
-fn an_unavailable_address_is_reported() {
+fn an_address_in_use_is_reported() {
     if !can_run() {
         return;
     }
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::swarm(1);
     let host = cluster[0].host();
     let mut second = host.command(swarm_testkit::swarm_binary());
     let directory = host.directory().join("second");
@@ -104,7 +104,8 @@ fn an_unavailable_address_is_reported() {
         .arg("--pidfile")
         .arg(directory.join("pid"));
     second.arg("--host").arg(format!("unix://{}", directory.join("sock").display()));
-    second.args(["--bridge", "none", "--metrics-addr", "192.0.2.1:9323"]);
+    // The first daemon is a manager, and listens at this port.
+    second.args(["--bridge", "none", "--metrics-addr", "0.0.0.0:2377"]);
     let error = swarm_testkit::Output::of(&mut second).refused();
-    assert!(error.contains("192.0.2.1:9323 (--metrics-addr)"), "{error}");
+    assert!(error.contains("0.0.0.0:2377 (--metrics-addr)"), "{error}");
 }
