@@ -70,7 +70,8 @@ fn a_new_stack_does_not_take_a_build_unasked_while_its_registry_is_out_of_order(
     }
     let cluster = Cluster::swarm(1);
     let manager = &cluster[0];
-    let answer = "printf 'HTTP/1.1 503 Service Unavailable\\r\\nConnection: close\\r\\nContent-Length: 0\\r\\n\\r\\n'; sleep 1";
+    // An answer that comes before the request is a broken connection for the client, and no 503.
+    let answer = "head -c 1 >/dev/null; printf 'HTTP/1.1 503 Service Unavailable\\r\\nConnection: close\\r\\nContent-Length: 0\\r\\n\\r\\n'; sleep 1";
     let name = "127.0.0.1:5000/shop:live";
     let leftover = build(manager, name, "leftover");
     let server = ["nc", "-ll", "-p", "5000", "-e", "sh", "-c", answer];
