@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_agent::{
     Agent, AgentConfig, Connection, Connector, Controller, ControllerError, Dependencies, Executor,
-    LogSink,
+    LogSink, Progress,
 };
 use swarm_ca::{JoinToken, RootCa, TlsMaterials};
 use swarm_network::netns;
@@ -299,17 +299,17 @@ struct IdleTask {
 
 #[async_trait]
 impl Controller for IdleTask {
-    async fn prepare(&self) -> std::result::Result<(), ControllerError> {
-        Ok(())
+    async fn prepare(&self) -> std::result::Result<Progress, ControllerError> {
+        Ok(Progress::Done)
     }
 
-    async fn start(&self) -> std::result::Result<(), ControllerError> {
-        Ok(())
+    async fn start(&self) -> std::result::Result<Progress, ControllerError> {
+        Ok(Progress::Done)
     }
 
-    async fn wait(&self) -> std::result::Result<(), ControllerError> {
+    async fn wait(&self) -> std::result::Result<Progress, ControllerError> {
         self.stopped.cancelled().await;
-        Ok(())
+        Ok(Progress::Done)
     }
 
     async fn shutdown(&self) -> std::result::Result<(), ControllerError> {

@@ -36,9 +36,16 @@ pub enum ControllerError {
     /// A retry may succeed. Until then the text is in the task's status.
     #[error("{0}")]
     Temporary(String),
-    /// Not a failure: the task's status must be reported again, and then the operation repeated.
-    #[error("the status has changed")]
-    StatusChanged,
+}
+
+/// How far an operation has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum Progress {
+    /// The task has reached its next state.
+    Done,
+    /// The task's status has changed. It must be reported, and then the operation repeated.
+    Partial,
 }
 
 fn exit_text(code: i32, reason: &str) -> String {
@@ -56,13 +63,13 @@ pub type LogSink = mpsc::Sender<LogMessage>;
 #[async_trait]
 pub trait Controller: Send + Sync {
     /// Prepares everything that the start needs.
-    async fn prepare(&self) -> Result<(), ControllerError>;
+    async fn prepare(&self) -> Result<Progress, ControllerError>;
 
     /// Starts the task. Succeeds if it is already running.
-    async fn start(&self) -> Result<(), ControllerError>;
+    async fn start(&self) -> Result<Progress, ControllerError>;
 
     /// Waits for the task's end. A failure is [`ControllerError::Exited`].
-    async fn wait(&self) -> Result<(), ControllerError>;
+    async fn wait(&self) -> Result<Progress, ControllerError>;
 
     /// Stops the task, gracefully at first. Succeeds if it is not running.
     async fn shutdown(&self) -> Result<(), ControllerError>;

@@ -51,7 +51,7 @@ pub use connector::{AdmitError, Connection, Connector};
 pub use container::{
     ContainerExecutor, ExecutorConfig, GenericResourceError, parse_generic_resources,
 };
-pub use controller::{Controller, ControllerError, Executor, LogSink};
+pub use controller::{Controller, ControllerError, Executor, LogSink, Progress};
 pub use dependencies::Dependencies;
 pub use remarks::Remarks;
 pub use tunnels::TunnelSink;

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{debug, info};
 
-use crate::controller::{Controller, ControllerError};
+use crate::controller::{Controller, ControllerError, Progress};
 use crate::database::Database;
 use crate::next_image::{NextImage, Outcome};
 use crate::remarks::Remarks;
@@ -191,16 +191,16 @@ impl Driver {
 
     async fn finish(
         &mut self,
-        result: Result<(), ControllerError>,
+        result: Result<Progress, ControllerError>,
         state: TaskState,
         message: &str,
     ) {
         match result {
-            Ok(()) => {
+            Ok(Progress::Done) => {
                 self.retry.reset();
                 self.enter(state, message, String::new()).await;
             }
-            Err(ControllerError::StatusChanged) => {
+            Ok(Progress::Partial) => {
                 let now = self.status.state();
                 let message = self.status.message.clone();
                 self.enter(now, &message, String::new()).await;
@@ -297,11 +297,11 @@ async fn report_remarks(
 async fn perform(
     controller: Arc<dyn Controller>,
     operation: Operation,
-) -> Result<(), ControllerError> {
+) -> Result<Progress, ControllerError> {
     match operation {
         Operation::Prepare => controller.prepare().await,
         Operation::Start => controller.start().await,
         Operation::Wait => controller.wait().await,
-        Operation::Shutdown => controller.shutdown().await,
+        Operation::Shutdown => controller.shutdown().await.map(|()| Progress::Done),
     }
 }

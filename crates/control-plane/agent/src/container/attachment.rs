@@ -26,7 +26,7 @@ use tonic::{Code, Status};
 use tracing::warn;
 
 use super::networks;
-use crate::controller::{Controller, ControllerError, LogSink};
+use crate::controller::{Controller, ControllerError, LogSink, Progress};
 
 /// How long a container's start waits for the managers, as in Docker.
 const ATTACH_MAX: Duration = Duration::from_secs(20);
@@ -218,25 +218,25 @@ impl AttachmentController {
 
 #[async_trait]
 impl Controller for AttachmentController {
-    async fn prepare(&self) -> Result<(), ControllerError> {
-        Ok(())
+    async fn prepare(&self) -> Result<Progress, ControllerError> {
+        Ok(Progress::Done)
     }
 
-    async fn start(&self) -> Result<(), ControllerError> {
+    async fn start(&self) -> Result<Progress, ControllerError> {
         let unused = || ControllerError::Fatal("the container did not start".to_owned());
-        self.observe().await.map(drop).ok_or_else(unused)
+        self.observe().await.map(|_| Progress::Done).ok_or_else(unused)
     }
 
-    async fn wait(&self) -> Result<(), ControllerError> {
+    async fn wait(&self) -> Result<Progress, ControllerError> {
         let mut changes = self.engine.lease_changes();
         while let Some(has_changed) = self.observe().await {
             if has_changed {
-                return Err(ControllerError::StatusChanged);
+                return Ok(Progress::Partial);
             }
             // The engine outlives this controller.
             let _ = changes.changed().await;
         }
-        Ok(())
+        Ok(Progress::Done)
     }
 
     async fn shutdown(&self) -> Result<(), ControllerError> {

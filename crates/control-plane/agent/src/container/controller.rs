@@ -32,10 +32,10 @@ use tracing::{debug, info};
 use super::cluster_volumes::{self, TaskVolumes};
 use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
-use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes};
+use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes, Turn};
 use super::spec::{container_name, create_body, published_ports};
 use super::{access, files, needs, networks, readiness};
-use crate::controller::{Controller, ControllerError, LogSink};
+use crate::controller::{Controller, ControllerError, LogSink, Progress};
 use crate::dependencies::Dependencies;
 use crate::remarks::Remarks;
 
@@ -168,7 +168,7 @@ async fn start(
 
 #[async_trait]
 impl Controller for ContainerController {
-    async fn prepare(&self) -> Result<(), ControllerError> {
+    async fn prepare(&self) -> Result<Progress, ControllerError> {
         if let Some(error) = &self.template_error {
             return Err(fatal(error));
         }
@@ -179,10 +179,11 @@ impl Controller for ContainerController {
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         let volumes = self.volumes.acquire(&self.task).await?;
         cluster_volumes::add(body.host_config.get_or_insert_default(), &self.task, volumes)?;
-        let reservation = match &self.slot_volumes {
+        let turn = match &self.slot_volumes {
             Some(volumes) => volumes.prepare().await?,
-            None => None,
+            None => Turn::Proceed(None),
         };
+        let Turn::Proceed(reservation) = turn else { return Ok(Progress::Partial) };
         let engine = self.engine.clone();
         let task_id = self.task.id.clone();
         self.run_to_completion(create(engine, task_id.into(), self.name.clone(), image_id, body))
@@ -190,15 +191,18 @@ impl Controller for ContainerController {
         if let Some(volumes) = &self.slot_volumes {
             volumes.record(reservation.as_ref()).await?;
         }
-        self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))
+        self.engine.declare_memory_files(&self.name, targets).map_err(|error| fatal(&error))?;
+        Ok(Progress::Done)
     }
 
-    async fn start(&self) -> Result<(), ControllerError> {
+    async fn start(&self) -> Result<Progress, ControllerError> {
         if !self.is_started.load(Ordering::Relaxed) {
             let files = self.files().await?;
             self.await_volumes().await?;
             self.await_addresses().await?;
-            let reservation = self.await_turn().await?;
+            let Turn::Proceed(reservation) = self.await_turn().await? else {
+                return Ok(Progress::Partial);
+            };
             self.run_to_completion(start(
                 self.engine.clone(),
                 self.task.clone(),
@@ -211,13 +215,13 @@ impl Controller for ContainerController {
         }
         match self.engine.wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
             Verdict::Fit if self.readiness.is_some() => self.watch(true).await,
-            Verdict::Fit => self.set_ready(true).await,
+            Verdict::Fit => self.set_ready(true).await.map(|()| Progress::Done),
             Verdict::Unhealthy => self.stop_unhealthy().await,
             Verdict::Ended => self.end().await,
         }
     }
 
-    async fn wait(&self) -> Result<(), ControllerError> {
+    async fn wait(&self) -> Result<Progress, ControllerError> {
         if self.engine.has_dead_socket(&self.name) && self.task.job_iteration.is_none() {
             return self.replace_dead_socket().await;
         }
@@ -382,7 +386,7 @@ impl ContainerController {
     }
 
     /// Waits until the container ends, becomes unhealthy, or changes its readiness. A task that starts needs the last.
-    async fn watch(&self, is_starting: bool) -> Result<(), ControllerError> {
+    async fn watch(&self, is_starting: bool) -> Result<Progress, ControllerError> {
         let readiness = async {
             match &self.readiness {
                 Some(monitor) => monitor.next(&self.engine, &self.name, is_starting).await,
@@ -394,13 +398,15 @@ impl ContainerController {
             verdict = self.engine.wait_unhealthy(&self.name) => verdict,
             is_ready = readiness => {
                 self.set_ready(is_ready).await?;
-                return if is_starting && is_ready { Ok(()) } else { Err(ControllerError::StatusChanged) };
+                return Ok(if is_starting && is_ready { Progress::Done } else { Progress::Partial });
             }
         };
         match verdict.map_err(|error| fatal(&error))? {
             Verdict::Unhealthy if is_starting => self.stop_unhealthy().await,
             Verdict::Unhealthy => {
-                self.withdraw().await?;
+                if self.withdraw().await? == Progress::Partial {
+                    return Ok(Progress::Partial);
+                }
                 self.stop_unhealthy().await
             }
             Verdict::Fit | Verdict::Ended => self.end().await,
@@ -418,10 +424,10 @@ impl ContainerController {
     }
 
     /// Waits until the task may use its slot's local volumes. A container that runs has them already.
-    async fn await_turn(&self) -> Result<Option<Reservation>, ControllerError> {
-        let Some(volumes) = &self.slot_volumes else { return Ok(None) };
+    async fn await_turn(&self) -> Result<Turn, ControllerError> {
+        let Some(volumes) = &self.slot_volumes else { return Ok(Turn::Proceed(None)) };
         if self.state().await.is_some_and(|state| state.running == Some(true)) {
-            return Ok(None);
+            return Ok(Turn::Proceed(None));
         }
         volumes.await_turn(&self.name).await
     }
@@ -447,15 +453,15 @@ impl ContainerController {
 
     /// Takes an unhealthy task out of names and virtual IPs, since its stop may take long. The first call has the status
     /// reported, and the second waits for the effect.
-    async fn withdraw(&self) -> Result<(), ControllerError> {
+    async fn withdraw(&self) -> Result<Progress, ControllerError> {
         // An update must learn of this too, even if the task is on no network.
         if !self.is_withdrawn.swap(true, Ordering::Relaxed) {
-            return Err(ControllerError::StatusChanged);
+            return Ok(Progress::Partial);
         }
-        let Some(lease) = networks::leases(&self.task).next() else { return Ok(()) };
+        let Some(lease) = networks::leases(&self.task).next() else { return Ok(Progress::Done) };
         self.set_ready(false).await?;
         self.overlays.await_drain(&lease.network_id, lease.address).await;
-        Ok(())
+        Ok(Progress::Done)
     }
 
     /// Gets the task's image, and returns its ID. The fetch stops with its caller.
@@ -480,7 +486,7 @@ impl ContainerController {
     }
 
     /// How the container ended. Waits for its end.
-    async fn end(&self) -> Result<(), ControllerError> {
+    async fn end(&self) -> Result<Progress, ControllerError> {
         let waited = self.engine.wait(&self.name, WaitCondition::Ended).await;
         let waited = waited.map_err(|error| fatal(&error))?;
         // The task has not completed, even if its program exits successfully when it is asked to stop.
@@ -494,18 +500,18 @@ impl ContainerController {
             _ => state.error.unwrap_or_default(),
         };
         match i32::try_from(waited.status_code).unwrap_or(-1) {
-            0 => Ok(()),
+            0 => Ok(Progress::Done),
             code => Err(ControllerError::Exited { code, reason }),
         }
     }
 
     /// Stops a container whose health check failed. The task has failed even if the container exits successfully.
-    async fn stop_unhealthy(&self) -> Result<(), ControllerError> {
+    async fn stop_unhealthy(&self) -> Result<Progress, ControllerError> {
         const REASON: &str = "dockerexec: unhealthy container";
         info!(task.id = self.task.id, container.name = self.name, "the container is unhealthy");
         self.shutdown().await?;
         Err(match self.end().await {
-            Ok(()) => ControllerError::Fatal(REASON.to_owned()),
+            Ok(_) => ControllerError::Fatal(REASON.to_owned()),
             Err(ControllerError::Exited { code, .. }) => {
                 ControllerError::Exited { code, reason: REASON.to_owned() }
             }
@@ -515,7 +521,7 @@ impl ContainerController {
 
     /// Ends a task whose mount of the API socket has died with an earlier daemon, so that the managers replace it. If
     /// its restart policy might prevent that, its container is restarted instead.
-    async fn replace_dead_socket(&self) -> Result<(), ControllerError> {
+    async fn replace_dead_socket(&self) -> Result<Progress, ControllerError> {
         const REASON: &str = Interruption::DeadSocket.text();
         // Without a manager, nobody would replace it.
         while !self.dependencies.is_complete() {
@@ -529,9 +535,11 @@ impl ContainerController {
                 engine.restart(&name, &StopOptions::default()).await.map_err(|error| fatal(&error))
             })
             .await?;
-            return Err(ControllerError::StatusChanged);
+            return Ok(Progress::Partial);
         }
-        self.withdraw().await?;
+        if self.withdraw().await? == Progress::Partial {
+            return Ok(Progress::Partial);
+        }
         self.shutdown().await?;
         Err(ControllerError::Fatal(REASON.to_owned()))
     }

@@ -33,7 +33,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use self::error::VolumeError;
 use self::inventory::Inventory;
-pub(crate) use self::task::{Reservation, SlotVolumes};
+pub(crate) use self::task::{Reservation, SlotVolumes, Turn};
 use super::spec::LABEL_PREFIX;
 
 /// How long the other end of a move may be silent. A sender flushes its file system before each pass.

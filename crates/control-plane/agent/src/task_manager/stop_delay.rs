@@ -11,7 +11,7 @@ use swarm_proto::v1::{Task, TaskState, TaskStatus};
 use swarm_task_labels::stop_delay::{self, STOP_DELAY};
 
 use super::Driver;
-use crate::controller::{Controller, ControllerError};
+use crate::controller::{Controller, Progress};
 
 /// The message of a status whose timestamp is the beginning of the delay.
 const DELAYING: &str = "delaying the stop";
@@ -67,7 +67,7 @@ fn remaining(now: SystemTime, task: &Task, status: &TaskStatus) -> Duration {
 /// Returns when the container has exited, or was stopped because it is unhealthy.
 async fn await_end(controller: &dyn Controller) {
     // A change of readiness no longer matters, since the task is in no name or virtual IP.
-    while let Err(ControllerError::StatusChanged) = controller.wait().await {}
+    while let Ok(Progress::Partial) = controller.wait().await {}
 }
 
 #[cfg(test)]

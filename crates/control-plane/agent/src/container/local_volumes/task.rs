@@ -31,7 +31,15 @@ pub(crate) struct SlotVolumes {
 /// Held from the check of a task's volumes until its container has them.
 pub(crate) struct Reservation {
     lock: SlotLock,
-    order: Order,
+    order: Box<Order>,
+}
+
+/// What a task does after a step for its volumes.
+pub(crate) enum Turn {
+    /// It goes on with its container.
+    Proceed(Option<Reservation>),
+    /// It sends its report, which the leader needs for the next order.
+    ReportFirst,
 }
 
 impl SlotVolumes {
@@ -65,9 +73,9 @@ impl SlotVolumes {
     }
 
     /// Brings the slot's data to this node if it is elsewhere, and gives the volumes their names.
-    pub(crate) async fn prepare(&self) -> Result<Option<Reservation>, ControllerError> {
+    pub(crate) async fn prepare(&self) -> Result<Turn, ControllerError> {
         if !self.is_tied {
-            return self.restore().await;
+            return self.restore().await.map(Turn::Proceed);
         }
         let (step, order) = self.order();
         let stage = self.report().map(|report| report.stage());
@@ -76,7 +84,7 @@ impl SlotVolumes {
             Step::Claim | Step::Use => {
                 // A user may have given the data up during a move.
                 self.moving.abandon();
-                self.reserve(order).await.map(Some)
+                Ok(Turn::Proceed(Some(self.reserve(order).await?)))
             }
             Step::Copy if stage == Some(Stage::CaughtUp) => {
                 // If that node is lost, the leader says so.
@@ -88,13 +96,13 @@ impl SlotVolumes {
                     .await
                     .map_err(|error| move_failed(step, &order, &error))?;
                 self.set_report(Stage::CaughtUp, "", Vec::new());
-                Err(ControllerError::StatusChanged)
+                Ok(Turn::ReportFirst)
             }
             Step::TakeOver if stage != Some(Stage::Complete) => {
                 let names = self.moving.take_over(&order).await;
                 let names = names.map_err(|error| move_failed(step, &order, &error))?;
                 self.set_report(Stage::Complete, &order.data.receiver_task_id, names);
-                Err(ControllerError::StatusChanged)
+                Ok(Turn::ReportFirst)
             }
             _ => self.wait_for_leader().await,
         }
@@ -116,12 +124,9 @@ impl SlotVolumes {
 
     /// Waits until the container with this name may start: the leader knows where the data is, and the slot's earlier
     /// tasks have released it.
-    pub(crate) async fn await_turn(
-        &self,
-        container: &str,
-    ) -> Result<Option<Reservation>, ControllerError> {
+    pub(crate) async fn await_turn(&self, container: &str) -> Result<Turn, ControllerError> {
         if !self.is_tied {
-            return self.restore().await;
+            return self.restore().await.map(Turn::Proceed);
         }
         loop {
             let (step, order) = self.order();
@@ -132,11 +137,11 @@ impl SlotVolumes {
             let reported = self.report();
             self.record(Some(&reservation)).await?;
             if self.report() != reported {
-                return Err(ControllerError::StatusChanged);
+                return Ok(Turn::ReportFirst);
             }
             let predecessor = self.predecessor(&reservation.order, container);
             if step == Step::Use && predecessor.is_none() {
-                return Ok(Some(reservation));
+                return Ok(Turn::Proceed(Some(reservation)));
             }
             drop(reservation);
             let Some(predecessor) = predecessor else { return self.wait_for_leader().await };
@@ -152,7 +157,7 @@ impl SlotVolumes {
             let names = lost.join(", ");
             self.remarks.notice(format!("starts on an empty volume {names}: its data was removed"));
         }
-        Ok(Reservation { lock, order })
+        Ok(Reservation { lock, order: Box::new(order) })
     }
 
     /// Gives a task without the label the current copy, if that is on this node. The label may have gone during a move.
@@ -166,7 +171,7 @@ impl SlotVolumes {
         }
         let lock = self.volumes.lock(&order.data.slot).await;
         self.volumes.change(&lock, &order, restore_names).await.map_err(temporary)?;
-        Ok(Some(Reservation { lock, order }))
+        Ok(Some(Reservation { lock, order: Box::new(order) }))
     }
 
     /// Says so if a task without the label finds empty volumes while its data is elsewhere.
