@@ -50,7 +50,7 @@ async fn controller(directory: &std::path::Path) -> ContainerController {
     ContainerController::new(engine, overlays, images, task(), &machine, Arc::default(), volumes)
 }
 
-fn cancel(work: impl Future<Output = Result<(), ControllerError>>) {
+fn cancel<T>(work: impl Future<Output = Result<T, ControllerError>>) {
     if let Some(result) = work.now_or_never() {
         result.expect("prepare");
     }
@@ -65,7 +65,10 @@ async fn a_cancelled_operation_does_not_disturb_the_next_one() {
     let controller = controller(directory.path()).await;
     for _ in 0..20 {
         cancel(controller.prepare());
-        controller.prepare().await.expect("the cancelled call's container is accepted");
+        assert_eq!(
+            controller.prepare().await.expect("the cancelled call's container is accepted"),
+            Progress::Done
+        );
 
         controller.remove().await.expect("remove");
         cancel(controller.prepare());
