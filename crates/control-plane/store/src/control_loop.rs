@@ -27,6 +27,8 @@ pub trait ControlLoop: Send {
 
     /// The writes to make now. Once they are applied, the next plan is empty.
     ///
+    /// A plan may take several log entries, but consecutive writes of resources go into the same one.
+    ///
     /// Planning blocks every writer. A loop with a lot to check should leave the rest for the next plan and report that
     /// through [`ControlLoop::is_behind`].
     fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write>;

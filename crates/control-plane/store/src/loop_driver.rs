@@ -156,9 +156,13 @@ impl LoopDriver {
             (transaction.objects_changed() < OBJECTS_PER_ENTRY_MAX && !transaction.is_full())
                 || transaction.has_changed(write.object())
         };
-        while self.backlog.front().is_some_and(|write| has_room(transaction, write))
-            && let Some(write) = self.backlog.pop_front()
-        {
+        let mut follows_resource = false;
+        while let Some(write) = self.backlog.pop_front() {
+            let is_resource = matches!(write, Write::CreateResource(_) | Write::UpdateResource(_));
+            if !(has_room(transaction, &write) || (follows_resource && is_resource)) {
+                return self.backlog.push_front(write);
+            }
+            follows_resource = is_resource;
             if let Err(error) = transaction.write(write) {
                 // A request was written between planning and writing: plan again.
                 debug!(%error, "a planned write no longer fits");
