@@ -50,6 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.TaskStatus.fetched_image")
         .boxed(".docker.swarmkit.v1.NodeDescription.data_path")
         .boxed(".docker.swarmkit.v1.NodeDescription.task_policy")
+        .boxed(".docker.swarmkit.v1.NodeDescription.volume_census")
         .boxed(".docker.swarmkit.v1.Service.scale_status")
         .boxed(".docker.swarmkit.v1.ContainerSpec.image_lookup")
         .boxed(".swarm.tunnels.v1.Chunk.peer")

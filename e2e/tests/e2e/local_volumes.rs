@@ -129,6 +129,39 @@ fn a_drain_moves_the_data_and_keeps_the_old_copy() {
 }
 
 #[test]
+fn services_move_a_shared_volume_together_and_find_it_after_a_restore() {
+    if !can_run() {
+        return;
+    }
+    let cluster = swarm(2);
+    let manager = &cluster[0];
+    let worker = &cluster[1];
+    set_availability(manager, manager, "pause");
+    create(manager, "--label swarm.volumes=move");
+    create_idle_service(manager, "web", &words(&format!("{MOUNT} --label swarm.volumes=move")));
+    let await_both =
+        |node: &Daemon| await_output(node, &["ps", "--quiet"], |ids| ids.lines().count() == 2);
+    await_both(worker);
+    in_task(worker, "echo first >> /data/file");
+    set_availability(manager, manager, "active");
+    let backup = manager.host().directory().join("backup").display().to_string();
+    crate::recovery::swarm(manager, &["backup", &backup]).expect("a backup");
+
+    set_availability(manager, worker, "drain");
+    await_both(manager);
+    in_task(manager, "echo second >> /data/file");
+
+    // In the backup, the worker is active and has the data.
+    manager.docker_line("swarm leave --force").ok();
+    let address = manager.host().address().to_string();
+    crate::recovery::swarm(manager, &["restore", "--advertise-addr", &address, &backup])
+        .expect("a restore");
+    await_both(manager);
+    assert_eq!(in_task(manager, "cat /data/file"), "first\nsecond");
+    assert_eq!(volumes(manager), ["data"]);
+}
+
+#[test]
 fn a_slot_without_the_label_says_that_its_data_is_elsewhere() {
     if !can_run() {
         return;
@@ -153,6 +186,11 @@ fn a_slot_without_the_label_says_that_its_data_is_elsewhere() {
         words("events --since 1h --until 0s --filter service=db --filter event=empty-volume");
     let event = await_output(manager, &events, |events| !events.is_empty());
     assert!(event.contains(&format!("data.node={name}")) && event.lines().count() == 1, "{event}");
+
+    // The next service of that name finds the same empty volume.
+    manager.docker_line("service rm db").ok();
+    create(manager, "");
+    await_task_error(manager, "db", &format!("its data is on {name}"));
 
     // The first node's volume is not empty.
     set_availability(manager, &cluster[first], "active");

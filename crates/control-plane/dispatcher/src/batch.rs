@@ -213,6 +213,7 @@ fn apply_node(
     }
     status.swift = update.is_swift.unwrap_or(status.swift);
     if let Some(description) = &update.description {
+        status.restore_count = transaction.cluster().map_or(0, |cluster| cluster.restore_count);
         node.description = Some(description.clone());
     }
     match update.state {

@@ -10,7 +10,7 @@ use swarm_store::{Error, Transaction};
 
 use crate::bootstrap::manager;
 
-/// Makes the node `own` the only manager. Does nothing if it already is.
+/// Makes the node `own` the only manager, and notes that the store may lack the latest changes.
 pub(crate) fn reform(transaction: &mut Transaction<'_>, own: &str) -> Result<(), Error> {
     let managers: Vec<Node> = transaction
         .tables()
@@ -30,12 +30,11 @@ pub(crate) fn reform(transaction: &mut Transaction<'_>, own: &str) -> Result<(),
         }
         Some(_) => {}
     }
-    // The node may have been removed while its daemon was down. Now it is the only one left.
-    if let Some(cluster) = transaction.cluster()
-        && cluster.blacklisted_certificates.contains_key(own)
-    {
+    if let Some(cluster) = transaction.cluster() {
         let mut cluster = Cluster::clone(cluster);
+        // The node may have been removed while its daemon was down. Now it is the only one left.
         cluster.blacklisted_certificates.remove(own);
+        cluster.restore_count += 1;
         transaction.update(cluster)?;
     }
     Ok(())
@@ -92,7 +91,7 @@ mod tests {
     /// Checks the desired roles afterwards.
     async fn check(nodes: &[(&str, NodeRole)], expect: &[(&str, NodeRole)]) {
         let store = store(nodes).await;
-        for _ in 0..2 {
+        for count in 1..=2 {
             store.update(|transaction| reform(transaction, "me")).await.expect("done");
             let tables = store.view();
             let mut found: Vec<_> =
@@ -104,6 +103,7 @@ mod tests {
             let cluster = tables.cluster().expect("there");
             let removed: Vec<_> = cluster.blacklisted_certificates.keys().collect();
             assert_eq!(removed, ["gone"]);
+            assert_eq!(cluster.restore_count, count);
         }
     }
 

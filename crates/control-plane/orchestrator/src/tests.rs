@@ -10,7 +10,6 @@ mod handover_properties;
 mod hold;
 mod interrupted;
 mod jobs;
-mod local_volumes;
 mod moving;
 mod moving_properties;
 mod networks;

@@ -6,26 +6,38 @@
 //!  a move       PLACE_ANYWHERE ─► COPY ─(the old task has stopped)─► TAKE_OVER ─(the copy is complete)─► USE
 //! ```
 //!
-//! A slot's `SlotData` in the store names the one current copy; `record` keeps it there. A move takes effect with the
-//! single write that names the new copy. `slot` decides, and gives each task a `VolumeOrder` for the scheduler and the
-//! node. [`Custody`] is the control loop. SwarmKit has no equivalent.
+//! A slot's `SlotData` in the store names the one current copy; `record` keeps it there, and `state` has its states. A
+//! move takes effect with the single log entry that names the new copy. From the facts in `slot`, `events` decides how
+//! the record changes, and `orders` gives each task a `VolumeOrder` for the scheduler (`needs`) and the node. `ledger`
+//! finds slots that share volumes, `departure` says when they may move, and `search` finds their data after a restore.
+//! [`Custody`] is the control loop. SwarmKit has no equivalent.
 
 mod custody;
+mod departure;
+mod events;
 mod home;
+mod ledger;
 mod names;
+mod needs;
+mod orders;
 mod record;
+mod search;
+mod seniors;
 mod slot;
+mod state;
 
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
-use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
-use swarm_store::Tables;
+use swarm_proto::v1::{Service, SlotData, Task, VolumeOrder, VolumeReport};
+use swarm_store::{Object as _, Tables};
 use swarm_task_labels::VolumePolicy;
 
 pub use custody::Custody;
-pub(crate) use home::{Home, tracks_volumes};
+pub(crate) use needs::{Place, VolumeNeeds};
 pub use record::read;
+pub use seniors::senior_slots;
 
+use self::state::SlotState;
 use crate::task::is_active;
 
 /// Whether a task that copies its slot's volumes lacks only the latest changes, so that the old task may stop.
@@ -36,7 +48,7 @@ pub fn has_caught_up(task: &Task) -> bool {
 /// Whether a task has got another node than the one with its slot's data, and has not caught up yet.
 pub fn is_copying(task: &Task) -> bool {
     let order = task.local_volumes.as_deref().filter(|order| order.step() != Step::Observe);
-    let data = order.and_then(|order| order.data.as_ref()).filter(|data| slot::has_data(data));
+    let data = order.and_then(|order| order.data.as_ref()).filter(|data| state::has_data(data));
     !task.node_id.is_empty()
         && data.is_some_and(|it| it.node_id != task.node_id)
         && !has_caught_up(task)
@@ -51,15 +63,40 @@ pub fn permit<'a>(
 ) -> Option<&'a VolumeOrder> {
     let task = tables.get::<Task>(task_id)?;
     let order = task.local_volumes.as_deref()?;
+    // An order from a backup may name a copy that was handed over since.
+    let restore_count = tables.cluster().map_or(0, |cluster| cluster.restore_count);
     let is_allowed = is_active(task)
+        && order.data.as_ref().is_some_and(|data| data.restore_count >= restore_count)
         && task.node_id == reader_id
         && matches!(order.step(), Step::Copy | Step::TakeOver)
         && order.data.as_ref().is_some_and(|data| data.node_id == holder_id);
     is_allowed.then_some(order)
 }
 
+/// Whether a task may get no node yet, because it is tied to its data and has no order.
+pub(crate) fn awaits_order(tables: &Tables, task: &Task) -> bool {
+    if task.local_volumes.is_some() || !(has_label(task) || names::has_volumes(task)) {
+        return false;
+    }
+    let service = tables.get::<Service>(&task.service_id).map(|service| &**service);
+    let data = service.and_then(|it| record::get(tables, &record::slot_name(it.name(), task.slot)));
+    task.slot > 0 && task.job_iteration.is_none() && is_tied(task, service, data.as_ref())
+}
+
+/// Whether a task may start only on its slot's current data: the task or its service has the label, or the label was
+/// removed and no task has run on the data since.
+fn is_tied(task: &Task, service: Option<&Service>, data: Option<&SlotData>) -> bool {
+    let holds = |data: &SlotData| {
+        SlotState::of(data) != SlotState::Untied
+            && names::mounted(task).iter().any(|name| data.volume_names.contains(name))
+    };
+    has_label(task)
+        || (names::has_volumes(task) && service.and_then(slot::policy).is_some())
+        || data.is_some_and(holds)
+}
+
 /// Whether a task was created with the label `swarm.volumes`.
-pub(crate) fn is_tied(task: &Task) -> bool {
+fn has_label(task: &Task) -> bool {
     task.slot > 0
         && task.job_iteration.is_none()
         && VolumePolicy::of(task.service_annotations.as_ref()).is_some()

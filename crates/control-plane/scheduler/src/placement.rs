@@ -11,6 +11,7 @@ use swarm_store::{PORTION, Tables, Write};
 use crate::decision::{ASSIGNED, CONFIRMED, assign, no_suitable_node, refuse, shut_down};
 use crate::demand::Demand;
 use crate::filter;
+use crate::local_volumes::Place;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
 use crate::task::is_active;
@@ -192,12 +193,13 @@ impl Scheduler {
         }
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
         let refusal = |node| filter::admit(tables, &self.uses, demand, &affinity, node).err();
-        let reason = match &demand.policy.home {
-            Some(home) => {
+        let reason = match &demand.policy.volumes.place {
+            Place::Nowhere(reason) => reason.clone(),
+            Place::Home(home) => {
                 let info = self.nodes.get(&home.node_id);
                 home.explain(info.map(|info| &*info.node), info.and_then(refusal))
             }
-            None => no_suitable_node(&filter::explain(self.nodes.values().filter_map(refusal))),
+            _ => no_suitable_node(&filter::explain(self.nodes.values().filter_map(refusal))),
         };
         self.mark_stuck(now, tables, demand, &reason, writes);
     }
@@ -210,8 +212,10 @@ impl Scheduler {
         reason: &str,
         writes: &mut Vec<Write>,
     ) {
+        // Even an outdated task must say how its wait for data ends, since its update may be paused.
+        let is_tied = demand.policy.volumes.place != Place::Any;
         for id in self.waiting.mark_stuck(demand, reason, PORTION) {
-            let task = tables.get::<Task>(&id).filter(|task| is_current(tables, task));
+            let task = tables.get::<Task>(&id).filter(|task| is_tied || is_current(tables, task));
             writes.extend(task.and_then(|task| refuse(now, task, reason.to_owned())));
         }
     }

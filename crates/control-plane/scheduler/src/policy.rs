@@ -3,7 +3,7 @@
 use swarm_proto::v1::{Node, Task, TaskPolicy};
 use swarm_task_labels::{Access, Readiness, stop_delay};
 
-use crate::local_volumes::{Home, is_tied, tracks_volumes};
+use crate::local_volumes::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
 
 /// What the labels of a task need from its node.
@@ -12,8 +12,7 @@ pub(crate) struct PolicyNeeds {
     access: Access,
     has_readiness: bool,
     has_stop_delay: bool,
-    is_tied_to_volumes: bool,
-    pub(crate) home: Option<Home>,
+    pub(crate) volumes: VolumeNeeds,
 }
 
 impl PolicyNeeds {
@@ -22,8 +21,7 @@ impl PolicyNeeds {
             access: Access::of(task),
             has_readiness: Readiness::of(task).is_some(),
             has_stop_delay: !stop_delay::of(task.service_annotations.as_ref()).is_zero(),
-            is_tied_to_volumes: is_tied(task),
-            home: Home::of(task),
+            volumes: VolumeNeeds::of(task),
         }
     }
 
@@ -38,13 +36,7 @@ impl PolicyNeeds {
         if self.has_stop_delay && !policy.is_some_and(|policy| policy.delays_stops) {
             return Err(Refusal::Lacks("stop delays", STOCK_OR_OLDER.to_owned()));
         }
-        if self.is_tied_to_volumes && !tracks_volumes(node) {
-            return Err(Refusal::Lacks("swarm.volumes", STOCK_OR_OLDER.to_owned()));
-        }
-        if self.home.as_ref().is_some_and(|home| home.node_id != node.id) {
-            return Err(Refusal::DataElsewhere);
-        }
-        Ok(())
+        self.volumes.check(node)
     }
 }
 

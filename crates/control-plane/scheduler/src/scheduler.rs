@@ -16,7 +16,7 @@ use crate::demand::Demand;
 use crate::failures::{Failures, VersionedService};
 use crate::filter;
 use crate::image::probes::{Probes, is_probe};
-use crate::local_volumes::is_tied;
+use crate::local_volumes::awaits_order;
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
@@ -232,7 +232,7 @@ impl Scheduler {
             self.unchecked.insert(task.node_id.clone());
             let tasks = self.preassigned.entry(task.node_id.clone()).or_default();
             tasks.insert(task.id.clone());
-        } else if is_active(task) && (task.local_volumes.is_some() || !is_tied(task)) {
+        } else if is_active(task) && !awaits_order(tables, task) {
             self.waiting.insert(&task.id, Demand::new(task, self.has_stock_manager));
         }
     }

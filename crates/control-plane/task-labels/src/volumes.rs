@@ -7,6 +7,8 @@ use swarm_proto::v1::{Annotations, Mount, TaskSpec, mount};
 pub const VOLUMES: &str = "swarm.volumes";
 /// The IDs of copies that slots should no longer wait for, separated by commas.
 pub const GIVE_UP: &str = "swarm.volumes.give-up";
+/// After an ID in that label: gives the copy up even if its node is there.
+pub const ANYWAY: &str = "-anyway";
 /// All labels of this feature.
 pub const LABELS: [&str; 2] = [VOLUMES, GIVE_UP];
 

@@ -88,7 +88,7 @@ fn the_volume_of_a_slot_is_removed_only_by_name() {
         slot: "db.1".into(),
         copy_id: "c".into(),
         name: "data".into(),
-        received_count: 0,
+        ..SlotMark::default()
     };
     store.mark("data", mark).expect("mark");
     let all = [("all".to_owned(), vec!["true".to_owned()])].into();

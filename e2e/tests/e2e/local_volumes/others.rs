@@ -123,12 +123,6 @@ fn services_that_shared_a_moved_volume_say_so() {
     create_idle_service(manager, "tied", &words(&format!("{flags} --label swarm.volumes=move")));
     await_running(manager, "plain", 1);
     await_running(manager, "tied", 1);
-    // This gives the slot a higher epoch than that of `db`, as earlier moves would.
-    let tasks = manager.docker_line("service ps --quiet --no-trunc tied").ok();
-    manager.docker_line(&format!("service update --detach --no-resolve-image --label-add swarm.volumes.give-up={tasks} tied")).ok();
-    manager
-        .docker_line("service update --no-resolve-image --update-monitor 100ms --force tied")
-        .ok();
     manager.docker_line("service scale --detach plain=0 tied=0").ok();
     await_output(manager, &["ps", "--all", "--quiet"], str::is_empty);
     create(manager, "--label swarm.volumes=move --constraint node.role==manager");
@@ -137,7 +131,7 @@ fn services_that_shared_a_moved_volume_say_so() {
     await_node(&cluster, |index| index == 1);
 
     manager.docker_line("service scale --detach tied=1").ok();
-    await_task_error(manager, "tied", "volume data with the slot's data is missing");
+    await_task_error(manager, "tied", "constraints of the services that use its volumes");
     manager.docker_line("service scale --detach plain=1").ok();
     await_task_error(manager, "plain", "a move has left the earlier one as data.old-");
 }

@@ -196,6 +196,7 @@ impl Executor for ContainerExecutor {
                 tracks_volumes: true,
                 ..self.config.policy.clone()
             })),
+            volume_census: Some(Box::new(self.local_volumes.census())),
             hostname: host.name,
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),

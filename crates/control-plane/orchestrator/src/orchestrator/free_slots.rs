@@ -6,6 +6,8 @@
 pub(crate) struct FreeSlots {
     /// In ascending order.
     taken: Vec<u64>,
+    /// Numbers that come before the lowest ones, in descending order. They count as taken.
+    preferred: Vec<u64>,
     next: u64,
     left: u64,
 }
@@ -13,18 +15,31 @@ pub(crate) struct FreeSlots {
 impl FreeSlots {
     /// The next `count` numbers that are not in `taken`, which must be ascending.
     pub(crate) fn new(taken: Vec<u64>, count: u64) -> Self {
-        Self { taken, next: 1, left: count }
+        Self { taken, preferred: Vec::new(), next: 1, left: count }
+    }
+
+    /// Begins with those of these ascending numbers that are not taken.
+    pub(crate) fn preferring(mut self, numbers: &[u64]) -> Self {
+        let free = numbers.iter().filter(|number| self.taken.binary_search(number).is_err());
+        self.preferred =
+            free.take(usize::try_from(self.left).unwrap_or(usize::MAX)).copied().collect();
+        self.preferred.reverse();
+        self.left -= self.preferred.len() as u64;
+        self.taken.extend(&self.preferred);
+        self.taken.sort_unstable();
+        self
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.left == 0
+        self.left == 0 && self.preferred.is_empty()
     }
 
     /// Whether the iterator will still return this number, which must not be taken.
     pub(crate) fn will_yield(&self, number: u64) -> bool {
         let rank =
             |number: u64| number - self.taken.partition_point(|taken| *taken < number) as u64;
-        number >= self.next && rank(number) < rank(self.next) + self.left
+        self.preferred.contains(&number)
+            || (number >= self.next && rank(number) < rank(self.next) + self.left)
     }
 }
 
@@ -32,6 +47,9 @@ impl Iterator for FreeSlots {
     type Item = u64;
 
     fn next(&mut self) -> Option<u64> {
+        if let Some(number) = self.preferred.pop() {
+            return Some(number);
+        }
         self.left = self.left.checked_sub(1)?;
         while self.taken.binary_search(&self.next).is_ok() {
             self.next += 1;

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_proto::v1::{Service, Task, TaskState};
+use swarm_scheduler::local_volumes::senior_slots;
 use swarm_store::PORTION;
 
 use crate::orchestrator::free_slots::FreeSlots;
-use crate::orchestrator::scale_down::{Slot, by_priority};
+use crate::orchestrator::scale_down::{Slot, by_priority, by_seniority};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy;
@@ -32,7 +33,9 @@ pub(crate) fn reconcile(
 ) -> FreeSlots {
     let (running, dead) = slots(plan, service);
     let missing = replicas.saturating_sub(running.len() as u64);
-    let mut fresh = FreeSlots::new(running.keys().copied().collect(), missing);
+    let seniors = senior_slots(&plan.tables, service);
+    let mut fresh = FreeSlots::new(running.keys().copied().collect(), missing)
+        .preferring(seniors.as_deref().unwrap_or_default());
 
     // Remove the tasks of slots that will not be filled again; the reaper deletes them once they have stopped.
     for tasks in
@@ -43,7 +46,10 @@ pub(crate) fn reconcile(
     if let Some(wanted) = usize::try_from(replicas).ok().filter(|wanted| *wanted < running.len()) {
         let template =
             new_task(String::new(), plan.now, None, service, &SlotKey::numbered(service, 0));
-        let mut order = by_priority(plan.now, &plan.tables, service, &template, running);
+        let mut order = match seniors {
+            Some(seniors) => by_seniority(&seniors, running),
+            None => by_priority(plan.now, &plan.tables, service, &template, running),
+        };
         // Remove the older tasks of these slots too.
         let surplus = order.split_off(wanted);
         for slot in

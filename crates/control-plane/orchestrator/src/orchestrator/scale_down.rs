@@ -82,6 +82,13 @@ pub(super) fn by_priority(
     entries.into_iter().map(|entry| entry.tasks).collect()
 }
 
+/// Sorts the slots of a service with `swarm.volumes`. Each has its own data, so none can stand in for one that waits.
+pub(super) fn by_seniority(seniors: &[u64], slots: BTreeMap<u64, Slot>) -> Vec<Slot> {
+    let mut slots: Vec<_> = slots.into_iter().collect();
+    slots.sort_by_key(|(number, _)| seniors.binary_search(number).is_err());
+    slots.into_iter().map(|(_, tasks)| tasks).collect()
+}
+
 /// Gives each entry its position among those of the same group.
 fn number<Group: Ord>(entries: &mut [Entry], group_of: impl Fn(&Entry) -> Group) {
     let mut counts: BTreeMap<Group, usize> = BTreeMap::new();

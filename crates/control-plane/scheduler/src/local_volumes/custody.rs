@@ -1,29 +1,38 @@
-//! The control loop: collects the slots that a change may concern, and writes what `slot` decides for them.
+//! The control loop: collects the slots that a change may concern, and writes what `events` and `orders` decide.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use swarm_proto::v1::{Service, Task};
-use swarm_store::{Change, ControlLoop, PORTION, Tables, Write};
+use swarm_proto::v1::{Resource, Service, SlotData, Task};
+use swarm_store::{Change, ControlLoop, Object as _, PORTION, Tables, Write};
 
-use super::slot::Slot;
-use super::{is_tied, names, record};
+use super::ledger::Ledger;
+use super::slot::{Scene, Slot, policy};
+use super::state::{self, SlotState};
+use super::{has_label, names, record, seniors};
 
 /// Without the label, only this many slots of a service have a record. Larger services hardly have data of their own
 /// in each slot, and each record takes memory on every manager.
 const OBSERVED_SLOTS_MAX: u64 = 1000;
 /// The most slots that one plan checks; takes a few milliseconds.
 const CHECKS_MAX: usize = 1000;
+/// More events than can follow each other without a change of the slot's tasks or nodes.
+const EVENTS_MAX: usize = 16;
 
-/// The ID of a service, and the number of a slot.
-type SlotKey = (String, u64);
+/// The records that a plan has changed, by their slots.
+type Changed = BTreeMap<String, SlotData>;
 
 /// Keeps the records of slots and the orders of tasks up to date.
 #[derive(Debug, Default)]
 pub struct Custody {
-    unchecked: BTreeSet<SlotKey>,
-    /// Slots with a task that does not run yet. Only their orders depend on nodes.
-    starting: BTreeSet<SlotKey>,
+    ledger: Ledger,
+    unchecked: BTreeSet<String>,
+    /// The slots to check again when a node, a service or a moving slot changes.
+    waiting: BTreeSet<String>,
+    /// The IDs of services whose slots may have gaps.
+    unchecked_services: BTreeSet<String>,
+    /// When the first of the waiting slots may try to move again.
+    retry_at: Option<SystemTime>,
     may_have_leftovers: bool,
     is_behind: bool,
 }
@@ -35,53 +44,69 @@ impl ControlLoop for Custody {
 
     fn resync(&mut self, _now: SystemTime, tables: &Tables) {
         *self = Self { may_have_leftovers: true, ..Self::default() };
-        tables.iter::<Task>().for_each(|task| self.track(task));
+        for data in tables.iter::<Resource>().filter_map(|resource| record::read(resource)) {
+            self.ledger.put(&data);
+            self.unchecked.insert(data.slot);
+        }
+        tables.iter::<Task>().for_each(|task| self.track(tables, task));
+        self.unchecked_services = tables.iter::<Service>().map(|it| it.id.clone()).collect();
     }
 
     fn observe(&mut self, _now: SystemTime, tables: &Tables, change: &Change) {
         match change {
             Change::Task(delta) => {
                 if let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) {
-                    self.track(task);
+                    self.track(tables, task);
                 }
             }
             Change::Service(delta) => match (&delta.old, &delta.new) {
-                // Changes of the labels, or of the constraints, matter only to tasks with the label.
-                (Some(old), Some(new)) if has_label(new) && old.spec != new.spec => {
-                    tables.tasks_by_service(&new.id).for_each(|task| self.track(task));
+                (Some(old), Some(new)) if old.spec != new.spec => {
+                    if policy(old).or(policy(new)).is_some() {
+                        tables.tasks_by_service(&new.id).for_each(|task| self.track(tables, task));
+                        self.unchecked_services.insert(new.id.clone());
+                    }
+                    self.wake();
                 }
-                (_, None) => self.may_have_leftovers = true,
+                (_, None) => {
+                    self.may_have_leftovers = true;
+                    self.wake();
+                }
                 _ => {}
             },
-            Change::Node(_) => self.unchecked.append(&mut self.starting),
+            Change::Node(_) => self.wake(),
             _ => {}
         }
     }
 
     fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write> {
-        let mut writes = Vec::new();
-        let mut definition = record::define_kind(tables);
-        for _ in 0..CHECKS_MAX {
-            let Some(key) = self.unchecked.pop_first() else { break };
-            self.starting.remove(&key);
-            let Some(service) = tables.get::<Service>(&key.0) else { continue };
-            let slot = Slot::new(tables, service, key.1);
-            let stored = record::get(tables, slot.name());
-            let data = slot.next_record(stored.clone());
-            // The record comes first: the orders follow from it, and may end up in a later log entry.
-            if let Some(data) = data.as_ref().filter(|_| data != stored) {
-                writes.extend(definition.take());
-                writes.push(record::put(tables, data));
+        if self.retry_at.take_if(|at| *at <= now).is_some() {
+            self.wake();
+        }
+        let scene = Scene::new(now, tables);
+        let mut changed = Changed::new();
+        // Records first, since one slot's event can change the orders of another slot.
+        let batch: Vec<_> =
+            std::iter::from_fn(|| self.unchecked.pop_first()).take(CHECKS_MAX).collect();
+        for name in &batch {
+            if changed.len() >= PORTION {
+                self.unchecked.insert(name.clone());
+                continue;
             }
-            writes.extend(slot.task_writes(now, data.as_ref()));
-            if slot.is_starting() {
-                self.starting.insert(key);
-            }
-            if writes.len() >= PORTION {
-                break;
+            self.advance(&scene, name, &mut changed);
+            // A later slot's event may concern it again.
+            self.waiting.insert(name.clone());
+        }
+        // The records go into one log entry. The orders follow from them, and may end up in a later one.
+        let mut writes = record::SLOTS.put_all(tables, &changed);
+        for name in batch {
+            if writes.len() >= PORTION || self.unchecked.contains(&name) {
+                self.unchecked.insert(name);
+            } else {
+                writes.extend(self.give_orders(&scene, name, &changed));
             }
         }
-        if std::mem::take(&mut self.may_have_leftovers) {
+        writes.extend(self.revise_seniors(tables));
+        if changed.is_empty() && std::mem::take(&mut self.may_have_leftovers) {
             writes.extend(record::delete_leftovers(tables));
         }
         self.is_behind = !self.unchecked.is_empty();
@@ -93,21 +118,87 @@ impl ControlLoop for Custody {
     }
 
     fn wakeup(&self) -> Option<SystemTime> {
-        None
+        self.retry_at
     }
 }
 
 impl Custody {
-    fn track(&mut self, task: &Task) {
-        let is_observed = (1..=OBSERVED_SLOTS_MAX).contains(&task.slot)
-            && task.job_iteration.is_none()
-            && names::has_volumes(task);
-        if is_observed || is_tied(task) {
-            self.unchecked.insert((task.service_id.clone(), task.slot));
+    fn track(&mut self, tables: &Tables, task: &Task) {
+        if task.slot == 0
+            || task.job_iteration.is_some()
+            || !(names::has_volumes(task) || has_label(task))
+        {
+            return;
         }
+        let Some(service) = tables.get::<Service>(&task.service_id) else { return };
+        let name = record::slot_name(service.name(), task.slot);
+        let may_be_tied =
+            has_label(task) || policy(service).is_some() || self.ledger.get(&name).is_some();
+        if task.slot <= OBSERVED_SLOTS_MAX || may_be_tied {
+            self.unchecked.insert(name);
+        }
+    }
+
+    fn wake(&mut self) {
+        self.unchecked.extend(std::mem::take(&mut self.waiting));
+    }
+
+    /// Applies a slot's events until its record is up to date.
+    fn advance(&mut self, scene: &Scene<'_>, name: &str, changed: &mut Changed) {
+        for _ in 0..EVENTS_MAX {
+            let Some(data) = current(scene, name, changed) else { return };
+            let Some(events) = Slot::new(scene, &self.ledger, &data).next_events() else { return };
+            for (slot, event) in events {
+                let Some(before) = current(scene, &slot, changed) else { continue };
+                let was_transient = SlotState::of(&before).is_transient();
+                self.note_companions(&before);
+                let after = state::apply(before, event, scene.moment);
+                self.ledger.put(&after);
+                self.note_companions(&after);
+                if was_transient || SlotState::of(&after).is_transient() {
+                    self.wake();
+                }
+                if slot != name {
+                    self.unchecked.insert(slot.clone());
+                }
+                changed.insert(slot, after);
+            }
+        }
+        debug_assert!(false, "the record of {name} does not settle");
+    }
+
+    /// Has those companions of a slot checked that are moving, and so depend on its record.
+    fn note_companions(&mut self, data: &SlotData) {
+        let companions = self.ledger.companions(data, &[]).into_iter();
+        let moving = companions.filter(|other| SlotState::of(other).is_transient());
+        self.unchecked.extend(moving.map(|other| other.slot.clone()));
+    }
+
+    fn give_orders(&mut self, scene: &Scene<'_>, name: String, changed: &Changed) -> Vec<Write> {
+        self.waiting.remove(&name);
+        let Some(data) = current(scene, &name, changed) else { return Vec::new() };
+        let slot = Slot::new(scene, &self.ledger, &data);
+        if slot.is_waiting() {
+            self.waiting.insert(name);
+            self.retry_at = self.retry_at.into_iter().chain(slot.retry_at()).min();
+        }
+        slot.task_writes()
+    }
+
+    fn revise_seniors(&mut self, tables: &Tables) -> Vec<Write> {
+        let ids = std::mem::take(&mut self.unchecked_services);
+        let services = ids.iter().filter_map(|id| tables.get::<Service>(id));
+        let revised =
+            services.filter_map(|it| Some((seniors::key(it), seniors::revised(tables, it)?)));
+        seniors::KIND.put_all(tables, &revised.collect())
     }
 }
 
-fn has_label(service: &Service) -> bool {
-    super::slot::policy(service).is_some()
+/// A slot's record as the plan has left it. A slot that has a task and no record gets a blank one.
+fn current(scene: &Scene<'_>, name: &str, changed: &Changed) -> Option<SlotData> {
+    let known = changed.get(name).cloned().or_else(|| record::get(scene.tables, name));
+    known.or_else(|| {
+        let copy_id = scene.tasks(name).first()?.id.clone();
+        Some(SlotData { slot: name.to_owned(), copy_id, ..SlotData::default() })
+    })
 }

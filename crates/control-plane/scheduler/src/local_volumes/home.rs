@@ -2,9 +2,8 @@
 
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::node_status::State;
-use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, SlotData, Task};
-use swarm_task_labels::volumes::GIVE_UP;
+use swarm_task_labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
 
 use crate::refusal::Refusal;
 
@@ -20,13 +19,7 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// `None` if the task may get any node.
-    pub(crate) fn of(task: &Task) -> Option<Self> {
-        let order = task.local_volumes.as_ref().filter(|it| it.step() == Step::PlaceWithData)?;
-        order.data.as_ref().map(Self::from_record)
-    }
-
-    fn from_record(data: &SlotData) -> Self {
+    pub(super) fn from_record(data: &SlotData) -> Self {
         Self {
             node_id: data.node_id.clone(),
             hostname: data.hostname.clone(),
@@ -36,14 +29,25 @@ impl Home {
 
     /// Why the task waits. `node` is the one with the data, unless it was removed.
     pub(crate) fn explain(&self, node: Option<&Node>, refusal: Option<Refusal>) -> String {
-        let give_up =
-            format!("to start without the data, add the label {GIVE_UP}={}", self.copy_id);
+        let give_up = give_up_hint("without the data", &self.copy_id);
+        let abandon =
+            give_up_hint("elsewhere without the data", &format!("{}{ANYWAY}", self.copy_id));
         let why = match (node, refusal) {
             (None, _) => format!("the node was removed; {give_up}"),
             (Some(node), _) if is_down(node) => format!("the node is down; {give_up}"),
-            (Some(node), _) if is_drained(node) => "the node is drained".to_owned(),
-            (_, Some(Refusal::NotReady) | None) => "the node takes no new tasks".to_owned(),
-            (_, Some(refusal)) => refusal.text_for("that node"),
+            (Some(node), _) if is_drained(node) => {
+                format!("the node is drained; make it active, or set the label {VOLUMES}=move")
+            }
+            (_, Some(Refusal::NotReady) | None) => {
+                "the node takes no new tasks until it is ready and active".to_owned()
+            }
+            (_, Some(refusal @ Refusal::Constraint)) => {
+                let refusal = refusal.text_for("that node");
+                format!(
+                    "{refusal}; to take the data along, set the label {VOLUMES}=move; {abandon}"
+                )
+            }
+            (_, Some(refusal)) => format!("{}; {abandon}", refusal.text_for("that node")),
         };
         format!("{PREFIX}{}, which has its data: {why}", self.hostname)
     }
@@ -68,8 +72,22 @@ pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Op
     Some(Task { status: Some(status), ..task.clone() })
 }
 
+/// How to give a copy up. `start` says how the slot starts then.
+pub(super) fn give_up_hint(start: &str, id: &str) -> String {
+    format!("to start {start}, add the label {GIVE_UP}={id}")
+}
+
+/// Whether a node lists its copies. Such a node also moves shared volumes, and ties tasks without the label.
+pub(super) fn takes_census(node: &Node) -> bool {
+    node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
+}
+
+pub(super) fn hostname(node: &Node) -> &str {
+    node.description.as_ref().map_or("", |description| &description.hostname)
+}
+
 /// Whether a node follows the orders for local volumes.
-pub(crate) fn tracks_volumes(node: &Node) -> bool {
+pub(super) fn tracks_volumes(node: &Node) -> bool {
     let policy = node.description.as_ref().and_then(|it| it.task_policy.as_ref());
     policy.is_some_and(|policy| policy.tracks_volumes)
 }

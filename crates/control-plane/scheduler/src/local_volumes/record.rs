@@ -3,67 +3,110 @@
 //! Stock and older managers replicate a resource without reading its payload, so they lose nothing of it. A record is
 //! found by the service's name, so it outlives the service and serves the next one with that name.
 
-use prost::Message as _;
+use std::collections::BTreeMap;
+
+use prost::Message;
 use prost_types::Any;
 use swarm_proto::v1::{Annotations, Extension, Resource, Service, SlotData};
 use swarm_store::{Object as _, Tables, Write};
 
-/// The kind of these resources, and the name of the extension that defines it.
-const KIND: &str = "swarm-slot-data";
-const TYPE_URL: &str = "type.googleapis.com/docker.swarmkit.v1.SlotData";
+use super::state::{SlotState, begin_lineage};
+
+pub(super) const SLOTS: Kind = Kind {
+    name: "swarm-slot-data",
+    type_name: "SlotData",
+    description: "where the local volumes of a slot are",
+};
 /// How many records of removed services without the label are kept. They serve only for a notice.
 const LEFTOVERS_MAX: usize = 1000;
 
-/// The record in a resource; `None` for other kinds.
-pub fn read(resource: &Resource) -> Option<SlotData> {
-    let payload = resource.payload.as_ref().filter(|_| resource.kind == KIND)?;
-    SlotData::decode(&*payload.value).ok()
+/// A kind of resource.
+pub(super) struct Kind {
+    /// Also the name of the extension that defines it.
+    pub(super) name: &'static str,
+    /// The message in its payload.
+    pub(super) type_name: &'static str,
+    pub(super) description: &'static str,
 }
 
-/// The name of a slot, as in `db.1`. Like the names of services, it ignores case.
-pub(super) fn slot_name(service: &Service, number: u64) -> String {
-    format!("{}.{number}", service.name().to_lowercase())
-}
+impl Kind {
+    /// The payload of the resource with this key.
+    pub(super) fn get<'a>(&self, tables: &'a Tables, key: &str) -> Option<&'a [u8]> {
+        Some(&tables.get::<Resource>(&self.id(key))?.payload.as_ref()?.value)
+    }
 
-pub(super) fn get(tables: &Tables, slot: &str) -> Option<SlotData> {
-    read(tables.get::<Resource>(&id(slot))?)
-}
+    /// The writes that store these payloads under their keys.
+    pub(super) fn put_all(
+        &self,
+        tables: &Tables,
+        payloads: &BTreeMap<String, impl Message>,
+    ) -> Vec<Write> {
+        let mut writes = Vec::new();
+        // Stock managers refuse a resource of an unknown kind.
+        if !payloads.is_empty() && tables.by_name::<Extension>(self.name).is_none() {
+            writes.push(Write::CreateExtension(Box::new(Extension {
+                id: self.name.to_owned(),
+                annotations: named(self.name),
+                description: self.description.to_owned(),
+                ..Extension::default()
+            })));
+        }
+        writes.extend(payloads.iter().map(|(key, it)| self.put(tables, key, it.encode_to_vec())));
+        writes
+    }
 
-/// The write that must come before the first record: stock managers refuse a resource of an unknown kind.
-pub(super) fn define_kind(tables: &Tables) -> Option<Write> {
-    tables.by_name::<Extension>(KIND).is_none().then(|| {
-        Write::CreateExtension(Box::new(Extension {
-            id: KIND.to_owned(),
-            annotations: named(KIND),
-            description: "where the local volumes of a slot are".to_owned(),
-            ..Extension::default()
-        }))
-    })
-}
+    fn put(&self, tables: &Tables, key: &str, value: Vec<u8>) -> Write {
+        let id = self.id(key);
+        let type_url = format!("type.googleapis.com/docker.swarmkit.v1.{}", self.type_name);
+        let payload = Some(Any { type_url, value });
+        match tables.get::<Resource>(&id) {
+            Some(old) => {
+                Write::UpdateResource(Box::new(Resource { payload, ..Resource::clone(old) }))
+            }
+            None => Write::CreateResource(Box::new(Resource {
+                annotations: named(&id),
+                id,
+                meta: None,
+                kind: self.name.to_owned(),
+                payload,
+            })),
+        }
+    }
 
-pub(super) fn put(tables: &Tables, data: &SlotData) -> Write {
-    let id = id(&data.slot);
-    let payload = Some(Any { type_url: TYPE_URL.to_owned(), value: data.encode_to_vec() });
-    match tables.get::<Resource>(&id) {
-        Some(old) => Write::UpdateResource(Box::new(Resource { payload, ..Resource::clone(old) })),
-        None => Write::CreateResource(Box::new(Resource {
-            annotations: named(&id),
-            id,
-            meta: None,
-            kind: KIND.to_owned(),
-            payload,
-        })),
+    fn id(&self, key: &str) -> String {
+        format!("{}.{key}", self.name)
     }
 }
 
-/// Deletes the oldest records of removed services beyond the limit. Those of marked volumes always stay.
+/// The record in a resource; `None` for other kinds.
+pub fn read(resource: &Resource) -> Option<SlotData> {
+    decode(&resource.payload.as_ref().filter(|_| resource.kind == SLOTS.name)?.value)
+}
+
+pub(super) fn get(tables: &Tables, slot: &str) -> Option<SlotData> {
+    decode(SLOTS.get(tables, slot)?)
+}
+
+/// The name of a slot, as in `db.1`. Like the names of services, it ignores case.
+pub(super) fn slot_name(service_name: &str, number: u64) -> String {
+    format!("{}.{number}", service_name.to_lowercase())
+}
+
+/// The name of a slot's service, and the slot's number.
+pub(super) fn split_slot_name(slot: &str) -> (&str, u64) {
+    let (service_name, number) = slot.rsplit_once('.').unwrap_or_default();
+    (service_name, number.parse().unwrap_or_default())
+}
+
+/// Deletes the oldest records of removed services beyond the limit. Those of tied slots always stay.
 pub(super) fn delete_leftovers(tables: &Tables) -> Vec<Write> {
     if tables.len::<Resource>() <= LEFTOVERS_MAX {
         return Vec::new();
     }
     let is_left_over = |data: SlotData| {
-        let service_name = data.slot.rsplit_once('.').map_or("", |(name, _)| name);
-        !data.is_marked && tables.by_name::<Service>(service_name).is_none()
+        let (service_name, _) = split_slot_name(&data.slot);
+        SlotState::of(&data) == SlotState::Untied
+            && tables.by_name::<Service>(service_name).is_none()
     };
     let mut leftovers: Vec<_> =
         tables.iter::<Resource>().filter(|it| read(it).is_some_and(is_left_over)).collect();
@@ -72,8 +115,11 @@ pub(super) fn delete_leftovers(tables: &Tables) -> Vec<Write> {
     leftovers.into_iter().map(|resource| Write::DeleteResource(resource.id.clone())).collect()
 }
 
-fn id(slot: &str) -> String {
-    format!("{KIND}.{slot}")
+fn decode(bytes: &[u8]) -> Option<SlotData> {
+    let mut data = SlotData::decode(bytes).ok()?;
+    // The records of version 0.1.0 have no lineage.
+    begin_lineage(&mut data);
+    Some(data)
 }
 
 fn named(name: &str) -> Option<Annotations> {

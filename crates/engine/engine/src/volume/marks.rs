@@ -12,7 +12,7 @@ use super::name;
 use super::store::{Record, StoredVolume, VolumeStore, no_such_volume};
 
 /// Says that a volume belongs to a copy of a slot's data.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotMark {
     /// The service's name and the slot's number.
     pub slot: String,
@@ -22,6 +22,15 @@ pub struct SlotMark {
     pub name: String,
     /// How many volumes the copy had when it came from another node; 0 if it did not.
     pub received_count: usize,
+    /// Is the same for all copies of a slot.
+    #[serde(default)]
+    pub lineage: String,
+    /// Is greater for later copies.
+    #[serde(default)]
+    pub generation: u64,
+    /// The epoch of the last handover in which the slot was another slot's companion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub companion_epoch: Option<u64>,
 }
 
 /// A volume as the agent sees it.
@@ -42,14 +51,11 @@ pub struct VolumeState {
 }
 
 impl VolumeStore {
-    /// The volumes that have a mark of this slot, or that have or had one of these names.
-    pub fn of_slot(&self, slot: &str, names: &[String]) -> Vec<VolumeState> {
+    /// The volumes that `is_wanted` selects by their names and marks.
+    pub fn select(&self, is_wanted: impl Fn(&str, &[SlotMark]) -> bool) -> Vec<VolumeState> {
         let volumes = self.volumes();
-        let matching = volumes.iter().filter(|(name, volume)| {
-            let mut marks = volume.record.marks.iter();
-            names.contains(name)
-                || marks.any(|mark| mark.slot == slot || names.contains(&mark.name))
-        });
+        let matching =
+            volumes.iter().filter(|(name, volume)| is_wanted(name, &volume.record.marks));
         let states = matching.map(|(name, volume)| VolumeState {
             name: name.clone(),
             marks: volume.record.marks.clone(),
@@ -111,11 +117,11 @@ impl VolumeStore {
         &self,
         name: &str,
         labels: HashMap<String, String>,
-        mark: SlotMark,
+        marks: Vec<SlotMark>,
         data: &Path,
     ) -> Result<()> {
         name::validate(name)?;
-        let record = Record { marks: vec![mark], ..Record::new(HashMap::new(), labels, None) };
+        let record = Record { marks, ..Record::new(HashMap::new(), labels, None) };
         self.store(name, &record, |directory| {
             fs::rename(data, directory.join("_data")).map_err(io(format!("create {name}")))
         })?;

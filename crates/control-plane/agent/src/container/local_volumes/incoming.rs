@@ -1,18 +1,15 @@
 //! Receives a slot's volumes for one task. They become volumes of this node only when all of them are on the disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
-use swarm_engine::volume::SlotMark;
 use swarm_files::durable::{self, ScratchDirectory};
+use swarm_slot_copies::{Arrival, Conflict};
 use swarm_volume_copy::{Pass, Replica, VolumeHeader, Wire};
 
+use super::disk::to_stored;
 use super::error::VolumeError;
-use super::inventory::{NEW, alias};
 use super::{LocalVolumes, Order};
-
-/// More volumes than any task mounts; each takes a few directories.
-const VOLUMES_MAX: usize = 1024;
 
 /// What has arrived so far. Dropping it removes the files, which blocks.
 #[derive(Default)]
@@ -30,62 +27,59 @@ impl Incoming {
         &mut self,
         volumes: &LocalVolumes,
         order: &Order,
+        task_id: &str,
         wire: &mut Wire<impl Read + Write>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), VolumeError> {
-        self.receive(volumes, order, Pass::Live, wire, progress)?;
+        let headers = wire.announced(Pass::Live)?;
+        // The old task must not stop for volumes that can't be stored here.
+        arrival(volumes, order, task_id, &headers)?;
+        self.receive(volumes, &headers, wire, progress)?;
         if let Some((_, directory)) = self.replicas.values().next() {
             durable::flush_file_system(directory.path()).map_err(VolumeError::Directory)?;
         }
         Ok(())
     }
 
-    /// Receives the final pass, and stores the volumes as the copy with this ID. Returns their names.
+    /// Receives the final pass, and stores the volumes as this task's copy. Returns the names of its slot's volumes.
     pub(super) fn take_over(
         &mut self,
         volumes: &LocalVolumes,
         order: &Order,
-        copy_id: &str,
+        task_id: &str,
         wire: &mut Wire<impl Read + Write>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Vec<String>, VolumeError> {
-        let headers = self.receive(volumes, order, Pass::Final, wire, progress)?;
-        let received_count = headers.len();
+        let headers = wire.announced(Pass::Final)?;
+        arrival(volumes, order, task_id, &headers)?;
+        self.receive(volumes, &headers, wire, progress)?;
+        // The node's volumes may have changed during the pass.
+        let arrival = arrival(volumes, order, task_id, &headers)?;
+        volumes.apply(arrival.changes)?;
+        let mut labels: BTreeMap<_, _> =
+            headers.into_iter().map(|it| (it.name, it.labels)).collect();
         let mut replicas = std::mem::take(&mut self.replicas);
-        let mut names = Vec::new();
-        for VolumeHeader { name, labels } in headers {
+        for (name, volume) in arrival.volumes {
             let (replica, _directory) =
-                replicas.remove(&name).ok_or(VolumeError::UnexpectedVolumes)?;
-            let slot = order.data.slot.clone();
-            let mark =
-                SlotMark { slot, copy_id: copy_id.to_owned(), name: name.clone(), received_count };
-            let alias = alias(&name, NEW, copy_id, order.data.epoch);
-            volumes.store().insert(&alias, labels, mark, &replica.data())?;
-            names.push(name);
+                replicas.remove(&name).ok_or(Conflict::UnexpectedVolumes)?;
+            let labels = labels.remove(&name).unwrap_or_default();
+            let marks = volume.marks.into_iter().map(to_stored).collect();
+            volumes.store().insert(&volume.name, labels, marks, &replica.data())?;
         }
-        names.sort();
-        Ok(names)
+        Ok(volumes.inventory(order).received(task_id).unwrap_or_default())
     }
 
     fn receive(
         &mut self,
         volumes: &LocalVolumes,
-        order: &Order,
-        pass: Pass,
+        headers: &[VolumeHeader],
         wire: &mut Wire<impl Read + Write>,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Vec<VolumeHeader>, VolumeError> {
-        let headers = wire.announced(pass)?;
-        let names: BTreeSet<&String> = headers.iter().map(|header| &header.name).collect();
-        let lacks_one =
-            order.needs_data && order.expected_names().any(|name| !names.contains(name));
-        if lacks_one || names.len() != headers.len() || names.len() > VOLUMES_MAX {
-            return Err(VolumeError::UnexpectedVolumes);
-        }
+    ) -> Result<(), VolumeError> {
         // Not earlier, since the text would hide why the sender has refused the last attempt.
         progress(0);
-        self.replicas.retain(|name, _| names.contains(name));
-        for header in &headers {
+        self.replicas.retain(|name, _| headers.iter().any(|header| header.name == *name));
+        for header in headers {
             if !self.replicas.contains_key(&header.name) {
                 let directory = volumes.store().scratch_directory()?;
                 let replica = Replica::create(directory.path().join("replica"));
@@ -94,20 +88,16 @@ impl Incoming {
             }
             self.replicas[&header.name].0.receive(wire, progress)?;
         }
-        Ok(headers)
+        Ok(())
     }
 }
 
-impl LocalVolumes {
-    /// Checks that the volumes can get their names here, and frees the space of earlier attempts.
-    pub(super) fn make_room(&self, order: &Order, copy_id: &str) -> Result<(), VolumeError> {
-        let inventory = self.inventory(order);
-        for name in order.expected_names() {
-            inventory.stale_occupant(name)?;
-        }
-        for name in inventory.leftovers(copy_id) {
-            self.store().remove(name, true, &|name| self.engine.volumes().users(name))?;
-        }
-        Ok(())
-    }
+fn arrival(
+    volumes: &LocalVolumes,
+    order: &Order,
+    task_id: &str,
+    headers: &[VolumeHeader],
+) -> Result<Arrival, Conflict> {
+    let names: Vec<String> = headers.iter().map(|header| header.name.clone()).collect();
+    volumes.inventory(order).arrival(task_id, &names)
 }

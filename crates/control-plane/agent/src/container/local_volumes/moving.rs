@@ -73,12 +73,14 @@ impl Move {
         let Self { volumes, task_id, remarks, .. } = self.clone();
         let order = order.clone();
         let receiving = tokio::task::spawn_blocking(move || {
-            volumes.make_room(&order, &task_id)?;
+            volumes.apply(volumes.inventory(&order).make_room(&task_id)?)?;
             let mut progress = progress(remarks, &order.data.hostname);
             if pass == Pass::Final {
                 incoming.take_over(&volumes, &order, &task_id, &mut wire, &mut progress)
             } else {
-                incoming.catch_up(&volumes, &order, &mut wire, &mut progress).map(|()| Vec::new())
+                incoming
+                    .catch_up(&volumes, &order, &task_id, &mut wire, &mut progress)
+                    .map(|()| Vec::new())
             }
         });
         receiving.await?

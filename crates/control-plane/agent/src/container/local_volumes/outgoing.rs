@@ -7,17 +7,18 @@ use std::time::{Duration, Instant};
 use swarm_peer::{BlockingStream, PeerStream};
 use swarm_proto::v1::VolumeOrder;
 use swarm_proto::v1::volume_order::Step;
+use swarm_slot_copies::Shipment;
 use swarm_volume_copy::{Pass, VolumeHeader, Wire, send};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::error::VolumeError;
-use super::inventory::{OLD, alias, epoch_of};
 use super::{LocalVolumes, Order, PATIENCE, RELEASE_INTERVAL};
 
-/// How long the final pass waits for containers to release the volumes, before it tells the receiver which one has not. A task
-/// that the leader has rejected counts as stopped while its container has its grace period, 10 s by default.
-const RELEASE_MAX: Duration = Duration::from_secs(12);
+/// How long the final pass waits for tasks to release the volumes, before it tells the receiver which one has not. A task
+/// that the leader has rejected counts as stopped while its container has its grace period. This is less than the
+/// receiver's [`PATIENCE`].
+const RELEASE_MAX: Duration = Duration::from_secs(100);
 
 /// The volumes of a pass, each with its directory.
 type Sources = Vec<(VolumeHeader, PathBuf)>;
@@ -28,7 +29,7 @@ impl LocalVolumes {
         let Some(order) = order else { return };
         let pass = if order.step() == Step::TakeOver { Pass::Final } else { Pass::Live };
         let order = Order::from(order);
-        let sources = self.await_sources(&order, pass).await;
+        let sources = self.await_sources(&order).await;
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let mut wire = Wire::new(BlockingStream::new(stream, PATIENCE, cancel));
@@ -44,58 +45,49 @@ impl LocalVolumes {
         let _ = sending.await;
     }
 
-    async fn await_sources(&self, order: &Order, pass: Pass) -> Result<Sources, VolumeError> {
+    async fn await_sources(&self, order: &Order) -> Result<Sources, VolumeError> {
         let deadline = Instant::now() + RELEASE_MAX;
-        let lock = self.lock(&order.data.slot).await;
         loop {
-            let work = if pass == Pass::Final { Self::hand_over } else { Self::show };
-            match self.change(&lock, order, work).await {
-                Err(VolumeError::InUse { .. })
-                    if pass == Pass::Final && Instant::now() < deadline =>
-                {
-                    tokio::time::sleep(RELEASE_INTERVAL).await;
-                }
+            let lock = self.lock(order).await;
+            match self.change(&lock, order, Self::ship).await {
+                Err(VolumeError::NotReleased { .. }) if Instant::now() < deadline => {}
                 sources => return sources,
             }
+            drop(lock);
+            tokio::time::sleep(RELEASE_INTERVAL).await;
         }
     }
 
-    /// Checks that a handover could succeed, so that the slot's task is not stopped in vain.
-    fn show(&self, order: &Order) -> Result<Sources, VolumeError> {
-        self.sources(order, Pass::Live)
+    /// Gets the volumes ready for a pass. For the final one, this takes them away from all containers, until an order of
+    /// a later epoch gives them back.
+    fn ship(&self, order: &Order) -> Result<Sources, VolumeError> {
+        let shipment = self.inventory(order).shipment()?;
+        // Every pass checks that a handover could succeed, so that no task is stopped in vain.
+        self.sources(order, &shipment)?;
+        self.apply(shipment.changes)?;
+        self.sources(order, &self.inventory(order).shipment()?)
     }
 
-    /// Takes the volumes away from all containers, until an order of a later epoch gives them back.
-    fn hand_over(&self, order: &Order) -> Result<Sources, VolumeError> {
-        let data = &order.data;
-        self.sources(order, Pass::Final)?;
-        for (name, volume) in self.inventory(order).current(&[])? {
-            if epoch_of(volume, name, OLD).is_none_or(|epoch| epoch < data.epoch) {
-                self.store().rename(&volume.name, &alias(name, OLD, &data.copy_id, data.epoch))?;
-            }
-        }
-        self.sources(order, Pass::Final)
-    }
-
-    /// The volumes of the current copy, which are all marked afterwards.
-    fn sources(&self, order: &Order, pass: Pass) -> Result<Sources, VolumeError> {
-        let inventory = self.inventory(order);
+    fn sources(&self, order: &Order, shipment: &Shipment) -> Result<Sources, VolumeError> {
         let mut sources = Vec::new();
-        for (name, volume) in inventory.current(&order.data.volume_names)? {
+        for (name, present_name) in &shipment.volumes {
+            let name = name.clone();
+            let Some(volume) = self.named(present_name) else {
+                return Err(VolumeError::Removed(name));
+            };
             if volume.has_options {
-                return Err(VolumeError::HasOptions(name.to_owned()));
+                return Err(VolumeError::HasOptions(name));
             }
             for container_id in &volume.mounted_by {
-                let (container, is_own) = self.user(container_id, &order.data.slot);
-                if pass == Pass::Final || !is_own {
-                    return Err(VolumeError::InUse { name: name.to_owned(), container });
+                let (container, slot) = self.user(container_id);
+                if !order.records().any(|data| Some(&data.slot) == slot.as_ref()) {
+                    return Err(VolumeError::InUse { name, container });
+                }
+                if order.step == Step::TakeOver {
+                    return Err(VolumeError::NotReleased { name, container });
                 }
             }
-            if let Some(mark) = inventory.missing_mark(name, volume) {
-                self.store().mark(&volume.name, mark)?;
-            }
-            let header = VolumeHeader { name: name.to_owned(), labels: volume.labels.clone() };
-            sources.push((header, volume.data.clone()));
+            sources.push((VolumeHeader { name, labels: volume.labels }, volume.data));
         }
         Ok(sources)
     }

@@ -7,7 +7,7 @@ use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
 use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::GIVE_UP;
+use swarm_task_labels::volumes::{GIVE_UP, local_mounts};
 use swarm_volume_copy::CopyError;
 
 use super::error::VolumeError;
@@ -21,7 +21,7 @@ pub(crate) struct SlotVolumes {
     volumes: LocalVolumes,
     node_id: String,
     /// Whether the task has the label `swarm.volumes`.
-    is_tied: bool,
+    has_label: bool,
     order: Mutex<Option<VolumeOrder>>,
     report: Mutex<Option<VolumeReport>>,
     moving: Move,
@@ -43,14 +43,14 @@ pub(crate) enum Turn {
 }
 
 impl SlotVolumes {
-    /// `None` for a task that has neither the label nor an order.
+    /// `None` for a task that can't get an order.
     pub(crate) fn new(volumes: &LocalVolumes, task: &Task, remarks: &Remarks) -> Option<Self> {
         let has_label = VolumePolicy::of(task.service_annotations.as_ref()).is_some();
-        let is_tied = has_label && task.slot > 0 && task.job_iteration.is_none();
-        (is_tied || task.local_volumes.is_some()).then(|| Self {
+        let has_volumes = task.spec.as_ref().is_some_and(|it| local_mounts(it).next().is_some());
+        (has_volumes && task.slot > 0 && task.job_iteration.is_none()).then(|| Self {
             volumes: volumes.clone(),
             node_id: task.node_id.clone(),
-            is_tied,
+            has_label,
             order: Mutex::new(task.local_volumes.as_deref().cloned()),
             report: Mutex::default(),
             moving: Move::new(volumes.clone(), task.id.clone(), remarks.clone()),
@@ -74,13 +74,13 @@ impl SlotVolumes {
 
     /// Brings the slot's data to this node if it is elsewhere, and gives the volumes their names.
     pub(crate) async fn prepare(&self) -> Result<Turn, ControllerError> {
-        if !self.is_tied {
+        if !self.is_tied() {
             return self.restore().await.map(Turn::Proceed);
         }
-        let (step, order) = self.order();
+        let order = self.order();
         let stage = self.report().map(|report| report.stage());
         let hostname = &order.data.hostname;
-        match step {
+        match order.step {
             Step::Claim | Step::Use => {
                 // A user may have given the data up during a move.
                 self.moving.abandon();
@@ -91,16 +91,13 @@ impl SlotVolumes {
                 self.wait(format!("waiting for the task on {hostname} to stop")).await
             }
             Step::Copy => {
-                self.moving
-                    .catch_up(&order)
-                    .await
-                    .map_err(|error| move_failed(step, &order, &error))?;
+                self.moving.catch_up(&order).await.map_err(|error| move_failed(&order, &error))?;
                 self.set_report(Stage::CaughtUp, "", Vec::new());
                 Ok(Turn::ReportFirst)
             }
             Step::TakeOver if stage != Some(Stage::Complete) => {
                 let names = self.moving.take_over(&order).await;
-                let names = names.map_err(|error| move_failed(step, &order, &error))?;
+                let names = names.map_err(|error| move_failed(&order, &error))?;
                 self.set_report(Stage::Complete, &order.data.receiver_task_id, names);
                 Ok(Turn::ReportFirst)
             }
@@ -113,7 +110,7 @@ impl SlotVolumes {
         &self,
         reservation: Option<&Reservation>,
     ) -> Result<(), ControllerError> {
-        let Some(Reservation { lock, order }) = reservation.filter(|_| self.is_tied) else {
+        let Some(Reservation { lock, order }) = reservation.filter(|_| self.is_tied()) else {
             self.observe();
             return Ok(());
         };
@@ -125,12 +122,12 @@ impl SlotVolumes {
     /// Waits until the container with this name may start: the leader knows where the data is, and the slot's earlier
     /// tasks have released it.
     pub(crate) async fn await_turn(&self, container: &str) -> Result<Turn, ControllerError> {
-        if !self.is_tied {
+        if !self.is_tied() {
             return self.restore().await.map(Turn::Proceed);
         }
         loop {
-            let (step, order) = self.order();
-            if !matches!(step, Step::Claim | Step::Use) {
+            let order = self.order();
+            if !matches!(order.step, Step::Claim | Step::Use) {
                 return self.wait_for_leader().await;
             }
             let reservation = self.reserve(order).await?;
@@ -140,7 +137,7 @@ impl SlotVolumes {
                 return Ok(Turn::ReportFirst);
             }
             let predecessor = self.predecessor(&reservation.order, container);
-            if step == Step::Use && predecessor.is_none() {
+            if reservation.order.allows_start() && predecessor.is_none() {
                 return Ok(Turn::Proceed(Some(reservation)));
             }
             drop(reservation);
@@ -151,7 +148,7 @@ impl SlotVolumes {
     }
 
     async fn reserve(&self, order: Order) -> Result<Reservation, ControllerError> {
-        let lock = self.volumes.lock(&order.data.slot).await;
+        let lock = self.volumes.lock(&order).await;
         let lost = self.volumes.change(&lock, &order, name_volumes).await.map_err(temporary)?;
         if !lost.is_empty() {
             let names = lost.join(", ");
@@ -162,30 +159,37 @@ impl SlotVolumes {
 
     /// Gives a task without the label the current copy, if that is on this node. The label may have gone during a move.
     async fn restore(&self) -> Result<Option<Reservation>, ControllerError> {
-        let (_, order) = self.order();
+        let order = self.order();
         if order.data.node_id != self.node_id {
             return Ok(None);
         }
         if !order.data.receiver_task_id.is_empty() {
             return self.wait_for_leader().await;
         }
-        let lock = self.volumes.lock(&order.data.slot).await;
+        let lock = self.volumes.lock(&order).await;
         self.volumes.change(&lock, &order, restore_names).await.map_err(temporary)?;
         Ok(Some(Reservation { lock, order: Box::new(order) }))
     }
 
     /// Says so if a task without the label finds empty volumes while its data is elsewhere.
     fn observe(&self) {
-        let (_, order) = self.order();
+        let order = self.order();
         let inventory = self.volumes.inventory(&order);
         let is_empty = |name: &&String| {
-            let volume = inventory.named(name).filter(|volume| !volume.has_options);
+            let volume = self.volumes.named(name).filter(|volume| !volume.has_options);
             volume.is_some_and(|it| {
                 fs::read_dir(&it.data).is_ok_and(|mut files| files.next().is_none())
             })
         };
         let names: Vec<String> = order.expected_names().filter(is_empty).cloned().collect();
         if order.data.node_id == self.node_id {
+            if let Some(start) = &order.data.empty_start {
+                let still_empty = names.iter().filter(|name| start.volume_names.contains(name));
+                self.note_data_elsewhere(
+                    &still_empty.cloned().collect::<Vec<_>>(),
+                    &start.hostname,
+                );
+            }
             for (name, earlier) in names.iter().filter_map(|it| Some((it, inventory.renamed(it)?)))
             {
                 let alias = &earlier.name;
@@ -194,25 +198,41 @@ impl SlotVolumes {
                 ));
             }
         } else if !names.is_empty() {
-            let hostname = &order.data.hostname;
-            let list = names.join(", ");
-            self.remarks
-                .notice(format!("starts on an empty volume {list}: its data is on {hostname}"));
+            self.note_data_elsewhere(&names, &order.data.hostname);
             self.set_report(Stage::Observed, "", names);
         }
     }
 
-    /// Another container of the slot that has one of the volumes mounted.
-    fn predecessor(&self, order: &Order, own_name: &str) -> Option<String> {
-        let volumes = self.volumes.inventory(order).volumes;
-        let container_ids = volumes.iter().flat_map(|volume| &volume.mounted_by);
-        let mut users = container_ids.map(|id| self.volumes.user(id, &order.data.slot));
-        users.find(|(name, is_of_slot)| *is_of_slot && name != own_name).map(|(name, _)| name)
+    fn note_data_elsewhere(&self, empty_names: &[String], hostname: &str) {
+        if !empty_names.is_empty() {
+            let list = empty_names.join(", ");
+            self.remarks
+                .notice(format!("starts on an empty volume {list}: its data is on {hostname}"));
+        }
     }
 
-    fn order(&self) -> (Step, Order) {
-        let order = self.order.lock().clone().unwrap_or_default();
-        (order.step(), order.into())
+    /// Another container of the slot that has one of the volumes mounted. A task without the label does not wait for
+    /// one, since its update may stop the old task last.
+    fn predecessor(&self, order: &Order, own_name: &str) -> Option<String> {
+        if !self.has_label {
+            return None;
+        }
+        let volumes = self.volumes.concerned(order);
+        let container_ids = volumes.iter().flat_map(|volume| &volume.mounted_by);
+        let mut users = container_ids.map(|id| self.volumes.user(id));
+        let own_slot = Some(&order.data.slot);
+        users
+            .find(|(name, slot)| slot.as_ref() == own_slot && name != own_name)
+            .map(|(name, _)| name)
+    }
+
+    fn order(&self) -> Order {
+        self.order.lock().clone().unwrap_or_default().into()
+    }
+
+    /// Whether the task starts only on its slot's current data.
+    fn is_tied(&self) -> bool {
+        self.has_label || self.order.lock().as_ref().is_some_and(|it| it.step() != Step::Observe)
     }
 
     fn set_report(&self, stage: Stage, copy_id: &str, volume_names: Vec<String>) {
@@ -222,6 +242,10 @@ impl SlotVolumes {
     }
 
     async fn wait_for_leader<T>(&self) -> T {
+        let order = self.order();
+        if order.step == Step::Wait {
+            return self.wait(order.reason).await;
+        }
         self.wait("waiting for the leader to record where its data is".to_owned()).await
     }
 
@@ -235,30 +259,18 @@ impl SlotVolumes {
 /// Gives the volumes of the current copy the names that the task mounts. Returns those that are lost.
 fn name_volumes(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeError> {
     let preparation = volumes.inventory(order).preparation()?;
-    rename(volumes, &preparation.renames)?;
+    volumes.apply(preparation.changes)?;
     Ok(preparation.lost_names)
 }
 
 fn restore_names(volumes: &LocalVolumes, order: &Order) -> Result<(), VolumeError> {
-    rename(volumes, &volumes.inventory(order).restoration()?.renames)
+    volumes.apply(volumes.inventory(order).restoration()?)
 }
 
-fn rename(volumes: &LocalVolumes, renames: &[(String, String)]) -> Result<(), VolumeError> {
-    Ok(renames.iter().try_for_each(|(from, to)| volumes.store().rename(from, to))?)
-}
-
-/// Marks the volumes of the current copy. Returns the names of those that the task mounts.
+/// Marks the volumes of the current copy, and returns their names.
 fn mark(volumes: &LocalVolumes, order: &Order) -> Result<Vec<String>, VolumeError> {
-    let inventory = volumes.inventory(order);
-    let mut names = Vec::new();
-    for (name, volume) in inventory.current(&order.mounted_names)? {
-        if let Some(mark) = inventory.missing_mark(name, volume) {
-            volumes.store().mark(&volume.name, mark)?;
-        }
-        names.push(name.to_owned());
-    }
-    names.retain(|name| order.mounted_names.contains(name));
-    names.sort();
+    let (changes, names) = volumes.inventory(order).marking()?;
+    volumes.apply(changes)?;
     Ok(names)
 }
 
@@ -266,11 +278,11 @@ fn temporary(error: VolumeError) -> ControllerError {
     ControllerError::Temporary(error.to_string())
 }
 
-fn move_failed(step: Step, order: &Order, error: &VolumeError) -> ControllerError {
+fn move_failed(order: &Order, error: &VolumeError) -> ControllerError {
     let hostname = &order.data.hostname;
     // The slot is down by now. Its next task returns to the data if that node takes tasks again.
     let is_refused =
-        step == Step::TakeOver && matches!(error, VolumeError::Copy(CopyError::Refused(_)));
+        order.step == Step::TakeOver && matches!(error, VolumeError::Copy(CopyError::Refused(_)));
     if error.is_local() || is_refused {
         return ControllerError::Fatal(format!("failed to copy its data from {hostname}: {error}"));
     }

@@ -1,0 +1,255 @@
+//! Sequences of commands with known results. The model checks the data of every task in them too.
+
+use swarm_proto::v1::Node;
+use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
+use swarm_proto::v1::update_config::UpdateOrder;
+
+use super::command::Command::{self, *};
+use super::command::{Deployment, Mounts};
+use super::{Model, error_of};
+
+const MOVE: Deployment = Deployment {
+    label: Some("move"),
+    mounts: Mounts::Own,
+    replicas: 1,
+    order: UpdateOrder::StartFirst,
+};
+const KEEP: Deployment = Deployment { label: Some("keep"), ..MOVE };
+const PLAIN: Deployment = Deployment { label: None, ..MOVE };
+const SHARING: Deployment = Deployment { mounts: Mounts::Both, ..MOVE };
+
+impl Model {
+    /// Deploys `db`, and perhaps `web`, on the first machine.
+    fn with(deployments: &[Deployment]) -> Self {
+        let mut model = Self::new();
+        model.then(&[Availability(1, Pause), Availability(2, Pause)]);
+        for (name, deployment) in super::SERVICES.into_iter().zip(deployments) {
+            model.then(&[Deploy(name, *deployment)]);
+        }
+        model.then(&[Availability(1, Active), Availability(2, Active)]);
+        model
+    }
+
+    /// Runs commands at once, and lets the cluster settle.
+    fn then(&mut self, commands: &[Command]) -> &mut Self {
+        commands.iter().for_each(|command| self.apply(*command));
+        self.settle();
+        self
+    }
+
+    /// Runs commands one after the other, and no more.
+    fn only(&mut self, commands: &[Command]) -> &mut Self {
+        commands.iter().for_each(|command| self.run(*command));
+        self
+    }
+
+    #[track_caller]
+    fn runs(&mut self, expect: &str) -> &mut Self {
+        let mut found = Vec::new();
+        for machine in &self.machines {
+            found.extend(
+                machine.containers.values().map(|it| format!("{}@{}", it.slot, machine.hostname)),
+            );
+        }
+        found.sort();
+        assert_eq!(found.join(" "), expect, "{}", self.describe());
+        self
+    }
+
+    #[track_caller]
+    fn says(&mut self, text: &str) -> &mut Self {
+        assert!(
+            self.wanted("db").iter().any(|it| error_of(it).contains(text)),
+            "{}",
+            self.describe()
+        );
+        self
+    }
+}
+
+#[test]
+fn the_old_task_runs_until_its_successor_has_caught_up() {
+    let mut model = Model::with(&[MOVE]);
+    model.only(&[Availability(0, Drain)]).only(&[Step(0, None); 100]).runs("db.1@m0");
+    model.only(&[Step(1, None)]).only(&[Step(0, None); 20]).runs("");
+    model.then(&[]).runs("db.1@m1");
+}
+
+#[test]
+fn the_old_task_of_an_update_says_that_it_waits_for_the_data() {
+    let mut model = Model::with(&[MOVE]);
+    model.only(&[Constrain("db", Some(1))]).only(&[Step(0, None); 100]);
+    model.says("runs until m1 has a copy of its data");
+}
+
+#[test]
+fn a_move_names_the_way_out_only_while_the_old_node_is_down() {
+    let mut model = Model::with(&[MOVE]);
+    model.only(&[Availability(0, Drain)]).only(&[Step(1, None); 20]);
+    assert_eq!(model.offers("db"), []);
+    model.only(&[CutOff(0)]).says("swarm.volumes.give-up=").only(&[Up(0)]);
+    assert_eq!(model.offers("db"), []);
+}
+
+#[test]
+fn a_copy_is_given_up_only_once_and_only_while_its_node_is_down() {
+    let mut model = Model::with(&[KEEP]);
+    model.then(&[Availability(0, Drain)]).says("the node is drained; make it active");
+    let offers = model.then(&[PowerOff(0)]).offers("db");
+    model.then(&[Up(0)]).give_up("db", &offers);
+    model.then(&[]).runs("").then(&[PowerOff(0)]).runs("");
+    model.then(&[Up(0), Availability(0, Active)]).runs("db.1@m0");
+}
+
+#[test]
+fn outdated_tasks_follow_the_constraint_that_comes_with_giving_up() {
+    let mut model = Model::with(&[Deployment { replicas: 2, ..KEEP }]);
+    model.then(&[PowerOff(0)]).then(&[GiveUp("db"), Constrain("db", Some(2))]);
+    model.runs("db.1@m2 db.2@m2");
+}
+
+#[test]
+fn data_on_a_node_that_is_there_can_be_left_behind() {
+    let mut model = Model::with(&[KEEP]);
+    model.then(&[Remove("db")]).then(&[Deploy("db", KEEP), Constrain("db", Some(1))]);
+    model.runs("").says("-anyway").then(&[GiveUp("db")]).runs("db.1@m1");
+}
+
+#[test]
+fn a_machine_that_joins_again_gets_its_slots_back() {
+    Model::with(&[KEEP]).then(&[Rejoin(0)]).runs("db.1@m0");
+
+    // Nobody removes the node that the machine of a restore has been.
+    let mut model = Model::with(&[KEEP]);
+    model.only(&[Backup, PowerOff(0), Restore]).join(0);
+    model.then(&[Scale("db", 2)]).runs("db.1@m0 db.2@m1");
+}
+
+#[test]
+fn restored_managers_adopt_the_newest_copy() {
+    let mut model = Model::with(&[MOVE]);
+    model.then(&[Backup, Availability(0, Drain)]).then(&[Availability(1, Drain)]);
+    model.then(&[RemoveVolume(0, 0), Restore]).runs("db.1@m2");
+    model.then(&[PowerOff(2), Restore]).runs("").says("node m2 is down and may have it");
+    model.then(&[Availability(0, Drain)]).runs("").then(&[Up(2)]).runs("db.1@m2");
+}
+
+#[test]
+fn an_old_copy_runs_only_on_the_operators_word() {
+    let mut model = Model::with(&[MOVE]);
+    model.then(&[Backup, Availability(0, Drain)]).then(&[PowerOff(1), Restore]);
+    model.runs("").says("from the copy on m0, which may be outdated");
+    model.then(&[GiveUp("db")]).runs("db.1@m0");
+    assert!(model.machines[0].disk["db1"].writes.contains(&1));
+}
+
+#[test]
+fn a_service_that_the_backup_lacks_finds_its_data() {
+    let mut model = Model::with(&[]);
+    model.then(&[Backup, Deploy("db", KEEP), Constrain("db", Some(2))]).then(&[Restore]).runs("");
+    model.then(&[Deploy("db", KEEP)]).runs("db.1@m2");
+}
+
+#[test]
+fn managers_whose_disks_were_rolled_back_notice_a_move() {
+    let mut model = Model::with(&[MOVE]);
+    let old = model.world.tables.clone();
+    model.then(&[Availability(0, Drain)]).world.tables = old;
+    model.then(&[NewLeader]).runs("db.1@m1");
+}
+
+#[test]
+fn a_node_cannot_draw_a_slot_to_data_of_its_own() {
+    let mut model = Model::with(&[MOVE]);
+    let mut foreign = model.machines[0].disk["db1"].clone();
+    foreign.writes.clear();
+    foreign.marks[0].generation += 100;
+    foreign.marks[0].lineage = "other".into();
+    foreign.marks[0].copy_id = "other".into();
+    model.machines[1].insert("db1".into(), foreign.clone());
+    foreign.marks[0].slot = "db.2".into();
+    foreign.marks[0].name = "db2".into();
+    model.machines[1].insert("db2".into(), foreign);
+    model.then(&[Backup, Restore]).runs("db.1@m0");
+    model.then(&[Constrain("db", Some(0)), Scale("db", 2)]).runs("db.1@m0").says("the copy on m1");
+}
+
+#[test]
+fn slots_that_share_a_volume_move_together() {
+    let mut model = Model::with(&[Deployment { replicas: 2, ..SHARING }, SHARING]);
+    model.then(&[Availability(0, Drain)]).runs("db.1@m1 db.2@m1 web.1@m1");
+    model.then(&[Constrain("web", Some(2))]).runs("db.1@m2 db.2@m2 web.1@m2");
+    model.then(&[Remove("db"), Remove("web"), Availability(2, Drain)]);
+    model.then(&[Deploy("db", SHARING)]).then(&[Deploy("web", SHARING)]).runs("db.1@m1 web.1@m1");
+}
+
+#[test]
+fn a_shared_volume_stays_where_another_slot_needs_it() {
+    let mut model = Model::with(&[SHARING, Deployment { label: Some("keep"), ..SHARING }]);
+    model
+        .then(&[Constrain("db", Some(1))])
+        .says("web.1 shares a volume and has swarm.volumes=keep");
+    model.then(&[Label("web", Some("move")), Constrain("web", Some(0))]);
+    model.says("constraints of the services that use its volumes");
+    model.then(&[Constrain("web", None)]).runs("db.1@m1 web.1@m1");
+}
+
+#[test]
+fn shared_volumes_avoid_older_nodes() {
+    let mut model = Model::with(&[SHARING, SHARING]);
+    model.world.change::<Node>(&model.machines[1].node_id, |node| {
+        node.description.get_or_insert_default().volume_census = None;
+    });
+    model.then(&[Availability(0, Drain)]).runs("db.1@m2 web.1@m2");
+}
+
+#[test]
+fn a_move_takes_a_volume_that_only_the_new_task_mounts() {
+    let mut model = Model::with(&[MOVE]);
+    model.machines[0].disk.entry("shared".into()).or_default().writes.insert(0);
+    model.then(&[Mount("db", Mounts::Both), Constrain("db", Some(1))]).runs("db.1@m1");
+    assert!(model.machines[1].disk["shared"].writes.contains(&0));
+}
+
+#[test]
+fn a_removed_label_holds_until_a_task_runs_on_the_data() {
+    for steps in 0..8 {
+        let mut model = Model::with(&[MOVE]);
+        model.only(&[Availability(0, Drain), Availability(2, Pause), Work(steps)]);
+        model.then(&[Label("db", None)]).runs("db.1@m1");
+        model.then(&[Availability(0, Active), PowerOff(1)]).runs("db.1@m0");
+    }
+}
+
+#[test]
+fn a_rollback_of_the_label_takes_the_data_back() {
+    let mut model = Model::with(&[PLAIN]);
+    model.then(&[Label("db", Some("move")), Constrain("db", Some(1))]).runs("db.1@m1");
+    model.then(&[Label("db", None), Constrain("db", Some(0))]).runs("db.1@m0");
+    assert!(model.machines[0].disk["db1"].writes.contains(&1));
+}
+
+#[test]
+fn failed_handovers_are_repeated_more_and_more_slowly() {
+    let mut model = Model::with(&[MOVE]);
+    model.machines[1].disk.entry("db1".into()).or_default();
+    model.then(&[Scale("db", 0), Availability(0, Drain), Availability(2, Pause)]);
+    model.then(&[Scale("db", 1)]).says("waiting 300 s after");
+    model.only(&[Availability(0, Active), Work(4)]).runs("db.1@m0");
+}
+
+#[test]
+fn scaling_down_removes_the_highest_slot_while_a_lower_one_waits() {
+    let mut model = Model::with(&[KEEP]);
+    model.then(&[Availability(0, Drain), Scale("db", 2)]).runs("db.2@m1");
+    model.then(&[Scale("db", 1)]).runs("").then(&[Availability(0, Active)]).runs("db.1@m0");
+}
+
+#[test]
+fn a_service_with_gaps_keeps_its_slots() {
+    let mut model = Model::with(&[PLAIN]);
+    model.then(&[Scale("db", 2)]).only(&[Fail(0), Scale("db", 1)]);
+    model.then(&[]).then(&[Label("db", Some("keep"))]).runs("db.2@m1");
+    model.then(&[Scale("db", 3)]).then(&[Scale("db", 1)]).runs("db.2@m1");
+    model.then(&[Remove("db")]).then(&[Deploy("db", KEEP)]).runs("db.2@m1");
+}

@@ -1,0 +1,296 @@
+//! Decides what happens next to a slot, from its state, its tasks and the nodes.
+
+use swarm_proto::v1::slot_data::Tie;
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::volume_report::Stage;
+use swarm_proto::v1::{EmptyStart, SlotData, Task, TaskState, node_status};
+use swarm_slot_copies::companion_copy_id;
+use swarm_task_labels::VolumePolicy;
+use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
+
+use super::home::is_down;
+use super::search::{Finding, Found, contradicts};
+use super::slot::{Slot, has_started, is_running};
+use super::state::{Event, Site, SlotState, has_data};
+use super::{has_caught_up, has_label, names, report};
+use crate::task::is_placed;
+
+/// Events that take effect together, each with the name of its slot.
+pub(super) type Events = Vec<(String, Event)>;
+
+impl Slot<'_, '_> {
+    /// What happens next; `None` if the record is up to date.
+    pub(super) fn next_events(&self) -> Option<Events> {
+        match self.state() {
+            SlotState::Untied => self.follow().or_else(|| self.tie()).or_else(|| self.look_back()),
+            SlotState::InDoubt => self.tie().or_else(|| self.resolve_doubt()),
+            _ if self.scene.is_unconfirmed(self.data) => self.only(Event::Doubted),
+            SlotState::HandingOver(receiver_id) => {
+                self.tie().or_else(|| self.end_handover(receiver_id))
+            }
+            _ if self.carrier().is_some() => self.give_up(),
+            _ if self.is_contradicted() => self.only(Event::Doubted),
+            SlotState::Vacant => {
+                self.tie().or_else(|| self.claim()).or_else(|| self.record_marks())
+            }
+            SlotState::Settled if self.has_leaving_task() => self.only(Event::Leave),
+            SlotState::Settled => self.keep_up().or_else(|| self.untie()),
+            SlotState::Leaving if !self.has_leaving_task() => self.only(Event::Stay),
+            SlotState::Leaving => self.keep_up().or_else(|| self.begin_handover()),
+        }
+    }
+
+    /// What can happen to a slot that has data, whether or not it is leaving.
+    fn keep_up(&self) -> Option<Events> {
+        self.tie()
+            .or_else(|| self.rejoin())
+            .or_else(|| self.give_up())
+            .or_else(|| self.record_marks())
+    }
+
+    fn only(&self, event: Event) -> Option<Events> {
+        Some(vec![(self.data.slot.clone(), event)])
+    }
+
+    fn tie(&self) -> Option<Events> {
+        let of_task =
+            || self.wanted().find_map(|it| VolumePolicy::of(it.service_annotations.as_ref()));
+        let tie =
+            match self.policy().or_else(|| of_task().filter(|_| self.data.tie() == Tie::None))? {
+                VolumePolicy::Keep => Tie::Keep,
+                VolumePolicy::Move => Tie::Move,
+            };
+        self.only(Event::Tied(tie)).filter(|_| self.data.tie() != tie)
+    }
+
+    /// Ends the tie when the label is gone, and a task without it runs on the data.
+    fn untie(&self) -> Option<Events> {
+        let is_free = |task: &Task| !has_label(task) && is_running(task) && self.is_at_home(task);
+        let task = self.wanted().next_back().filter(|task| self.is_tied(task))?;
+        (self.policy().is_none() && self.wanted().all(is_free)).then(|| self.ran(task))?
+    }
+
+    /// Records where a task without the label runs.
+    fn follow(&self) -> Option<Events> {
+        let newest = self.wanted().rfind(|task| is_placed(task)).filter(|task| has_started(task));
+        // The update that adds the label may be stopping the task that has the data.
+        let stopping = self.tasks.iter().copied().rfind(|task| is_running(task));
+        let task = newest.or(stopping.filter(|_| !has_data(self.data)))?;
+        let is_known = self.is_at_home(task) && self.has_names(&names::mounted(task));
+        (!is_known && !has_label(task) && names::has_volumes(task)).then(|| self.ran(task))?
+    }
+
+    fn ran(&self, task: &Task) -> Option<Events> {
+        self.only(Event::Ran {
+            site: self.site(&task.node_id),
+            task_id: task.id.clone(),
+            names: names::mounted(task),
+            empty_start: empty_start(task, self.data),
+        })
+    }
+
+    /// Lets the newest task that has a suitable node choose where a slot without data lives.
+    fn claim(&self) -> Option<Events> {
+        let task = self.wanted().rfind(|task| {
+            let node = self.scene.node(&task.node_id).filter(|_| is_placed(task));
+            node.is_some_and(|node| !is_down(node) && self.suits(node))
+        })?;
+        if !self.is_at_home(task) {
+            return self.only(Event::Claimed(self.site(&task.node_id)));
+        }
+        // It has started without the order to mark its volumes.
+        (is_running(task) && !names::mounted(task).is_empty()).then(|| self.ran(task))?
+    }
+
+    fn record_marks(&self) -> Option<Events> {
+        let task = self.wanted().rfind(|task| self.is_at_home(task))?;
+        let names = completed(task, &self.data.copy_id)?;
+        // The report of a task that runs may be older than the record.
+        let has_names =
+            if is_running(task) { self.has_names(names) } else { names == self.data.volume_names };
+        let is_known = self.data.is_marked && self.data.service_id == task.service_id && has_names;
+        self.only(Event::Marked(self.site(&task.node_id), names.to_vec())).filter(|_| !is_known)
+    }
+
+    fn has_names(&self, names: &[String]) -> bool {
+        names.iter().all(|name| self.data.volume_names.contains(name))
+    }
+
+    /// Whether the label that gives copies up has the ID of the current one, with this suffix.
+    fn is_given_up(&self, suffix: &str) -> bool {
+        let annotations = self.service.and_then(|it| it.spec.as_ref()?.annotations.as_ref());
+        let label = annotations.and_then(|annotations| annotations.labels.get(GIVE_UP));
+        let mut ids = label.into_iter().flat_map(|ids| ids.split(','));
+        ids.any(|id| id.strip_suffix(suffix) == Some(&self.data.copy_id))
+    }
+
+    fn give_up(&self) -> Option<Events> {
+        if self.is_given_up(ANYWAY) {
+            return self.only(Event::GivenUp);
+        }
+        if !self.is_given_up("") {
+            return None;
+        }
+        match self.home().and_then(|node| node.status.as_ref()).map(|status| status.state()) {
+            Some(node_status::State::Ready) => self.only(Event::Excused),
+            Some(node_status::State::Unknown | node_status::State::Disconnected) => None,
+            Some(node_status::State::Down) | None => {
+                self.fall_back(self.scene.census().twin(self.data))
+            }
+        }
+    }
+
+    /// Gives the current copy up, and continues with another one if there is any.
+    fn fall_back(&self, found: Option<Found<'_>>) -> Option<Events> {
+        match found {
+            Some(found) => Some([self.adopt(found)?, self.only(Event::Excused)?].concat()),
+            None => self.only(Event::GivenUp),
+        }
+    }
+
+    fn adopt(&self, found: Found<'_>) -> Option<Events> {
+        self.only(Event::Adopted(self.site(&found.node.id), found.copy.clone()))
+    }
+
+    fn rejoin(&self) -> Option<Events> {
+        if self.home().is_some_and(|node| !is_down(node)) {
+            return None;
+        }
+        self.adopt(self.scene.census().rejoined(self.data)?)
+    }
+
+    /// Notices an outdated record without the mark of a restore, as when a manager's disk was rolled back.
+    fn is_contradicted(&self) -> bool {
+        self.home().is_some_and(|home| contradicts(home, self.data))
+    }
+
+    fn resolve_doubt(&self) -> Option<Events> {
+        match self.search() {
+            Finding::Current(found) => self.adopt(found),
+            Finding::AsRecorded => self.only(Event::Confirmed),
+            Finding::Lost { .. } if self.is_given_up(ANYWAY) => self.only(Event::GivenUp),
+            Finding::Lost { fallback, .. } if self.is_given_up("") => self.fall_back(fallback),
+            Finding::Lost { .. } | Finding::Pending(_) => None,
+        }
+    }
+
+    /// Ties a slot that has got the label after the backup, which only its copies show. Its tasks don't wait for that.
+    fn look_back(&self) -> Option<Events> {
+        if !self.scene.is_unconfirmed(self.data) || !has_data(self.data) {
+            return None;
+        }
+        match self.search() {
+            Finding::Current(found) => self.adopt(found),
+            Finding::Pending(_) => None,
+            Finding::Lost { fallback: Some(_), .. } => self.only(Event::Doubted),
+            Finding::Lost { suspect: Some(node), .. } if node.id == self.data.node_id => None,
+            Finding::Lost { .. } | Finding::AsRecorded => self.only(Event::Confirmed),
+        }
+    }
+
+    /// Names the receiver of the volumes. The orchestrator stops the slot's old task first, and `orders` then stops the
+    /// tasks of its companions.
+    fn begin_handover(&self) -> Option<Events> {
+        let receiver = self.starting().rfind(|task| self.may_copy(task))?;
+        // Without the label, the orchestrator may keep the old task until the new one runs.
+        let must_evict = self.policy().is_none() && receiver.desired_state() == TaskState::Running;
+        let is_in_use = self.tasks.iter().any(|task| self.is_at_home(task));
+        let mut shared = self.companions.iter().flat_map(|other| self.scene.tasks(&other.slot));
+        let stops_tasks = is_in_use || shared.any(|task| self.is_at_home(task));
+        if self.is_needed_at_home()
+            || (is_in_use && !must_evict)
+            || (stops_tasks && !has_caught_up(receiver))
+        {
+            return None;
+        }
+        // The name of a volume has one epoch, which must be valid for all slots that share it.
+        let epoch = self.companions.iter().map(|other| other.epoch).fold(self.data.epoch, u64::max);
+        let companion_slots: Vec<_> = self.companions.iter().map(|it| it.slot.clone()).collect();
+        let joined: Events =
+            companion_slots.iter().map(|slot| (slot.clone(), Event::Joined { epoch })).collect();
+        let began =
+            Event::HandoverBegan { receiver_id: receiver.id.clone(), epoch, companion_slots };
+        Some([self.only(began)?, joined].concat())
+    }
+
+    /// Makes the receiver's copy the current one when it is complete, or ends a handover that can't succeed.
+    fn end_handover(&self, receiver_id: &str) -> Option<Events> {
+        let Some(receiver) = self.wanted().find(|task| task.id == receiver_id) else {
+            return self.cancel_handover(true);
+        };
+        let is_same_group =
+            self.companions.iter().map(|it| &it.slot).eq(&self.data.companion_slots)
+                && self.companions.iter().all(|other| other.epoch == self.data.epoch);
+        if self.is_needed_at_home() || !is_same_group || self.has_new_namesake(receiver) {
+            return self.cancel_handover(false);
+        }
+        let Some(names) = completed(receiver, receiver_id) else {
+            self.give_up().or_else(|| self.rejoin())?;
+            return self.cancel_handover(false);
+        };
+        if self.has_rival(receiver, names) {
+            return self.cancel_handover(true);
+        }
+        let site = self.site(&receiver.node_id);
+        let mut events = Vec::new();
+        for (index, other) in self.companions.iter().enumerate() {
+            let arrived = Event::Arrived {
+                site: Site { service_id: other.service_id.clone(), ..site.clone() },
+                copy_id: companion_copy_id(receiver_id, index),
+                names: other.volume_names.clone(),
+            };
+            events.push((other.slot.clone(), arrived));
+        }
+        let arrived = Event::Arrived { site, copy_id: receiver.id.clone(), names: names.to_vec() };
+        Some([self.only(arrived)?, events].concat())
+    }
+
+    /// Whether the receiver may have checked its node's volumes before another slot got one with the same name there.
+    fn has_new_namesake(&self, receiver: &Task) -> bool {
+        let order = receiver.local_volumes.as_ref().filter(|order| order.step() == Step::TakeOver);
+        order.is_some_and(|order| {
+            self.namesakes(receiver).iter().any(|it| !order.namesakes.contains(it))
+        })
+    }
+
+    /// Whether a task of another slot has come to the receiver's node during the move, and makes its own volume with the
+    /// name of one that has arrived.
+    fn has_rival(&self, receiver: &Task, own_names: &[String]) -> bool {
+        let has_arrived = |name: &String| {
+            own_names.contains(name)
+                || self.companions.iter().any(|it| it.volume_names.contains(name))
+        };
+        self.scene.tables.tasks_by_node(&receiver.node_id).any(|task| {
+            let step = task.local_volumes.as_ref().map_or(Step::Observe, |order| order.step());
+            is_placed(task)
+                && matches!(step, Step::Observe | Step::Claim | Step::Use)
+                && names::mounted(task).iter().any(has_arrived)
+        })
+    }
+
+    fn cancel_handover(&self, has_failed: bool) -> Option<Events> {
+        let slots = self.data.companion_slots.iter().chain([&self.data.slot]);
+        Some(slots.map(|slot| (slot.clone(), Event::HandoverCancelled { has_failed })).collect())
+    }
+
+    fn is_needed_at_home(&self) -> bool {
+        self.starting().any(|task| self.is_at_home(task))
+    }
+}
+
+/// The volumes of this copy, if the task's node has reported all of it.
+fn completed<'a>(task: &'a Task, copy_id: &str) -> Option<&'a [String]> {
+    let report =
+        report(task).filter(|it| it.stage() == Stage::Complete && it.copy_id == copy_id)?;
+    Some(&report.volume_names)
+}
+
+fn empty_start(task: &Task, before: &SlotData) -> Option<EmptyStart> {
+    let report =
+        report(task).filter(|it| it.stage() == Stage::Observed && !it.volume_names.is_empty())?;
+    Some(EmptyStart {
+        task_id: task.id.clone(),
+        volume_names: report.volume_names.clone(),
+        hostname: before.hostname.clone(),
+    })
+}

@@ -1,0 +1,63 @@
+//! What a task's order means for the choice of its node.
+
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::{Node, Task};
+use swarm_task_labels::volumes::VOLUMES;
+
+use super::has_label;
+use super::home::{Home, takes_census, tracks_volumes};
+use crate::constraint::{self, Constraint};
+use crate::refusal::{Refusal, STOCK_OR_OLDER};
+
+/// What a task needs from its node because of its slot's data.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct VolumeNeeds {
+    has_label: bool,
+    pub(crate) place: Place,
+}
+
+/// The nodes that an order allows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    #[default]
+    Any,
+    /// Those to which the data may go.
+    NewHome {
+        constraints: Vec<Constraint>,
+        needs_census: bool,
+    },
+    Home(Home),
+    /// None, for this reason.
+    Nowhere(String),
+}
+
+impl VolumeNeeds {
+    pub(crate) fn of(task: &Task) -> Self {
+        let has_label = has_label(task);
+        let place = task.local_volumes.as_deref().map(|order| match (order.step(), &order.data) {
+            (Step::PlaceAnywhere, _) => Place::NewHome {
+                constraints: constraint::parse(&order.constraints).unwrap_or_default(),
+                needs_census: !has_label || !order.companions.is_empty(),
+            },
+            (Step::PlaceWithData, Some(data)) => Place::Home(Home::from_record(data)),
+            (Step::Wait, _) => Place::Nowhere(order.reason.clone()),
+            _ => Place::Any,
+        });
+        Self { has_label, place: place.unwrap_or_default() }
+    }
+
+    pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
+        let needs_census = matches!(self.place, Place::NewHome { needs_census: true, .. });
+        if (self.has_label && !tracks_volumes(node)) || (needs_census && !takes_census(node)) {
+            return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
+        }
+        match &self.place {
+            Place::NewHome { constraints, .. } if !constraint::matches(constraints, node) => {
+                Err(Refusal::DataConstraint)
+            }
+            Place::Home(home) if home.node_id != node.id => Err(Refusal::DataElsewhere),
+            Place::Nowhere(_) => Err(Refusal::DataElsewhere),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Gives each task of a slot the order that follows from the slot's record, and ends tasks that can't have the data.
+
+use std::collections::BTreeSet;
+
+use swarm_proto::timestamp::from_system_time;
+use swarm_proto::v1::volume_order::Step;
+use swarm_proto::v1::{SlotData, Task, TaskState, TaskStatus, VolumeOrder};
+use swarm_store::Write;
+
+use super::departure::{Obstacle, is_stuck};
+use super::home::{is_down, with_news};
+use super::slot::{Slot, constraints, is_running, meets};
+use super::state::{SlotState, has_data};
+use super::{has_caught_up, names};
+use crate::task::{is_active, is_placed};
+
+/// What to do about a task.
+enum Verdict {
+    Leave,
+    Order(Step),
+    Wait(String),
+    Reject(String),
+}
+
+impl Slot<'_, '_> {
+    /// The writes that bring the tasks in line with the record.
+    pub(super) fn task_writes(&self) -> Vec<Write> {
+        let updated = self.wanted().filter_map(|task| match self.verdict(task) {
+            Verdict::Leave => None,
+            Verdict::Order(Step::Copy) if has_caught_up(task) => self
+                .with_order(task, Step::Copy, String::new())
+                .or_else(|| with_news(task, self.data, self.home())),
+            Verdict::Order(step) => self.with_order(task, step, String::new()),
+            Verdict::Wait(reason) => self.with_order(task, Step::Wait, reason),
+            Verdict::Reject(reason) => Some(self.rejected(task, reason)),
+        });
+        updated.map(|task| Write::UpdateTask(Box::new(task))).collect()
+    }
+
+    fn verdict(&self, task: &Task) -> Verdict {
+        if !self.is_tied(task) {
+            let lacks_record = !is_running(task) && needs_record(task, self.data);
+            return if lacks_record { Verdict::Order(Step::Observe) } else { Verdict::Leave };
+        }
+        match self.state() {
+            SlotState::InDoubt if is_running(task) => Verdict::Leave,
+            SlotState::InDoubt => Verdict::Wait(self.search().explain(self.data)),
+            _ if !is_placed(task) => self.verdict_without_node(task),
+            _ if self.is_at_home(task) => self.verdict_at_home(task),
+            SlotState::HandingOver(receiver_id) if receiver_id == task.id => {
+                Verdict::Order(Step::TakeOver)
+            }
+            _ if !is_running(task) && self.may_copy(task) => Verdict::Order(Step::Copy),
+            SlotState::Vacant => Verdict::Reject("its slot starts on another node".to_owned()),
+            _ => Verdict::Reject(format!("its data stays on node {}", self.data.hostname)),
+        }
+    }
+
+    fn verdict_without_node(&self, task: &Task) -> Verdict {
+        if !has_data(self.data) {
+            return Verdict::Order(Step::PlaceAnywhere);
+        }
+        // If the node is down, the task names that and the way out instead.
+        let is_home_up = self.home().is_some_and(|node| !is_down(node));
+        if let Some(carrier) = self.carrier().filter(|_| is_home_up) {
+            return Verdict::Wait(Obstacle::CompanionMoves(&carrier.slot).to_string());
+        }
+        if !self.should_leave() {
+            // A paused update would never replace the task.
+            if self
+                .home()
+                .is_some_and(|home| self.suits(home) && !meets(own_constraints(task), home))
+            {
+                return Verdict::Reject(
+                    "its constraints are outdated, and exclude the node with its data".to_owned(),
+                );
+            }
+            return Verdict::Order(Step::PlaceWithData);
+        }
+        match self.obstacle() {
+            // Otherwise companions that find no node would take turns for ever.
+            Some(Obstacle::CompanionMoves(other))
+                if is_stuck(task) && !self.has_task_elsewhere(other) =>
+            {
+                Verdict::Order(Step::PlaceAnywhere)
+            }
+            Some(obstacle) => Verdict::Wait(obstacle.to_string()),
+            None => Verdict::Order(Step::PlaceAnywhere),
+        }
+    }
+
+    fn has_task_elsewhere(&self, companion: &str) -> bool {
+        let mut tasks = self.scene.tasks(companion).into_iter();
+        tasks.any(|task| is_active(task) && is_placed(task) && !self.is_at_home(task))
+    }
+
+    fn verdict_at_home(&self, task: &Task) -> Verdict {
+        if let Some(carrier) = self.carrier() {
+            Verdict::Reject(format!("{} is moving a volume that they share", carrier.slot))
+        } else if matches!(self.state(), SlotState::HandingOver(_)) {
+            Verdict::Reject("its data is moving to another node".to_owned())
+        } else if is_running(task) {
+            Verdict::Leave
+        } else if has_data(self.data) {
+            Verdict::Order(Step::Use)
+        } else {
+            Verdict::Order(Step::Claim)
+        }
+    }
+
+    /// The task with this order; `None` if it has the order already.
+    fn with_order(&self, task: &Task, step: Step, reason: String) -> Option<Task> {
+        let mounted_names = names::mounted(task);
+        let is_moving = matches!(step, Step::Copy | Step::TakeOver);
+        let namesakes = if is_moving { self.namesakes(task) } else { Vec::new() };
+        let order = VolumeOrder {
+            step: step.into(),
+            data: Some(self.data.clone()),
+            companions: self.companions_for(step, &mounted_names),
+            mounted_names,
+            // A user who removes a service and its volumes wants the next service of that name to start afresh.
+            needs_data: self.data.is_marked && self.data.service_id == task.service_id,
+            namesakes: namesakes.into_iter().cloned().collect(),
+            reason,
+            constraints: if step == Step::PlaceAnywhere {
+                self.further_constraints(task)
+            } else {
+                Vec::new()
+            },
+        };
+        let order = Some(Box::new(order));
+        if task.local_volumes == order {
+            return None;
+        }
+        let mut updated = Task { local_volumes: order, ..task.clone() };
+        // The scheduler's reason was about the last step.
+        let is_new_step = task.local_volumes.as_ref().is_some_and(|old| old.step() != step);
+        if is_new_step && step == Step::PlaceAnywhere {
+            updated.status.get_or_insert_default().err.clear();
+        }
+        Some(updated)
+    }
+
+    fn companions_for(&self, step: Step, mounted_names: &[String]) -> Vec<SlotData> {
+        let all = self.companions.iter().copied();
+        match step {
+            Step::PlaceAnywhere | Step::Copy | Step::TakeOver if has_data(self.data) => {
+                all.cloned().collect()
+            }
+            // A volume that is new to this slot may have another name at present. One of its slots is enough to find it.
+            Step::Claim | Step::Use => {
+                let is_new = |name: &&String| {
+                    !(self.data.is_marked && self.data.volume_names.contains(name))
+                };
+                let owner = |name| all.clone().find(|other| other.volume_names.contains(name));
+                mounted_names.iter().filter(is_new).filter_map(owner).cloned().collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The data must go where it can stay: the task may be of an outdated specification, and companions will follow it.
+    fn further_constraints(&self, task: &Task) -> Vec<String> {
+        let companions = self.companions.iter().filter(|other| {
+            has_data(self.data) && self.scene.tasks(&other.slot).into_iter().any(is_active)
+        });
+        let services = companions.filter_map(|it| self.scene.service(&it.slot)).chain(self.service);
+        let mut further: BTreeSet<&String> = services.flat_map(constraints).collect();
+        further.retain(|constraint| !own_constraints(task).contains(constraint));
+        further.into_iter().cloned().collect()
+    }
+
+    fn rejected(&self, task: &Task, err: String) -> Task {
+        let status = TaskStatus {
+            state: TaskState::Rejected as i32,
+            timestamp: Some(from_system_time(self.scene.moment.now)),
+            err,
+            ..task.status.clone().unwrap_or_default()
+        };
+        Task { status: Some(status), ..task.clone() }
+    }
+}
+
+fn own_constraints(task: &Task) -> &[String] {
+    let placement = task.spec.as_ref().and_then(|spec| spec.placement.as_ref());
+    placement.map_or(&[], |placement| &placement.constraints)
+}
+
+/// Whether a task that is not tied lacks the record: it may start on empty volumes, or its order is outdated.
+fn needs_record(task: &Task, data: &SlotData) -> bool {
+    let Some(order) = task.local_volumes.as_deref() else {
+        return has_data(data) && (task.node_id != data.node_id || data.empty_start.is_some());
+    };
+    // The volumes may have other names after a handover has begun or ended.
+    let is_outdated = |known: &SlotData| {
+        known.epoch != data.epoch || known.receiver_task_id != data.receiver_task_id
+    };
+    order.step() != Step::Observe || order.data.as_ref().is_none_or(is_outdated)
+}

@@ -1,0 +1,273 @@
+//! The states of a slot, and the events that change its record. No other module changes a record.
+//!
+//! ```text
+//!                 Tied                    Leave              HandoverBegan
+//!   Untied ◄──────────────► Settled ◄──────────► Leaving ─────────────────► HandingOver
+//!                 Ran        ▲  │ ▲     Stay                                     │
+//!                     Marked │  │ └──────────────────────────────────────────────┘
+//!                            │  │ GivenUp          Arrived, HandoverCancelled
+//!                            │  ▼
+//!               Claimed ⟳   Vacant
+//!
+//!   any state ──Doubted──► InDoubt ──Adopted, Confirmed, GivenUp──► Settled or Vacant
+//! ```
+//!
+//! The companions of a handover stay Settled, and get its events too. Older managers and nodes read the same
+//! `SlotData`, so the state is derived from its fields.
+
+use std::time::SystemTime;
+
+use swarm_proto::timestamp::from_system_time;
+use swarm_proto::v1::slot_data::Tie;
+use swarm_proto::v1::{EmptyStart, SlotCopy, SlotData};
+use swarm_slot_copies::{is_same_copy, original_id};
+
+/// The state of a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SlotState<'a> {
+    /// Its tasks run anywhere, and the record follows them.
+    Untied,
+    /// It has no data. The next task chooses the node.
+    Vacant,
+    /// Its tasks run on the node with the data.
+    Settled,
+    /// A task is getting another node, or copies the data there. Its companions begin no move of their own.
+    Leaving,
+    /// No task may use the data until the task with this ID has all of it, or has failed.
+    HandingOver(&'a str),
+    /// The data may have moved without the record. No task starts until the nodes have said what they have.
+    InDoubt,
+}
+
+/// A node, and the service that uses the data there.
+#[derive(Debug, Clone)]
+pub(super) struct Site {
+    pub(super) node_id: String,
+    pub(super) hostname: String,
+    pub(super) service_id: String,
+}
+
+/// What has happened to a slot.
+#[derive(Debug, Clone)]
+pub(super) enum Event {
+    /// A task runs on volumes that it has not marked. Whatever it finds there is the slot's data from now on.
+    Ran {
+        site: Site,
+        task_id: String,
+        names: Vec<String>,
+        empty_start: Option<EmptyStart>,
+    },
+    /// The service has the label with this value.
+    Tied(Tie),
+    /// A task of a slot without data has got a node.
+    Claimed(Site),
+    /// The node has marked these volumes.
+    Marked(Site, Vec<String>),
+    Leave,
+    Stay,
+    HandoverBegan {
+        receiver_id: String,
+        epoch: u64,
+        companion_slots: Vec<String>,
+    },
+    /// Another slot's handover takes this slot's volumes along.
+    Joined {
+        epoch: u64,
+    },
+    HandoverCancelled {
+        has_failed: bool,
+    },
+    Arrived {
+        site: Site,
+        copy_id: String,
+        names: Vec<String>,
+    },
+    /// A user has given the data up, but its node is there. The slot continues with what the node has.
+    Excused,
+    GivenUp,
+    Doubted,
+    /// No node has a copy that contradicts the record.
+    Confirmed,
+    /// This copy is the current one.
+    Adopted(Site, SlotCopy),
+}
+
+/// When an event happens.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) now: SystemTime,
+    /// The cluster's `restore_count`.
+    pub(super) restore_count: u64,
+}
+
+impl<'a> SlotState<'a> {
+    pub(super) fn of(data: &'a SlotData) -> Self {
+        if data.is_in_doubt {
+            Self::InDoubt
+        } else if !data.receiver_task_id.is_empty() {
+            Self::HandingOver(&data.receiver_task_id)
+        } else if data.tie() == Tie::None && !data.is_marked {
+            Self::Untied
+        } else if !has_data(data) {
+            Self::Vacant
+        } else if data.is_leaving {
+            Self::Leaving
+        } else {
+            Self::Settled
+        }
+    }
+
+    /// Whether the slot is on its way to another state, which other slots may wait for.
+    pub(super) fn is_transient(self) -> bool {
+        matches!(self, Self::Leaving | Self::HandingOver(_) | Self::InDoubt)
+    }
+}
+
+/// Whether a task may have written to the slot's volumes.
+pub(super) fn has_data(data: &SlotData) -> bool {
+    !data.node_id.is_empty() && (data.is_marked || !data.volume_names.is_empty())
+}
+
+/// The record after an event.
+pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotData {
+    let data = &mut record;
+    match event {
+        Event::Ran { site, task_id, names, empty_start } => {
+            if data.node_id != site.node_id {
+                data.copy_id = task_id;
+                data.empty_start = empty_start;
+                data.volume_names.clear();
+                // After a restore, a copy that the record does not know yet must still count as newer.
+                if data.restore_count >= moment.restore_count {
+                    begin_generation(data);
+                }
+            }
+            settle(data, site);
+            add_names(data, names);
+            data.set_tie(Tie::None);
+            data.is_marked = false;
+        }
+        Event::Tied(tie) => data.set_tie(tie),
+        Event::Claimed(site) => {
+            begin_generation(data);
+            settle(data, site);
+        }
+        Event::Marked(site, names) => record_marks(data, site, names),
+        Event::Leave => data.is_leaving = true,
+        Event::Stay => data.is_leaving = false,
+        Event::HandoverBegan { receiver_id, epoch, companion_slots } => {
+            data.receiver_task_id = receiver_id;
+            data.companion_slots = companion_slots;
+            data.epoch = epoch;
+        }
+        Event::Joined { epoch } => data.epoch = epoch,
+        Event::HandoverCancelled { has_failed } => {
+            end_move(data);
+            data.epoch += 1;
+            if has_failed {
+                data.failed_handovers = data.failed_handovers.saturating_add(1);
+                data.failed_at = Some(from_system_time(moment.now));
+            }
+        }
+        Event::Arrived { site, copy_id, names } => {
+            end_move(data);
+            begin_generation(data);
+            data.copy_id = copy_id;
+            data.failed_handovers = 0;
+            record_marks(data, site, names);
+        }
+        Event::Excused => renew_id(data, moment),
+        Event::GivenUp => {
+            renew_id(data, moment);
+            data.generation = data.epoch;
+            data.node_id.clear();
+            data.volume_names.clear();
+        }
+        Event::Doubted => {
+            end_move(data);
+            data.is_in_doubt = true;
+        }
+        Event::Confirmed => {
+            end_doubt(data, moment);
+            // A node without a census may have handed its marked copy over, and would use it again in a later epoch.
+            if !data.is_marked {
+                skip_epochs(data, moment);
+            }
+        }
+        Event::Adopted(site, copy) => {
+            end_doubt(data, moment);
+            data.epoch = data.epoch.max(copy.epoch).max(copy.generation);
+            skip_epochs(data, moment);
+            if !is_same_copy(&data.copy_id, &copy.copy_id) || data.generation < copy.generation {
+                data.copy_id = copy.copy_id;
+            }
+            if data.lineage.is_empty() {
+                data.lineage = copy.lineage;
+            }
+            data.generation = data.generation.max(copy.generation);
+            data.is_marked = true;
+            add_names(data, copy.volume_names);
+            settle(data, site);
+        }
+    }
+    record
+}
+
+fn settle(data: &mut SlotData, site: Site) {
+    data.service_id = site.service_id;
+    data.node_id = site.node_id;
+    data.hostname = site.hostname;
+    begin_lineage(data);
+}
+
+/// Names the lineage after the slot's first copy.
+pub(super) fn begin_lineage(data: &mut SlotData) {
+    if data.lineage.is_empty() && !data.node_id.is_empty() {
+        data.lineage = original_id(&data.copy_id).to_owned();
+    }
+}
+
+fn record_marks(data: &mut SlotData, site: Site, names: Vec<String>) {
+    settle(data, site);
+    data.volume_names = names;
+    data.is_marked = true;
+    data.former_copy_ids.clear();
+}
+
+fn add_names(data: &mut SlotData, names: Vec<String>) {
+    data.volume_names.extend(names);
+    data.volume_names.sort();
+    data.volume_names.dedup();
+}
+
+fn begin_generation(data: &mut SlotData) {
+    data.epoch += 1;
+    data.generation = data.epoch;
+}
+
+fn end_move(data: &mut SlotData) {
+    data.is_leaving = false;
+    data.receiver_task_id.clear();
+    data.companion_slots.clear();
+}
+
+fn end_doubt(data: &mut SlotData, moment: Moment) {
+    data.is_in_doubt = false;
+    data.restore_count = moment.restore_count;
+}
+
+/// Gives the copy another ID, so that the label which gives it up has an effect only once.
+fn renew_id(data: &mut SlotData, moment: Moment) {
+    end_doubt(data, moment);
+    end_move(data);
+    skip_epochs(data, moment);
+    let renewed = format!("{}-{}", original_id(&data.copy_id), data.epoch);
+    data.former_copy_ids.push(std::mem::replace(&mut data.copy_id, renewed));
+    data.is_marked = false;
+}
+
+/// Continues beyond the epochs of any history that a restore has lost. No slot uses an epoch in every millisecond.
+fn skip_epochs(data: &mut SlotData, moment: Moment) {
+    let since_1970 = moment.now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    data.epoch = u64::try_from(since_1970.as_millis()).unwrap_or_default().max(data.epoch + 1);
+}

@@ -1,0 +1,27 @@
+//! Why a node's volumes don't allow what an order asks for. Users see these texts.
+
+use swarm_task_labels::volumes::GIVE_UP;
+
+/// A conflict between an order and a node's volumes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Conflict {
+    /// A volume of the current copy is gone.
+    #[error(
+        "volume {name} with the slot's data is missing; to start without it, add the label {GIVE_UP}={copy_id}"
+    )]
+    Missing {
+        /// The name under which tasks mount the volume.
+        name: String,
+        /// The current copy.
+        copy_id: String,
+    },
+    /// Another node may have newer data than this volume, and the order does not know that.
+    #[error("volume {0} was handed over to another node")]
+    HandedOver(String),
+    /// A volume that is not the slot's has the name that the slot's volume needs.
+    #[error("this node has another volume named {0}; remove it if nothing needs its data")]
+    NameTaken(String),
+    /// The sender's list has a name twice, is too long, or lacks a volume that the task needs.
+    #[error("the other node has announced other volumes than expected")]
+    UnexpectedVolumes,
+}
