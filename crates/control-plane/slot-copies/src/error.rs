@@ -21,6 +21,11 @@ pub enum Conflict {
     /// A volume that is not the slot's has the name that the slot's volume needs.
     #[error("this node has another volume named {0}; remove it if nothing needs its data")]
     NameTaken(String),
+    /// Two slots have different volumes for one name, so they can't move together.
+    #[error(
+        "that node has another volume named {0} beside the slot's own; remove it there if nothing needs its data"
+    )]
+    TwoVolumes(String),
     /// The sender's list has a name twice, is too long, or lacks a volume that the task needs.
     #[error("the other node has announced other volumes than expected")]
     UnexpectedVolumes,

@@ -1,6 +1,7 @@
 //! Decides which of a node's volumes hold a slot's data, and what must happen before a task mounts them.
 
 use swarm_proto::v1::SlotData;
+use swarm_proto::v1::volume_order::Step;
 
 use crate::error::Conflict;
 use crate::order::{Order, is_same_copy};
@@ -140,7 +141,12 @@ impl Inventory<'_> {
             return Err(Conflict::NameTaken(part.volume.name.clone()));
         }
         let Some(volume) = self.named(name) else { return Ok(None) };
-        let mark = volume.marks.first().filter(|_| self.belongs_to_order(volume));
+        // Outside a move, the companions live on this node, and the volume may be their current one.
+        let is_earlier = match self.order.step {
+            Step::Copy | Step::TakeOver => self.belongs_to_order(volume),
+            _ => volume.marks.iter().all(|mark| mark.slot == self.order.data.slot),
+        };
+        let mark = volume.marks.first().filter(|_| is_earlier);
         let mark = mark.ok_or_else(|| Conflict::NameTaken(name.to_owned()))?;
         let alias = CopyState::GivenUp(self.order.data.epoch).name(name, &mark.copy_id);
         Ok(Some(Change::Rename(name.to_owned(), alias)))

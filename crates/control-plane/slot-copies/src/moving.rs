@@ -58,7 +58,7 @@ impl Inventory<'_> {
             let present = &part.volume.name;
             match shipment.volumes.insert(part.name.to_owned(), present.clone()) {
                 Some(other) if other != *present => {
-                    return Err(Conflict::NameTaken(part.name.to_owned()));
+                    return Err(Conflict::TwoVolumes(present.clone()));
                 }
                 None if is_final && !is_repeated => {
                     let alias = handed_over.name(part.name, &data.copy_id);

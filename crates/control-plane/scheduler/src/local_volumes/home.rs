@@ -53,7 +53,7 @@ impl Home {
     }
 }
 
-/// Tells a task that has caught up that the `node` with its data is lost, or takes that back. Its own node can't know.
+/// Tells a task that copies that the `node` with its data is lost, or takes that back. Its own node can't know.
 /// `None` if the task's text is right.
 pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
     let mut status = task.status.clone()?;

@@ -31,8 +31,7 @@ impl Ledger {
         if SlotState::of(data) == SlotState::Untied {
             return;
         }
-        // Nobody knows whether the volumes of a slot in doubt are those that its record names.
-        for key in keys(data).filter(|_| SlotState::of(data) != SlotState::InDoubt) {
+        for key in keys(data) {
             self.slots_by_volume.entry(key).or_default().insert(data.slot.clone());
         }
         self.carriers.extend(data.companion_slots.iter().map(|it| (it.clone(), data.slot.clone())));
@@ -77,7 +76,9 @@ impl Ledger {
             if !seen.insert(name) {
                 continue;
             }
-            for other in self.owners(&data.node_id, name) {
+            // Nobody knows whether a slot in doubt still has the volumes that its record names.
+            let owners = self.owners(&data.node_id, name);
+            for other in owners.filter(|other| SlotState::of(other) != SlotState::InDoubt) {
                 if other.slot != data.slot && found.insert(&other.slot, other).is_none() {
                     unseen.extend(&other.volume_names);
                 }

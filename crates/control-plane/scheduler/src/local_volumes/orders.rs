@@ -9,9 +9,9 @@ use swarm_store::Write;
 
 use super::departure::{Obstacle, is_stuck};
 use super::home::{is_down, with_news};
+use super::names;
 use super::slot::{Slot, constraints, is_running, meets};
 use super::state::{SlotState, has_data};
-use super::{has_caught_up, names};
 use crate::task::{is_active, is_placed};
 
 /// What to do about a task.
@@ -27,8 +27,8 @@ impl Slot<'_, '_> {
     pub(super) fn task_writes(&self) -> Vec<Write> {
         let updated = self.wanted().filter_map(|task| match self.verdict(task) {
             Verdict::Leave => None,
-            Verdict::Order(Step::Copy) if has_caught_up(task) => self
-                .with_order(task, Step::Copy, String::new())
+            Verdict::Order(step @ (Step::Copy | Step::TakeOver)) => self
+                .with_order(task, step, String::new())
                 .or_else(|| with_news(task, self.data, self.home())),
             Verdict::Order(step) => self.with_order(task, step, String::new()),
             Verdict::Wait(reason) => self.with_order(task, Step::Wait, reason),

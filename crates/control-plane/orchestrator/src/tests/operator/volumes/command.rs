@@ -196,7 +196,10 @@ impl Model {
             let name = error_of(&task)
                 .split_once("another volume named ")
                 .and_then(|(_, rest)| rest.split(';').next());
-            let index = self.machines.iter().position(|machine| machine.node_id == task.node_id);
+            let source = task.local_volumes.as_ref().and_then(|order| order.data.as_ref());
+            let source = source.filter(|_| error_of(&task).contains("that node has"));
+            let node_id = source.map_or(&task.node_id, |data| &data.node_id);
+            let index = self.machines.iter().position(|machine| machine.node_id == *node_id);
             if let Some((name, index)) = name.map(str::to_owned).zip(index) {
                 self.machines[index].containers.retain(|_, it| !it.names.contains(&name));
                 self.remove_volume(index, &name);
