@@ -76,6 +76,8 @@ pub enum Interruption {
     DeadSocket,
     /// The node's labels or resources changed.
     Unfit,
+    /// The slot's data is on another node, or on its way there.
+    DataElsewhere,
 }
 
 impl Interruption {
@@ -86,12 +88,13 @@ impl Interruption {
             Self::Lost => "the machine was reset, or the container's shim was killed",
             Self::DeadSocket => "its mount of the API socket did not survive the previous daemon",
             Self::Unfit => "assigned node no longer meets constraints",
+            Self::DataElsewhere => "the next task starts where the data is",
         }
     }
 
     /// The interruption that a task's error names.
     pub fn in_error(error: &str) -> Option<Self> {
-        let all = [Self::Shutdown, Self::Lost, Self::DeadSocket, Self::Unfit];
+        let all = [Self::Shutdown, Self::Lost, Self::DeadSocket, Self::Unfit, Self::DataElsewhere];
         all.into_iter().find(|interruption| error.ends_with(interruption.text()))
     }
 }

@@ -54,6 +54,14 @@ pub fn is_copying(task: &Task) -> bool {
         && !has_caught_up(task)
 }
 
+/// Whether a task waits for another node than the one with its data, so that stopping its predecessor would not help it.
+pub fn awaits_new_home(task: &Task) -> bool {
+    let Some(order) = task.local_volumes.as_deref() else { return false };
+    task.node_id.is_empty()
+        && matches!(order.step(), Step::PlaceAnywhere | Step::Wait)
+        && order.data.as_ref().is_some_and(state::has_data)
+}
+
 /// The order of a task on the node `reader_id`, if it allows that node to read volumes from the node `holder_id`.
 pub fn permit<'a>(
     tables: &'a Tables,
@@ -84,11 +92,14 @@ pub(crate) fn awaits_order(tables: &Tables, task: &Task) -> bool {
 }
 
 /// Whether a task may start only on its slot's current data: the task or its service has the label, or the label was
-/// removed and no task has run on the data since.
+/// removed and no task has run on the data since. A later service with the same name and other volumes is free.
 fn is_tied(task: &Task, service: Option<&Service>, data: Option<&SlotData>) -> bool {
     let holds = |data: &SlotData| {
         SlotState::of(data) != SlotState::Untied
-            && names::mounted(task).iter().any(|name| data.volume_names.contains(name))
+            && !data.volume_names.is_empty()
+            && names::mounted(task)
+                .iter()
+                .any(|name| data.service_id == task.service_id || data.volume_names.contains(name))
     };
     has_label(task)
         || (names::has_volumes(task) && service.and_then(slot::policy).is_some())

@@ -106,7 +106,7 @@ impl Neighbours {
                     }
                 };
                 affinity.apart.extend(services.iter().map(|id| (id.clone(), refusal(id))));
-            } else if services.contains(&**own) && !is_running_anywhere(nodes, &services) {
+            } else if services.contains(&**own) && !is_running_anywhere(nodes, &services, demand) {
                 affinity.is_first = true;
             } else {
                 affinity.beside.push((term.services.clone(), services));
@@ -279,6 +279,12 @@ fn with_label(tables: &Tables, selector: &Selector) -> BTreeSet<String> {
 }
 
 /// Whether any of these services has an active task on any node.
-fn is_running_anywhere(nodes: &Nodes, services: &BTreeSet<String>) -> bool {
-    services.iter().any(|id| nodes.with_service(id).next().is_some())
+/// Tasks on the node that the demand's data leaves don't count if they have to leave too, since they stop only when a
+/// successor has another node.
+fn is_running_anywhere(nodes: &Nodes, services: &BTreeSet<String>, demand: &Demand) -> bool {
+    services.iter().any(|id| {
+        let is_own = **id == *demand.service.service_id;
+        let mut hosts = nodes.with_service(id).filter_map(|index| nodes.at(index));
+        hosts.any(|info| !demand.policy.volumes.is_left(&info.node, is_own))
+    })
 }

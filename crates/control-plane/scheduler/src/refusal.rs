@@ -24,8 +24,8 @@ pub(crate) enum Refusal {
     NotAllowed(String),
     /// Another node has the local volumes of the task.
     DataElsewhere,
-    /// The node does not suit another task that will need the task's local volumes.
-    DataConstraint,
+    /// The node does not suit these services, which will need the task's local volumes.
+    DataConstraint(String),
     Plugin,
     Constraint,
     Platform,
@@ -64,8 +64,10 @@ impl Refusal {
             Self::Lacks(feature, reason) => format!("{feature} not available on {nodes}: {reason}"),
             Self::NotAllowed(what) => format!("{what} not allowed on {nodes}"),
             Self::DataElsewhere => format!("its data is not on {nodes}"),
-            Self::DataConstraint => {
-                format!("constraints of the services that use its volumes not satisfied on {nodes}")
+            Self::DataConstraint(services) => {
+                format!(
+                    "its volumes are needed by {services}, whose constraints are not satisfied on {nodes}"
+                )
             }
             Self::Plugin => format!("missing plugin on {nodes}"),
             Self::Constraint => format!("scheduling constraints not satisfied on {nodes}"),

@@ -99,16 +99,39 @@ impl Inventory<'_> {
             let needs_mark = data.is_marked
                 && data.volume_names.contains(name)
                 && (self.order.needs_data || self.has_trace(name));
-            if !needs_mark {
-                parts.extend(self.part_by_name(data, name));
-            } else if self.is_mounted(name) {
-                return Err(Conflict::Missing {
-                    name: name.clone(),
-                    copy_id: data.copy_id.clone(),
-                });
+            match self.part_by_name(data, name).filter(|_| !needs_mark) {
+                Some(part) => parts.push(part),
+                None => self.check_absence(name, needs_mark)?,
             }
         }
         Ok(parts)
+    }
+
+    /// Whether the task may go on without a volume.
+    fn check_absence(&self, name: &String, needs_mark: bool) -> Result<(), Conflict> {
+        let data = &self.order.data;
+        if !self.order.expected_names().any(|expected| expected == name) {
+            return Ok(());
+        }
+        let copy_id = data.copy_id.clone();
+        // A slot that has just got the label has no marks, so any volume that had the name may have been its own.
+        let is_new = !data.is_marked && data.former_copy_ids.is_empty();
+        let mut own = self
+            .volumes
+            .iter()
+            .filter(|it| is_new || (needs_mark && current_mark(it, data).is_some()));
+        let mover = own.find_map(|volume| {
+            let mut others =
+                volume.marks.iter().filter(|it| it.name == *name && it.slot != data.slot);
+            others.find(|mark| matches!(volume.state(mark), Some(CopyState::HandedOver(_))))
+        });
+        match mover {
+            Some(mark) => {
+                Err(Conflict::MovedAway { name: name.clone(), slot: mark.slot.clone(), copy_id })
+            }
+            None if needs_mark => Err(Conflict::Missing { name: name.clone(), copy_id }),
+            None => Ok(()),
+        }
     }
 
     /// The volumes that have the mark of a record's current copy.
@@ -138,7 +161,10 @@ impl Inventory<'_> {
         // A slot needs its volume's name back, even if a move has renamed the volume for now.
         let mut of_others = self.order.namesakes.iter().flat_map(|other| self.marked_parts(other));
         if let Some(part) = of_others.find(|part| part.name == name) {
-            return Err(Conflict::NameTaken(part.volume.name.clone()));
+            return Err(Conflict::NameOwned {
+                name: part.volume.name.clone(),
+                slot: part.data.slot.clone(),
+            });
         }
         let Some(volume) = self.named(name) else { return Ok(None) };
         // Outside a move, the companions live on this node, and the volume may be their current one.

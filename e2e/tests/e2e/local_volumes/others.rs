@@ -131,7 +131,7 @@ fn services_that_shared_a_moved_volume_say_so() {
     await_node(&cluster, |index| index == 1);
 
     manager.docker_line("service scale --detach tied=1").ok();
-    await_task_error(manager, "tied", "constraints of the services that use its volumes");
+    await_task_error(manager, "tied", "its volumes are needed by db");
     manager.docker_line("service scale --detach plain=1").ok();
     await_task_error(manager, "plain", "a move has left the earlier one as data.old-");
 }

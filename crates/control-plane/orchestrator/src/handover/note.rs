@@ -6,7 +6,7 @@ use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
 
 use super::Handover;
-use super::verdict::is_stranded;
+use super::verdict::{is_stranded, needs_a_new_home};
 use crate::plan::Plan;
 use crate::restart::wait_reason::clock;
 use crate::task::observed;
@@ -23,7 +23,9 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     let name = description.map_or(node_id, |description| &description.hostname);
     let limit = until.map(|at| format!(", or until {}", clock(plan.now, at))).unwrap_or_default();
     let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
-    let text = if is_stranded(&plan.tables, handover) {
+    let text = if needs_a_new_home(new) {
+        format!("{PREFIX}another node can take its data")
+    } else if is_stranded(&plan.tables, handover) {
         format!("{PREFIX}{name} is active again, or another node can take the next task")
     } else {
         format!("{PREFIX}{name} has {awaited}{limit}")

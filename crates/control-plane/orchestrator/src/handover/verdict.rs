@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
-use swarm_scheduler::local_volumes::is_copying;
+use swarm_scheduler::local_volumes::{awaits_new_home, is_copying};
 use swarm_scheduler::reason::{Conflict, conflicts};
 use swarm_store::Tables;
 
@@ -76,7 +76,7 @@ pub(super) fn verdict(
     if !is_refused(new) {
         return Verdict::Wait(None);
     }
-    if is_stranded(tables, handover) {
+    if is_stranded(tables, handover) || needs_a_new_home(new) {
         return Verdict::Wait(None);
     }
     // The new task probably needs what the old one occupies, and will then run on the same node.
@@ -93,14 +93,21 @@ pub(super) fn verdict(
 
 /// Whether the new task finds no node, and would not get the old task's node either, because that is paused.
 pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> bool {
-    let reason = new.status.as_ref().map_or("", |status| &status.err);
     let node = tables.get::<Node>(&old.node_id);
-    // The old task may hold an address or a cluster volume that the new one needs on any node.
-    let needs_only_a_node = observed(new) == TaskState::Pending as i32
-        && !conflicts(reason).contains(&Conflict::Volume);
+    needs_only_a_node(new) && node.is_some_and(|node| availability(node) == Availability::Pause)
+}
+
+/// Whether the new task finds no node for the slot's data, and needs nothing that the old task holds.
+pub(super) fn needs_a_new_home(new: &Task) -> bool {
+    awaits_new_home(new) && needs_only_a_node(new)
+}
+
+/// The old task may hold an address or a cluster volume that the new one needs on any node.
+fn needs_only_a_node(new: &Task) -> bool {
+    let reason = new.status.as_ref().map_or("", |status| &status.err);
     is_refused(new)
-        && needs_only_a_node
-        && node.is_some_and(|node| availability(node) == Availability::Pause)
+        && observed(new) == TaskState::Pending as i32
+        && !conflicts(reason).contains(&Conflict::Volume)
 }
 
 /// Whether a task has ended for good while it waited, and no update asks for another.

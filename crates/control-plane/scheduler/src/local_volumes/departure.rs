@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_base::Backoff;
 use swarm_proto::timestamp::to_system_time;
+use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{SlotData, Task};
@@ -15,7 +16,7 @@ use super::home::{is_down, is_drained, takes_census, tracks_volumes};
 use super::names;
 use super::slot::{Slot, policy};
 use super::state::{SlotState, has_data};
-use crate::task::is_placed;
+use crate::task::{is_active, is_placed};
 
 /// The delay after the second and later failures of a handover. Each attempt copies all data again.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(5 * 60));
@@ -33,6 +34,10 @@ pub(super) enum Obstacle<'a> {
         "its data can't move: {0} shares a volume and has {VOLUMES}=keep; to move both, change that to move"
     )]
     CompanionKeeps(&'a str),
+    #[error(
+        "its data can't move: {0} shares a volume and would not be restarted; scale its service to 0, or change its restart condition"
+    )]
+    CompanionRunsOnce(&'a str),
     #[error(
         "its data can't move: more than {COMPANIONS_MAX} other slots share its volumes; let it run on {0}"
     )]
@@ -132,6 +137,13 @@ impl<'a> Slot<'a, '_> {
             Some(Obstacle::CompanionMoves(&other.slot))
         } else if self.scene.service(&other.slot).and_then(policy) == Some(VolumePolicy::Keep) {
             Some(Obstacle::CompanionKeeps(&other.slot))
+        } else if self
+            .scene
+            .tasks(&other.slot)
+            .into_iter()
+            .any(|it| self.is_at_home(it) && runs_once(it))
+        {
+            Some(Obstacle::CompanionRunsOnce(&other.slot))
         } else {
             None
         }
@@ -140,6 +152,11 @@ impl<'a> Slot<'a, '_> {
     fn retry_delay(&self) -> Option<Duration> {
         Some(RETRY.doubled(self.data.failed_handovers.checked_sub(2)?))
     }
+}
+
+fn runs_once(task: &Task) -> bool {
+    let restart = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    is_active(task) && restart.is_some_and(|it| it.condition() == RestartCondition::None)
 }
 
 /// Whether a task may get any node, and the scheduler has found none.

@@ -3,7 +3,7 @@
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
-use swarm_proto::v1::{EmptyStart, SlotData, Task, TaskState, node_status};
+use swarm_proto::v1::{EmptyStart, SlotData, Task, TaskState, node_status, slot_copy};
 use swarm_slot_copies::companion_copy_id;
 use swarm_task_labels::VolumePolicy;
 use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
@@ -63,10 +63,12 @@ impl Slot<'_, '_> {
         self.only(Event::Tied(tie)).filter(|_| self.data.tie() != tie)
     }
 
-    /// Ends the tie when the label is gone, and a task without it runs on the data.
+    /// Ends the tie when the label is gone, and a task without it runs on the data or has no use for it.
     fn untie(&self) -> Option<Events> {
-        let is_free = |task: &Task| !has_label(task) && is_running(task) && self.is_at_home(task);
-        let task = self.wanted().next_back().filter(|task| self.is_tied(task))?;
+        let is_free = |task: &Task| {
+            !has_label(task) && is_running(task) && (self.is_at_home(task) || !self.is_tied(task))
+        };
+        let task = self.wanted().next_back().filter(|task| names::has_volumes(task))?;
         (self.policy().is_none() && self.wanted().all(is_free)).then(|| self.ran(task))?
     }
 
@@ -180,11 +182,19 @@ impl Slot<'_, '_> {
             return None;
         }
         match self.search() {
-            Finding::Current(found) => self.adopt(found),
+            Finding::Current(found) if found.copy.generation > self.data.generation => {
+                self.adopt(found)
+            }
             Finding::Pending(_) => None,
-            Finding::Lost { fallback: Some(_), .. } => self.only(Event::Doubted),
+            Finding::Lost { fallback: Some(found), .. }
+                if found.copy.state() != slot_copy::State::InPlace =>
+            {
+                self.only(Event::Doubted)
+            }
             Finding::Lost { suspect: Some(node), .. } if node.id == self.data.node_id => None,
-            Finding::Lost { .. } | Finding::AsRecorded => self.only(Event::Confirmed),
+            Finding::Current(_) | Finding::Lost { .. } | Finding::AsRecorded => {
+                self.only(Event::Confirmed)
+            }
         }
     }
 

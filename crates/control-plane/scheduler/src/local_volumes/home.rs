@@ -16,14 +16,17 @@ pub(crate) struct Home {
     pub(crate) node_id: String,
     hostname: String,
     copy_id: String,
+    /// Whether the data is that of a removed service with the same name. A user may have removed it too.
+    is_inherited: bool,
 }
 
 impl Home {
-    pub(super) fn from_record(data: &SlotData) -> Self {
+    pub(super) fn new(task: &Task, data: &SlotData) -> Self {
         Self {
             node_id: data.node_id.clone(),
             hostname: data.hostname.clone(),
             copy_id: data.copy_id.clone(),
+            is_inherited: data.service_id != task.service_id,
         }
     }
 
@@ -32,7 +35,7 @@ impl Home {
         let give_up = give_up_hint("without the data", &self.copy_id);
         let abandon =
             give_up_hint("elsewhere without the data", &format!("{}{ANYWAY}", self.copy_id));
-        let why = match (node, refusal) {
+        let mut why = match (node, refusal) {
             (None, _) => format!("the node was removed; {give_up}"),
             (Some(node), _) if is_down(node) => format!("the node is down; {give_up}"),
             (Some(node), _) if is_drained(node) => {
@@ -49,6 +52,9 @@ impl Home {
             }
             (_, Some(refusal)) => format!("{}; {abandon}", refusal.text_for("that node")),
         };
+        if self.is_inherited && !why.contains(GIVE_UP) {
+            why = format!("{why}; {abandon}");
+        }
         format!("{PREFIX}{}, which has its data: {why}", self.hostname)
     }
 }
@@ -57,7 +63,7 @@ impl Home {
 /// `None` if the task's text is right.
 pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
     let mut status = task.status.clone()?;
-    let home = Home::from_record(data);
+    let home = Home::new(task, data);
     if node.is_none_or(is_down) {
         // The task's node names the label too when it has failed to connect.
         if status.err.contains(GIVE_UP) {

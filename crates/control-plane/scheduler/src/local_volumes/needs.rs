@@ -5,7 +5,8 @@ use swarm_proto::v1::{Node, Task};
 use swarm_task_labels::volumes::VOLUMES;
 
 use super::has_label;
-use super::home::{Home, takes_census, tracks_volumes};
+use super::home::{Home, is_drained, takes_census, tracks_volumes};
+use super::state::has_data;
 use crate::constraint::{self, Constraint};
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
 
@@ -24,6 +25,10 @@ pub(crate) enum Place {
     /// Those to which the data may go.
     NewHome {
         constraints: Vec<Constraint>,
+        /// The names of the services that have these constraints.
+        services: String,
+        /// The node that the data leaves.
+        source_id: Option<String>,
         needs_census: bool,
     },
     Home(Home),
@@ -35,15 +40,26 @@ impl VolumeNeeds {
     pub(crate) fn of(task: &Task) -> Self {
         let has_label = has_label(task);
         let place = task.local_volumes.as_deref().map(|order| match (order.step(), &order.data) {
-            (Step::PlaceAnywhere, _) => Place::NewHome {
+            (Step::PlaceAnywhere, data) => Place::NewHome {
                 constraints: constraint::parse(&order.constraints).unwrap_or_default(),
+                services: order.reason.clone(),
+                source_id: data
+                    .as_ref()
+                    .filter(|data| has_data(data))
+                    .map(|data| data.node_id.clone()),
                 needs_census: !has_label || !order.companions.is_empty(),
             },
-            (Step::PlaceWithData, Some(data)) => Place::Home(Home::from_record(data)),
+            (Step::PlaceWithData, Some(data)) => Place::Home(Home::new(task, data)),
             (Step::Wait, _) => Place::Nowhere(order.reason.clone()),
             _ => Place::Any,
         });
         Self { has_label, place: place.unwrap_or_default() }
+    }
+
+    /// Whether the task takes its data from this node, and the tasks of its own or another service must go too.
+    pub(crate) fn is_left(&self, node: &Node, is_own_service: bool) -> bool {
+        let Place::NewHome { source_id: Some(source_id), .. } = &self.place else { return false };
+        *source_id == node.id && (is_own_service || is_drained(node))
     }
 
     pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
@@ -52,8 +68,10 @@ impl VolumeNeeds {
             return Err(Refusal::Lacks(VOLUMES, STOCK_OR_OLDER.to_owned()));
         }
         match &self.place {
-            Place::NewHome { constraints, .. } if !constraint::matches(constraints, node) => {
-                Err(Refusal::DataConstraint)
+            Place::NewHome { constraints, services, .. }
+                if !constraint::matches(constraints, node) =>
+            {
+                Err(Refusal::DataConstraint(services.clone()))
             }
             Place::Home(home) if home.node_id != node.id => Err(Refusal::DataElsewhere),
             Place::Nowhere(_) => Err(Refusal::DataElsewhere),

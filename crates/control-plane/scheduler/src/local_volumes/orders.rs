@@ -1,11 +1,12 @@
 //! Gives each task of a slot the order that follows from the slot's record, and ends tasks that can't have the data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{SlotData, Task, TaskState, TaskStatus, VolumeOrder};
-use swarm_store::Write;
+use swarm_store::{Object as _, Write};
 
 use super::departure::{Obstacle, is_stuck};
 use super::home::{is_down, with_news};
@@ -32,7 +33,7 @@ impl Slot<'_, '_> {
                 .or_else(|| with_news(task, self.data, self.home())),
             Verdict::Order(step) => self.with_order(task, step, String::new()),
             Verdict::Wait(reason) => self.with_order(task, Step::Wait, reason),
-            Verdict::Reject(reason) => Some(self.rejected(task, reason)),
+            Verdict::Reject(reason) => Some(self.rejected(task, &reason)),
         });
         updated.map(|task| Write::UpdateTask(Box::new(task))).collect()
     }
@@ -52,7 +53,11 @@ impl Slot<'_, '_> {
             }
             _ if !is_running(task) && self.may_copy(task) => Verdict::Order(Step::Copy),
             SlotState::Vacant => Verdict::Reject("its slot starts on another node".to_owned()),
-            _ => Verdict::Reject(format!("its data stays on node {}", self.data.hostname)),
+            _ if !is_running(task) => Verdict::Reject(
+                self.obstacle()
+                    .map_or_else(|| "its move was cancelled".to_owned(), |it| it.to_string()),
+            ),
+            _ => Verdict::Reject(format!("its data is on node {}", self.data.hostname)),
         }
     }
 
@@ -113,7 +118,7 @@ impl Slot<'_, '_> {
         let mounted_names = names::mounted(task);
         let is_moving = matches!(step, Step::Copy | Step::TakeOver);
         let namesakes = if is_moving { self.namesakes(task) } else { Vec::new() };
-        let order = VolumeOrder {
+        let mut order = VolumeOrder {
             step: step.into(),
             data: Some(self.data.clone()),
             companions: self.companions_for(step, &mounted_names),
@@ -122,12 +127,14 @@ impl Slot<'_, '_> {
             needs_data: self.data.is_marked && self.data.service_id == task.service_id,
             namesakes: namesakes.into_iter().cloned().collect(),
             reason,
-            constraints: if step == Step::PlaceAnywhere {
-                self.further_constraints(task)
-            } else {
-                Vec::new()
-            },
+            constraints: Vec::new(),
         };
+        if step == Step::PlaceAnywhere {
+            let further = self.further_constraints(task);
+            let services: BTreeSet<&str> = further.values().copied().collect();
+            order.reason = Vec::from_iter(services).join(" and ");
+            order.constraints = further.into_keys().cloned().collect();
+        }
         let order = Some(Box::new(order));
         if task.local_volumes == order {
             return None;
@@ -160,21 +167,22 @@ impl Slot<'_, '_> {
     }
 
     /// The data must go where it can stay: the task may be of an outdated specification, and companions will follow it.
-    fn further_constraints(&self, task: &Task) -> Vec<String> {
+    /// Each constraint comes with the name of its service.
+    fn further_constraints(&self, task: &Task) -> BTreeMap<&String, &str> {
         let companions = self.companions.iter().filter(|other| {
             has_data(self.data) && self.scene.tasks(&other.slot).into_iter().any(is_active)
         });
         let services = companions.filter_map(|it| self.scene.service(&it.slot)).chain(self.service);
-        let mut further: BTreeSet<&String> = services.flat_map(constraints).collect();
-        further.retain(|constraint| !own_constraints(task).contains(constraint));
-        further.into_iter().cloned().collect()
+        let all =
+            services.flat_map(|service| constraints(service).iter().map(|it| (it, service.name())));
+        all.filter(|(constraint, _)| !own_constraints(task).contains(constraint)).collect()
     }
 
-    fn rejected(&self, task: &Task, err: String) -> Task {
+    fn rejected(&self, task: &Task, reason: &str) -> Task {
         let status = TaskStatus {
             state: TaskState::Rejected as i32,
             timestamp: Some(from_system_time(self.scene.moment.now)),
-            err,
+            err: format!("{reason}; {}", Interruption::DataElsewhere.text()),
             ..task.status.clone().unwrap_or_default()
         };
         Task { status: Some(status), ..task.clone() }

@@ -89,16 +89,19 @@ impl<'a> Census<'a> {
         let home = self.silent.iter().find(|node| node.id == data.node_id);
         let suspect = home.or(self.silent.first()).copied();
         let latest = latest.or_else(|| arrivals.next());
+        // Version 0.1.0 has made such a copy, so its age is unknown.
+        let undated =
+            self.of(data).find(|it| it.copy.generation == 0 && it.copy.state() == State::InPlace);
+        let latest = latest.or(undated.filter(|_| data.lineage.is_empty()));
         let home_node = self.tables.get::<Node>(&data.node_id);
         let cannot_tell = home.is_none() && home_node.is_some_and(|node| !takes_census(node));
         if latest.is_none() && (cannot_tell || (!data.is_marked && suspect.is_none())) {
             return Finding::AsRecorded;
         }
-        // Version 0.1.0 has marked such a copy, so its age is unknown.
-        let undated = self
-            .of(data)
-            .find(|it| it.copy.lineage.is_empty() && it.copy.state() == State::InPlace);
-        let fallback = current.or(undated).or(latest).or_else(|| self.twin(data));
+        let fallback = current
+            .or(undated.filter(|it| it.copy.lineage.is_empty()))
+            .or(latest)
+            .or_else(|| self.twin(data));
         let fallback =
             fallback.filter(|it| it.copy.state() != State::Displaced && !is_down(it.node));
         Finding::Lost { fallback, suspect }
@@ -139,6 +142,7 @@ impl Finding<'_> {
             }
             Self::Current(_) | Self::AsRecorded => return String::new(),
         };
+        let what = if data.volume_names.is_empty() { "any earlier data" } else { "its data" };
         let why = match suspect.map(hostname) {
             Some(node) => format!("node {node} is down and may have it"),
             None => "no node has a copy that is known to be current".to_owned(),
@@ -148,7 +152,7 @@ impl Finding<'_> {
             None => "without the data".to_owned(),
         };
         format!(
-            "waiting for its data after a restore: {why}; {}",
+            "waiting for {what} after a restore: {why}; {}",
             give_up_hint(&start, &data.copy_id)
         )
     }

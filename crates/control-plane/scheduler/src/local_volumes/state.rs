@@ -192,6 +192,7 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             // A node without a census may have handed its marked copy over, and would use it again in a later epoch.
             if !data.is_marked {
                 skip_epochs(data, moment);
+                data.generation = data.epoch;
             }
         }
         Event::Adopted(site, copy) => {

@@ -34,7 +34,7 @@ impl VolumeError {
     pub(super) fn is_local(&self) -> bool {
         matches!(
             self,
-            Self::Conflict(Conflict::NameTaken(_))
+            Self::Conflict(Conflict::NameTaken(_) | Conflict::NameOwned { .. })
                 | Self::Engine(_)
                 | Self::Directory(_)
                 | Self::Copy(CopyError::File { .. })

@@ -284,7 +284,9 @@ fn move_failed(order: &Order, error: &VolumeError) -> ControllerError {
     let is_refused =
         order.step == Step::TakeOver && matches!(error, VolumeError::Copy(CopyError::Refused(_)));
     if error.is_local() || is_refused {
-        return ControllerError::Fatal(format!("failed to copy its data from {hostname}: {error}"));
+        return ControllerError::Fatal(format!(
+            "failed to copy its data from {hostname} to this node: {error}"
+        ));
     }
     let mut reason = format!("waiting for its data from {hostname}: {error}");
     if matches!(error, VolumeError::Peer(_)) {

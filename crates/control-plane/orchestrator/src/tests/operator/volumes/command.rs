@@ -195,7 +195,7 @@ impl Model {
         for task in SERVICES.map(|name| self.wanted(name)).concat() {
             let name = error_of(&task)
                 .split_once("another volume named ")
-                .and_then(|(_, rest)| rest.split(';').next());
+                .and_then(|(_, rest)| rest.split([';', ' ']).next());
             let source = task.local_volumes.as_ref().and_then(|order| order.data.as_ref());
             let source = source.filter(|_| error_of(&task).contains("that node has"));
             let node_id = source.map_or(&task.node_id, |data| &data.node_id);
@@ -225,7 +225,7 @@ impl Model {
         self.world.change::<Service>(&id, |service| fill(service.spec.get_or_insert_default()));
     }
 
-    fn update(&mut self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
+    pub(super) fn update(&mut self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
         if let Some(id) = self.service_id(name) {
             self.world.update(&id, change);
         }

@@ -2,6 +2,7 @@
 
 use swarm_proto::v1::Node;
 use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
+use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::update_config::UpdateOrder;
 
 use super::command::Command::{self, *};
@@ -148,6 +149,10 @@ fn a_service_that_the_backup_lacks_finds_its_data() {
     let mut model = Model::with(&[]);
     model.then(&[Backup, Deploy("db", KEEP), Constrain("db", Some(2))]).then(&[Restore]).runs("");
     model.then(&[Deploy("db", KEEP)]).runs("db.1@m2");
+
+    // This one begins without the label, between two restores.
+    model.then(&[Deploy("web", PLAIN), Constrain("web", Some(1))]).then(&[Deploy("web", KEEP)]);
+    model.then(&[Restore]).then(&[Deploy("web", KEEP)]).runs("web.1@m1");
 }
 
 #[test]
@@ -190,8 +195,58 @@ fn a_shared_volume_stays_where_another_slot_needs_it() {
         .then(&[Constrain("db", Some(1))])
         .says("web.1 shares a volume and has swarm.volumes=keep");
     model.then(&[Label("web", Some("move")), Constrain("web", Some(0))]);
-    model.says("constraints of the services that use its volumes");
+    model.says("its volumes are needed by web").runs("db.1@m0 web.1@m0");
     model.then(&[Constrain("web", None)]).runs("db.1@m1 web.1@m1");
+}
+
+#[test]
+fn a_slot_that_was_left_behind_can_follow_its_shared_volume() {
+    let mut model = Model::with(&[Deployment { label: None, ..SHARING }, SHARING]);
+    model.then(&[Scale("db", 0), Constrain("web", Some(1))]).then(&[Deploy("db", SHARING)]);
+    model.runs("web.1@m1").says("volume shared has moved with web.1");
+    model.then(&[GiveUp("db"), Constrain("db", Some(1))]).runs("db.1@m1 web.1@m1");
+}
+
+#[test]
+fn a_move_stops_no_task_that_would_not_be_replaced() {
+    let mut model = Model::with(&[SHARING, SHARING]);
+    model.update("web", |spec| {
+        spec.task
+            .get_or_insert_default()
+            .restart
+            .get_or_insert_default()
+            .set_condition(RestartCondition::None);
+    });
+    model.then(&[]).then(&[Constrain("db", Some(1))]).runs("db.1@m0 web.1@m0");
+    model.says("would not be restarted").then(&[Scale("web", 0)]).runs("db.1@m1");
+}
+
+#[test]
+fn slots_that_must_run_together_leave_a_drained_node() {
+    for deployment in [MOVE, SHARING] {
+        let mut model = Model::with(&[Deployment { replicas: 2, ..deployment }]);
+        model.update("db", |spec| {
+            let placement = spec.task.get_or_insert_default().placement.get_or_insert_default();
+            placement.constraints = vec!["service.name==db".into()];
+        });
+        model.then(&[]).then(&[Availability(0, Drain)]).runs("db.1@m1 db.2@m1");
+    }
+}
+
+#[test]
+fn a_later_service_with_other_volumes_gets_the_label_where_it_runs() {
+    let mut model = Model::with(&[KEEP]);
+    model.then(&[Remove("db"), Availability(0, Drain)]);
+    model.then(&[Deploy("db", PLAIN)]).says("-anyway").then(&[Remove("db")]);
+    model.then(&[Deploy("db", Deployment { mounts: Mounts::Shared, ..PLAIN })]).runs("db.1@m1");
+    model.then(&[Availability(0, Active), Label("db", Some("keep"))]).runs("db.1@m1");
+}
+
+#[test]
+fn a_restore_does_not_tie_a_slot_whose_label_is_gone() {
+    let mut model = Model::with(&[KEEP]);
+    model.then(&[Label("db", None)]).then(&[Scale("db", 0)]).then(&[Backup, Restore]);
+    model.then(&[Availability(0, Drain), Scale("db", 1)]).runs("db.1@m1");
 }
 
 #[test]
