@@ -121,7 +121,8 @@ impl<'a> Census<'a> {
             node.id != data.node_id
                 && !is_down(node)
                 && is_same_copy(&copy.copy_id, &data.copy_id)
-                && copy.generation == data.generation
+                // The marks of a running task may lack the latest generation, or the latest suffix of the ID.
+&& (copy.generation == data.generation || copy.copy_id == data.copy_id)
                 && copy.state() != State::Displaced
         })
     }

@@ -205,7 +205,8 @@ pub(super) fn apply(mut record: SlotData, event: Event, moment: Moment) -> SlotD
             if data.lineage.is_empty() {
                 data.lineage = copy.lineage;
             }
-            data.generation = data.generation.max(copy.generation);
+            // What tasks write from now on is newer than any copy on a node that is down.
+            data.generation = data.epoch;
             data.is_marked = true;
             add_names(data, copy.volume_names);
             settle(data, site);

@@ -9,7 +9,7 @@ use swarm_volume_copy::CopyError;
 pub(super) enum VolumeError {
     #[error(transparent)]
     Conflict(#[from] Conflict),
-    #[error("volume {name} is in use by container {container}")]
+    #[error("volume {name} is in use by container {container}, which must stop first")]
     InUse { name: String, container: String },
     #[error("volume {name} is in use by container {container}, which is stopping")]
     NotReleased { name: String, container: String },

@@ -96,6 +96,7 @@ impl Model {
             assert!(self.writes.may_be_missing, "a slot waits in vain:\n{}", self.describe());
             SERVICES.into_iter().for_each(|service| self.run(Command::GiveUp(service)));
             self.remove_named_volumes();
+            self.stop_named_services();
         }
         panic!("a slot has no way out:\n{}", self.describe());
     }

@@ -107,7 +107,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         2 => name().prop_map(Command::GiveUp),
         1 => (machine(), 0..3_usize).prop_map(|(index, which)| Command::RemoveVolume(index, which)),
         1 => machine().prop_map(Command::Rejoin),
-        4 => select(vec![Command::Backup, Command::Restore, Command::NewLeader]),
+        9 => select(vec![Command::Backup, Command::Restore, Command::NewLeader]),
         1 => machine().prop_map(Command::CutOff),
         1 => machine().prop_map(Command::PowerOff),
         4 => machine().prop_map(Command::Up),
@@ -203,6 +203,16 @@ impl Model {
             if let Some((name, index)) = name.map(str::to_owned).zip(index) {
                 self.machines[index].containers.retain(|_, it| !it.names.contains(&name));
                 self.remove_volume(index, &name);
+            }
+        }
+    }
+
+    /// Stops the services without the label of which waiting tasks say that they use their volumes.
+    pub(super) fn stop_named_services(&mut self) {
+        let tasks = SERVICES.map(|name| self.wanted(name)).concat();
+        for name in SERVICES {
+            if tasks.iter().any(|task| error_of(task).starts_with(&format!("in use by {name}"))) {
+                self.run(Command::Scale(name, 0));
             }
         }
     }
