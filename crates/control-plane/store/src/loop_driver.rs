@@ -220,6 +220,37 @@ mod tests {
     }
 
     #[test]
+    fn consecutive_resources_share_a_log_entry() {
+        use swarm_proto::v1::{Annotations, Extension, Resource};
+        let named = |name: &str| Some(Annotations { name: name.into(), ..Default::default() });
+        let kind = |id: &str| {
+            Write::CreateExtension(Box::new(Extension {
+                id: id.into(),
+                annotations: named(id),
+                ..Default::default()
+            }))
+        };
+        let mut driver = LoopDriver::default();
+        driver.backlog.push_back(kind("first"));
+        for id in (0..OBJECTS_PER_ENTRY_MAX + 5).map(|number| number.to_string()) {
+            let resource = Resource {
+                annotations: named(&id),
+                id,
+                kind: "first".into(),
+                ..Default::default()
+            };
+            driver.backlog.push_back(Write::CreateResource(Box::new(resource)));
+        }
+        driver.backlog.push_back(kind("second"));
+        let written = ImmediateProposer::store().propose(|transaction| {
+            driver.write(&mut [], SystemTime::UNIX_EPOCH, transaction);
+            Ok::<_, crate::Error>(())
+        });
+        assert!(written.is_ok());
+        assert_eq!(driver.backlog.len(), 1);
+    }
+
+    #[test]
     fn a_wait_ends_at_the_next_change_however_long_it_is() {
         for length in [Duration::from_millis(1), Rest::UNSETTLED, Duration::from_secs(9)] {
             let mut loops: Vec<Box<dyn ControlLoop>> = vec![Box::new(Waits(length))];

@@ -1,9 +1,11 @@
 //! Sequences of commands with known results. The model checks the data of every task in them too.
 
-use swarm_proto::v1::Node;
+use prost::Message as _;
 use swarm_proto::v1::node_spec::Availability::{Active, Drain, Pause};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::update_config::UpdateOrder;
+use swarm_proto::v1::{Node, Resource, SlotData};
+use swarm_scheduler::local_volumes;
 
 use super::command::Command::{self, *};
 use super::command::{Deployment, Mounts};
@@ -133,6 +135,22 @@ fn restored_managers_adopt_the_newest_copy() {
     model.then(&[RemoveVolume(0, 0), Restore]).runs("db.1@m2");
     model.then(&[PowerOff(2), Restore]).runs("").says("node m2 is down and may have it");
     model.then(&[Availability(0, Drain)]).runs("").then(&[Up(2)]).runs("db.1@m2");
+}
+
+#[test]
+fn records_and_marks_of_version_0_1_0_keep_working() {
+    let mut model = Model::with(&[MOVE]);
+    model.world.change::<Resource>("swarm-slot-data.db.1", |resource| {
+        let data = local_volumes::read(resource).expect("a record");
+        let old = SlotData { lineage: String::new(), generation: 0, epoch: 0, tie: 0, ..data };
+        resource.payload.get_or_insert_default().value = old.encode_to_vec();
+    });
+    for mark in model.machines[0].disk.values_mut().flat_map(|volume| &mut volume.marks) {
+        mark.lineage.clear();
+        mark.generation = 0;
+    }
+    model.then(&[Backup, NewLeader, Availability(0, Drain)]).runs("db.1@m1");
+    model.then(&[Restore]).runs("db.1@m1");
 }
 
 #[test]
