@@ -15,6 +15,7 @@
 mod custody;
 mod departure;
 mod events;
+mod handover;
 mod home;
 mod ledger;
 mod names;

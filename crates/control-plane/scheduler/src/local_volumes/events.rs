@@ -1,18 +1,16 @@
 //! Decides what happens next to a slot, from its state, its tasks and the nodes.
 
 use swarm_proto::v1::slot_data::Tie;
-use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
-use swarm_proto::v1::{EmptyStart, SlotData, Task, TaskState, node_status, slot_copy};
-use swarm_slot_copies::companion_copy_id;
+use swarm_proto::v1::{EmptyStart, SlotData, Task, node_status, slot_copy};
 use swarm_task_labels::VolumePolicy;
 use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
 
 use super::home::is_down;
 use super::search::{Finding, Found, contradicts};
 use super::slot::{Slot, has_started, is_running};
-use super::state::{Event, Site, SlotState, has_data};
-use super::{has_caught_up, has_label, names, report};
+use super::state::{Event, SlotState, has_data};
+use super::{has_label, names, report};
 use crate::task::is_placed;
 
 /// Events that take effect together, each with the name of its slot.
@@ -48,7 +46,7 @@ impl Slot<'_, '_> {
             .or_else(|| self.record_marks())
     }
 
-    fn only(&self, event: Event) -> Option<Events> {
+    pub(super) fn only(&self, event: Event) -> Option<Events> {
         Some(vec![(self.data.slot.clone(), event)])
     }
 
@@ -126,7 +124,7 @@ impl Slot<'_, '_> {
         ids.any(|id| id.strip_suffix(suffix) == Some(&self.data.copy_id))
     }
 
-    fn give_up(&self) -> Option<Events> {
+    pub(super) fn give_up(&self) -> Option<Events> {
         if self.is_given_up(ANYWAY) {
             return self.only(Event::GivenUp);
         }
@@ -154,7 +152,7 @@ impl Slot<'_, '_> {
         self.only(Event::Adopted(self.site(&found.node.id), found.copy.clone()))
     }
 
-    fn rejoin(&self) -> Option<Events> {
+    pub(super) fn rejoin(&self) -> Option<Events> {
         if self.home().is_some_and(|node| !is_down(node)) {
             return None;
         }
@@ -197,99 +195,10 @@ impl Slot<'_, '_> {
             }
         }
     }
-
-    /// Names the receiver of the volumes. The orchestrator stops the slot's old task first, and `orders` then stops the
-    /// tasks of its companions.
-    fn begin_handover(&self) -> Option<Events> {
-        let receiver = self.starting().rfind(|task| self.may_copy(task))?;
-        // Without the label, the orchestrator may keep the old task until the new one runs.
-        let must_evict = self.policy().is_none() && receiver.desired_state() == TaskState::Running;
-        let is_in_use = self.tasks.iter().any(|task| self.is_at_home(task));
-        let mut shared = self.companions.iter().flat_map(|other| self.scene.tasks(&other.slot));
-        let stops_tasks = is_in_use || shared.any(|task| self.is_at_home(task));
-        if self.is_needed_at_home()
-            || (is_in_use && !must_evict)
-            || (stops_tasks && !has_caught_up(receiver))
-        {
-            return None;
-        }
-        // The name of a volume has one epoch, which must be valid for all slots that share it.
-        let epoch = self.companions.iter().map(|other| other.epoch).fold(self.data.epoch, u64::max);
-        let companion_slots: Vec<_> = self.companions.iter().map(|it| it.slot.clone()).collect();
-        let joined: Events =
-            companion_slots.iter().map(|slot| (slot.clone(), Event::Joined { epoch })).collect();
-        let began =
-            Event::HandoverBegan { receiver_id: receiver.id.clone(), epoch, companion_slots };
-        Some([self.only(began)?, joined].concat())
-    }
-
-    /// Makes the receiver's copy the current one when it is complete, or ends a handover that can't succeed.
-    fn end_handover(&self, receiver_id: &str) -> Option<Events> {
-        let Some(receiver) = self.wanted().find(|task| task.id == receiver_id) else {
-            return self.cancel_handover(true);
-        };
-        let is_same_group =
-            self.companions.iter().map(|it| &it.slot).eq(&self.data.companion_slots)
-                && self.companions.iter().all(|other| other.epoch == self.data.epoch);
-        if self.is_needed_at_home() || !is_same_group || self.has_new_namesake(receiver) {
-            return self.cancel_handover(false);
-        }
-        let Some(names) = completed(receiver, receiver_id) else {
-            self.give_up().or_else(|| self.rejoin())?;
-            return self.cancel_handover(false);
-        };
-        if self.has_rival(receiver, names) {
-            return self.cancel_handover(true);
-        }
-        let site = self.site(&receiver.node_id);
-        let mut events = Vec::new();
-        for (index, other) in self.companions.iter().enumerate() {
-            let arrived = Event::Arrived {
-                site: Site { service_id: other.service_id.clone(), ..site.clone() },
-                copy_id: companion_copy_id(receiver_id, index),
-                names: other.volume_names.clone(),
-            };
-            events.push((other.slot.clone(), arrived));
-        }
-        let arrived = Event::Arrived { site, copy_id: receiver.id.clone(), names: names.to_vec() };
-        Some([self.only(arrived)?, events].concat())
-    }
-
-    /// Whether the receiver may have checked its node's volumes before another slot got one with the same name there.
-    fn has_new_namesake(&self, receiver: &Task) -> bool {
-        let order = receiver.local_volumes.as_ref().filter(|order| order.step() == Step::TakeOver);
-        order.is_some_and(|order| {
-            self.namesakes(receiver).iter().any(|it| !order.namesakes.contains(it))
-        })
-    }
-
-    /// Whether a task of another slot has come to the receiver's node during the move, and makes its own volume with the
-    /// name of one that has arrived.
-    fn has_rival(&self, receiver: &Task, own_names: &[String]) -> bool {
-        let has_arrived = |name: &String| {
-            own_names.contains(name)
-                || self.companions.iter().any(|it| it.volume_names.contains(name))
-        };
-        self.scene.tables.tasks_by_node(&receiver.node_id).any(|task| {
-            let step = task.local_volumes.as_ref().map_or(Step::Observe, |order| order.step());
-            is_placed(task)
-                && matches!(step, Step::Observe | Step::Claim | Step::Use)
-                && names::mounted(task).iter().any(has_arrived)
-        })
-    }
-
-    fn cancel_handover(&self, has_failed: bool) -> Option<Events> {
-        let slots = self.data.companion_slots.iter().chain([&self.data.slot]);
-        Some(slots.map(|slot| (slot.clone(), Event::HandoverCancelled { has_failed })).collect())
-    }
-
-    fn is_needed_at_home(&self) -> bool {
-        self.starting().any(|task| self.is_at_home(task))
-    }
 }
 
 /// The volumes of this copy, if the task's node has reported all of it.
-fn completed<'a>(task: &'a Task, copy_id: &str) -> Option<&'a [String]> {
+pub(super) fn completed<'a>(task: &'a Task, copy_id: &str) -> Option<&'a [String]> {
     let report =
         report(task).filter(|it| it.stage() == Stage::Complete && it.copy_id == copy_id)?;
     Some(&report.volume_names)

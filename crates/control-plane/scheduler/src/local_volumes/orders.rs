@@ -17,7 +17,7 @@ use crate::task::{is_active, is_placed};
 
 /// What to do about a task.
 enum Verdict {
-    Leave,
+    Unchanged,
     Order(Step),
     Wait(String),
     Reject(String),
@@ -27,7 +27,7 @@ impl Slot<'_, '_> {
     /// The writes that bring the tasks in line with the record.
     pub(super) fn task_writes(&self) -> Vec<Write> {
         let updated = self.wanted().filter_map(|task| match self.verdict(task) {
-            Verdict::Leave => None,
+            Verdict::Unchanged => None,
             Verdict::Order(step @ (Step::Copy | Step::TakeOver)) => self
                 .with_order(task, step, String::new())
                 .or_else(|| with_news(task, self.data, self.home())),
@@ -41,10 +41,10 @@ impl Slot<'_, '_> {
     fn verdict(&self, task: &Task) -> Verdict {
         if !self.is_tied(task) {
             let lacks_record = !is_running(task) && needs_record(task, self.data);
-            return if lacks_record { Verdict::Order(Step::Observe) } else { Verdict::Leave };
+            return if lacks_record { Verdict::Order(Step::Observe) } else { Verdict::Unchanged };
         }
         match self.state() {
-            SlotState::InDoubt if is_running(task) => Verdict::Leave,
+            SlotState::InDoubt if is_running(task) => Verdict::Unchanged,
             SlotState::InDoubt => Verdict::Wait(self.search().explain(self.data)),
             _ if !is_placed(task) => self.verdict_without_node(task),
             _ if self.is_at_home(task) => self.verdict_at_home(task),
@@ -105,7 +105,7 @@ impl Slot<'_, '_> {
         } else if matches!(self.state(), SlotState::HandingOver(_)) {
             Verdict::Reject("its data is moving to another node".to_owned())
         } else if is_running(task) {
-            Verdict::Leave
+            Verdict::Unchanged
         } else if has_data(self.data) {
             Verdict::Order(Step::Use)
         } else {
