@@ -53,3 +53,22 @@ fn describe(parts: &[(&Mark, Option<CopyState>)]) -> Option<SlotCopy> {
         volume_names: parts.iter().map(|(mark, _)| mark.name.clone()).collect(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn beyond_the_limit_the_oldest_copies_are_left_out() {
+        let volume = |generation: u64| {
+            let name = format!("data{generation}");
+            let slot = format!("db.{generation}");
+            let mark = Mark { slot, name: name.clone(), generation, ..Mark::default() };
+            Volume { name, marks: vec![mark] }
+        };
+        let volumes: Vec<_> = (0..=COPIES_MAX as u64).map(volume).collect();
+        let copies = census(&volumes).copies;
+        assert_eq!(copies.len(), COPIES_MAX);
+        assert!(copies.iter().all(|copy| copy.generation > 0));
+    }
+}
