@@ -7,21 +7,17 @@
 //! Lines that can't be written, such as on a full disk, are counted. Once writing works again, the log says how many
 //! are missing.
 
+mod entry;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use swarm_docker_values::timestamp;
+pub(super) use self::entry::Stream;
+use self::entry::encode;
 
-/// The longest piece of a line, as in moby's log copier.
-pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
-
-/// The stream that a line came from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stream {
-    Stdout,
-    Stderr,
-}
+/// Entries are written once they take this much memory, even if the output has more lines ready.
+const BATCH_BYTES: usize = 32 * 1024;
 
 /// An open log with its rotation settings.
 pub(super) struct JsonLog {
@@ -30,7 +26,8 @@ pub(super) struct JsonLog {
     size_bytes: u64,
     size_bytes_max: u64,
     files_max: u32,
-    line: Vec<u8>,
+    /// Whole entries that wait for [`JsonLog::flush`].
+    batch: Vec<u8>,
     lost: Lost,
     /// The JSON object for `attrs`.
     pub(super) attributes: Option<String>,
@@ -54,7 +51,6 @@ impl JsonLog {
         let size_bytes = file.metadata()?.len();
         let files_max = files_max.max(1);
         let path = path.to_owned();
-        let line = Vec::new();
         let lost = Lost::default();
         Ok(Self {
             path,
@@ -62,7 +58,7 @@ impl JsonLog {
             size_bytes,
             size_bytes_max,
             files_max,
-            line,
+            batch: Vec::new(),
             lost,
             attributes: None,
             compresses: false,
@@ -70,16 +66,30 @@ impl JsonLog {
         })
     }
 
-    /// Writes one piece of output, with its newline if it ends a line. A piece that can't be written is lost, as in
-    /// Docker, since logging must not stop the container.
-    pub(super) fn write(&mut self, stream: Stream, piece: &[u8], nanos: u64) {
-        let written = self.report_lost(nanos).and_then(|()| self.append(stream, piece, nanos));
-        if let Err(error) = written {
-            if self.lost.lines == 0 {
-                self.lost.reason = error.to_string();
-            }
+    /// Adds one piece of output, with its newline if it ends a line.
+    pub(super) fn push(&mut self, stream: Stream, piece: &[u8], nanos: u64) {
+        self.report_lost(nanos);
+        if self.lost.lines > 0 {
             self.lost.lines += 1;
+            return;
         }
+        encode(stream, piece, self.attributes.as_deref(), nanos, &mut self.batch);
+        if self.batch.len() >= BATCH_BYTES {
+            self.flush();
+        }
+    }
+
+    /// Writes the added pieces. Those that can't be written are lost, as in Docker, since logging must not stop the
+    /// container.
+    pub(super) fn flush(&mut self) {
+        let mut batch = std::mem::take(&mut self.batch);
+        let mut rest = &batch[..];
+        if let Err(error) = self.write(&mut rest) {
+            let lines = memchr::memchr_iter(b'\n', rest).count() as u64;
+            self.lost = Lost { lines, reason: error.to_string() };
+        }
+        batch.clear();
+        self.batch = batch;
     }
 
     /// The number of missing lines that the log does not mention yet.
@@ -88,46 +98,42 @@ impl JsonLog {
     }
 
     /// If lines are missing here, writes a notice to the log.
-    pub(super) fn report_lost(&mut self, nanos: u64) -> io::Result<()> {
+    pub(super) fn report_lost(&mut self, nanos: u64) {
         let Lost { lines, reason } = &self.lost;
         if *lines == 0 {
-            return Ok(());
+            return;
         }
         let are_missing = if *lines == 1 { "line is missing" } else { "lines are missing" };
         let notice = format!("swarm: {lines} {are_missing} here: {reason}\n");
-        self.append(Stream::Stderr, notice.as_bytes(), nanos)?;
-        self.lost = Lost::default();
+        let mut entry = Vec::new();
+        encode(Stream::Stderr, notice.as_bytes(), self.attributes.as_deref(), nanos, &mut entry);
+        if self.write(&mut &entry[..]).is_ok() {
+            self.lost = Lost::default();
+        }
+    }
+
+    /// Writes entries, and rotates the files between them as needed. After an error, `entries` has the unwritten ones.
+    fn write(&mut self, entries: &mut &[u8]) -> io::Result<()> {
+        while !entries.is_empty() {
+            let mut part = whole_entries(entries, self.space_bytes());
+            if part.is_empty() {
+                self.rotate()?;
+                // A new file takes one entry of any size.
+                part = entries.split_inclusive(|byte| *byte == b'\n').next().unwrap_or(entries);
+            }
+            let written = write_whole(&mut self.file, part)?;
+            self.size_bytes += written as u64;
+            *entries = &entries[written..];
+        }
         Ok(())
     }
 
-    fn append(&mut self, stream: Stream, piece: &[u8], nanos: u64) -> io::Result<()> {
-        self.line.clear();
-        self.line.extend_from_slice(b"{\"log\":\"");
-        escape(piece, &mut self.line);
-        let name = match stream {
-            Stream::Stdout => b"stdout",
-            Stream::Stderr => b"stderr",
-        };
-        self.line.extend_from_slice(b"\",\"stream\":\"");
-        self.line.extend_from_slice(name);
-        self.line.push(b'"');
-        if let Some(attributes) = &self.attributes {
-            self.line.extend_from_slice(b",\"attrs\":");
-            self.line.extend_from_slice(attributes.as_bytes());
+    /// How much the current file may still grow.
+    fn space_bytes(&self) -> usize {
+        match self.size_bytes_max {
+            0 => usize::MAX,
+            limit => limit.saturating_sub(self.size_bytes).try_into().unwrap_or(usize::MAX),
         }
-        self.line.extend_from_slice(b",\"time\":\"");
-        let mut time = [0u8; 30];
-        let length = timestamp::format_into(nanos, &mut time);
-        self.line.extend_from_slice(&time[..length]);
-        self.line.extend_from_slice(b"\"}\n");
-
-        let added = self.line.len() as u64;
-        if self.size_bytes_max > 0 && self.size_bytes + added > self.size_bytes_max {
-            self.rotate()?;
-        }
-        write_whole(&mut self.file, &self.line)?;
-        self.size_bytes += added;
-        Ok(())
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -183,24 +189,35 @@ impl JsonLog {
     }
 }
 
-/// Writes a whole line to the end of a file or nothing, since the next line must not follow a partial one.
-fn write_whole(file: &mut File, line: &[u8]) -> io::Result<()> {
+/// The entries that end within the first `limit` bytes.
+fn whole_entries(entries: &[u8], limit: usize) -> &[u8] {
+    let newline = memchr::memrchr(b'\n', &entries[..limit.min(entries.len())]);
+    &entries[..newline.map_or(0, |at| at + 1)]
+}
+
+/// Appends as many whole entries as the disk takes, and returns their length. Fails if it takes none. The next entry
+/// must not follow a partial one.
+fn write_whole(file: &mut File, entries: &[u8]) -> io::Result<usize> {
     let mut written = 0;
-    while written < line.len() {
-        match file.write(&line[written..]) {
+    while written < entries.len() {
+        match file.write(&entries[written..]) {
             Ok(count) if count > 0 => written += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             failed => {
-                if written > 0 {
+                let whole = whole_entries(entries, written).len();
+                if written > whole {
                     // Get the current length, since users truncate the logs of running containers.
                     let length = file.metadata()?.len();
-                    file.set_len(length.saturating_sub(written as u64))?;
+                    file.set_len(length.saturating_sub((written - whole) as u64))?;
                 }
-                return failed.and(Err(io::ErrorKind::WriteZero.into()));
+                return match whole {
+                    0 => failed.and(Err(io::ErrorKind::WriteZero.into())),
+                    _ => Ok(whole),
+                };
             }
         }
     }
-    Ok(())
+    Ok(written)
 }
 
 fn append(path: &Path) -> io::Result<File> {
@@ -208,148 +225,25 @@ fn append(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o640).open(path)
 }
 
-/// Escapes bytes like Go's encoder for this driver. Invalid UTF-8 becomes U+FFFD.
-fn escape(bytes: &[u8], out: &mut Vec<u8>) {
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '"' => out.extend_from_slice(b"\\\""),
-                '\\' => out.extend_from_slice(b"\\\\"),
-                '\n' => out.extend_from_slice(b"\\n"),
-                '\r' => out.extend_from_slice(b"\\r"),
-                '\t' => out.extend_from_slice(b"\\t"),
-                '<' | '>' | '&' | '\u{0}'..='\u{1f}' | '\u{2028}' | '\u{2029}' => {
-                    unicode_escape(character, out);
-                }
-                other => {
-                    let mut buffer = [0u8; 4];
-                    out.extend_from_slice(other.encode_utf8(&mut buffer).as_bytes());
-                }
-            }
-        }
-        if !chunk.invalid().is_empty() {
-            out.extend_from_slice(b"\\ufffd");
-        }
-    }
-}
-
-fn unicode_escape(character: char, out: &mut Vec<u8>) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let code = u32::from(character);
-    out.extend_from_slice(b"\\u");
-    for shift in [12, 8, 4, 0] {
-        out.push(DIGITS[((code >> shift) & 0xf) as usize]);
-    }
-}
-
-/// Splits a stream of bytes into lines for the log.
-pub(super) struct LineSplitter {
-    pending: Vec<u8>,
-}
-
-impl LineSplitter {
-    /// Returns a splitter without pending bytes.
-    pub(super) fn new() -> Self {
-        Self { pending: Vec::new() }
-    }
-
-    /// Adds bytes. Calls `out` for each complete line, and for each full piece of a line that is too long.
-    pub(super) fn feed(&mut self, mut bytes: &[u8], mut out: impl FnMut(&[u8])) {
-        while !bytes.is_empty() {
-            let space = LINE_BYTES_MAX - self.pending.len();
-            let newline = bytes.iter().take(space).position(|b| *b == b'\n');
-            let take = newline.map_or(space.min(bytes.len()), |at| at + 1);
-            let (head, tail) = bytes.split_at(take);
-            bytes = tail;
-            if newline.is_some() && self.pending.is_empty() {
-                out(head);
-                continue;
-            }
-            self.pending.extend_from_slice(head);
-            if newline.is_some() {
-                out(&self.pending);
-                self.pending.clear();
-            } else if self.pending.len() == LINE_BYTES_MAX {
-                // JSON can't hold half a character, so that goes into the next piece.
-                let end = LINE_BYTES_MAX - incomplete_character(&self.pending);
-                out(&self.pending[..end]);
-                self.pending.drain(..end);
-            }
-        }
-    }
-
-    /// Calls `out` for what is left at the end of the stream.
-    pub(super) fn finish(&mut self, mut out: impl FnMut(&[u8])) {
-        if !self.pending.is_empty() {
-            out(&self.pending);
-            self.pending = Vec::new();
-        }
-    }
-}
-
-/// How many bytes at the end are the beginning of a UTF-8 character that needs more.
-fn incomplete_character(bytes: &[u8]) -> usize {
-    let is_incomplete = |length: &usize| {
-        let error = str::from_utf8(&bytes[bytes.len() - length..]).err();
-        error.is_some_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
-    };
-    (1..=bytes.len().min(3)).find(is_incomplete).unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn cut(pieces: &[&[u8]]) -> Vec<Vec<u8>> {
-        let mut splitter = LineSplitter::new();
-        let mut lines = Vec::new();
-        for piece in pieces {
-            splitter.feed(piece, |line| lines.push(line.to_vec()));
-        }
-        splitter.finish(|line| lines.push(line.to_vec()));
-        lines
-    }
-
-    #[test]
-    fn splits_lines() {
-        assert_eq!(cut(&[b"a\nb", b"c\n", b"d"]), [b"a\n".to_vec(), b"bc\n".into(), b"d".into()]);
-        let long = vec![b'x'; LINE_BYTES_MAX + 3];
-        let lengths: Vec<usize> = cut(&[&long, b"\n"]).iter().map(Vec::len).collect();
-        assert_eq!(lengths, [LINE_BYTES_MAX, 4]);
-    }
-
-    #[test]
-    fn splits_no_character() {
-        for character in ["ü", "€", "🐝"] {
-            for before in 0..4 {
-                let line = "x".repeat(before) + &character.repeat(LINE_BYTES_MAX) + "\n";
-                let pieces = cut(&line.as_bytes().chunks(5000).collect::<Vec<_>>());
-                assert_eq!(pieces.concat(), line.as_bytes());
-                assert!(pieces.iter().all(|piece| piece.len() <= LINE_BYTES_MAX));
-                assert!(pieces.iter().all(|piece| str::from_utf8(piece).is_ok()), "{character}");
-            }
-        }
-    }
-
-    #[test]
-    fn escapes_as_docker_does() {
-        let mut out = Vec::new();
-        escape(b"a\"\\\n\x01<\xff\xc3\xa9", &mut out);
-        assert_eq!(String::from_utf8_lossy(&out), "a\\\"\\\\\\n\\u0001\\u003c\\ufffd\u{e9}");
-    }
 
     #[test]
     fn lost_lines_are_reported_where_they_are_missing() {
         let directory = tempfile::tempdir().expect("temporary directory");
         let path = directory.path().join("c-json.log");
         let mut log = JsonLog::open(&path, 0, 1).expect("open");
-        log.write(Stream::Stdout, b"one\n", 1);
+        log.push(Stream::Stdout, b"one\n", 1);
+        log.flush();
         log.file = append(Path::new("/dev/full")).expect("open");
-        log.write(Stream::Stdout, b"two\n", 2);
-        log.write(Stream::Stdout, b"three\n", 3);
+        log.push(Stream::Stdout, b"two\n", 2);
+        log.push(Stream::Stdout, b"three\n", 3);
+        log.flush();
         assert_eq!(log.lost_lines(), 2);
         log.file = append(&path).expect("open");
-        log.write(Stream::Stdout, b"four\n", 4);
+        log.push(Stream::Stdout, b"four\n", 4);
+        log.flush();
         assert_eq!(log.lost_lines(), 0);
         let text = fs::read_to_string(&path).expect("log");
         let lines: Vec<&str> = text.lines().collect();
@@ -359,15 +253,23 @@ mod tests {
     }
 
     #[test]
-    fn rotates_by_size() {
-        let directory = tempfile::tempdir().expect("temporary directory");
-        let path = directory.path().join("c-json.log");
-        let mut log = JsonLog::open(&path, 150, 3).expect("open");
-        for n in 0..10 {
-            log.write(Stream::Stdout, format!("line {n}\n").as_bytes(), n);
+    fn rotates_by_size_however_lines_are_batched() {
+        // An entry with a text of one byte has 60 bytes.
+        let long = "x".repeat(200);
+        let pieces = ["a", "b", "c", "d", "e", &long, "f", "g"];
+        for batch in 1..=pieces.len() {
+            let directory = tempfile::tempdir().expect("temporary directory");
+            let mut log = JsonLog::open(&directory.path().join("log"), 120, 4).expect("open");
+            for pieces in pieces.chunks(batch) {
+                pieces.iter().for_each(|piece| log.push(Stream::Stdout, piece.as_bytes(), 0));
+                log.flush();
+            }
+            let initials = |name: &str| -> String {
+                let text = fs::read_to_string(directory.path().join(name)).unwrap_or_default();
+                text.lines().map(|line| &line[r#"{"log":""#.len()..][..1]).collect()
+            };
+            let files = ["log.4", "log.3", "log.2", "log.1", "log"].map(initials);
+            assert_eq!(files, ["", "cd", "e", "x", "fg"], "batches of {batch}");
         }
-        let names = |suffix: &str| fs::read_to_string(format!("{}{suffix}", path.display()));
-        assert!(names("").expect("live").contains("line 9"));
-        assert!(names(".1").is_ok() && names(".2").is_ok() && names(".3").is_err());
     }
 }

@@ -37,6 +37,7 @@ mod keyring;
 mod labels;
 mod late_mounts;
 mod launch;
+mod line_splitter;
 mod log_compression;
 mod log_feed;
 mod logger;

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::json_log::{LINE_BYTES_MAX, Stream};
+use super::json_log::Stream;
+use super::line_splitter::LINE_BYTES_MAX;
 
 /// How much may wait once the container has ended: its two pipes full of empty lines, each with a frame.
 const LAST_BYTES_MAX: usize = 2 << 20;

@@ -23,7 +23,8 @@ use swarm_files::record_file;
 
 use super::attached::{Attached, Wanted};
 use super::bundle::{CONFIG_FILE, ExitRecord, SOCKET_FILE, ShimConfig};
-use super::json_log::{JsonLog, LineSplitter, Stream};
+use super::json_log::{JsonLog, Stream};
+use super::line_splitter::LineSplitter;
 use super::log_feed::LogFeed;
 use super::sys;
 use super::termination::{self, Termination};
@@ -217,7 +218,7 @@ impl Monitor {
 
     fn report_lost_lines(&mut self) {
         if let Some(log) = &mut self.log {
-            let _ = log.report_lost(timestamp::now_nanos());
+            log.report_lost(timestamp::now_nanos());
         }
     }
 
@@ -308,6 +309,7 @@ impl Monitor {
         match count {
             Ok(count) if count > 0 => {
                 output.splitter.feed(&buffer[..count], write);
+                self.flush_log();
                 self.attached.write(stream, &buffer[..count]);
             }
             Err(error)
@@ -318,7 +320,15 @@ impl Monitor {
             _ => {
                 output.splitter.finish(&mut write);
                 output.pipe = None;
+                self.flush_log();
             }
+        }
+    }
+
+    /// Follows each read, so that no line waits for a later one.
+    fn flush_log(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.flush();
         }
     }
 
@@ -423,6 +433,7 @@ impl Monitor {
             output.splitter.finish(|line| write_line(log, feed, stream, line));
             output.pipe = None;
         }
+        self.flush_log();
     }
 
     fn finish(&mut self, exit_code: i32) {
@@ -463,7 +474,7 @@ enum Source {
 fn write_line(log: &mut Option<JsonLog>, feed: &mut Option<LogFeed>, stream: Stream, line: &[u8]) {
     let nanos = timestamp::now_nanos();
     if let Some(log) = log {
-        log.write(stream, line, nanos);
+        log.push(stream, line, nanos);
     }
     if let Some(feed) = feed {
         feed.push(stream, line, nanos);

@@ -14,7 +14,7 @@ mod log_lines;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
+use futures::{Stream, TryStreamExt as _, stream};
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_docker_values::timestamp;
@@ -27,8 +27,8 @@ use crate::engine::Engine;
 
 /// How often a followed log is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);
-/// How many entries are read ahead of a slow reader.
-const ENTRIES_AHEAD_MAX: usize = 256;
+/// How many blocks are read ahead of a slow reader.
+const BLOCKS_AHEAD_MAX: usize = 1;
 
 impl Engine {
     /// Reads a container's log as a stream, oldest line first.
@@ -47,15 +47,14 @@ impl Engine {
         let path = container.log_path();
         let files =
             LogFiles::open(path.clone(), options.follow).map_err(io_error(path.display()))?;
-        let (sender, receiver) = mpsc::channel(ENTRIES_AHEAD_MAX);
+        let (sender, mut receiver) = mpsc::channel(BLOCKS_AHEAD_MAX);
         tokio::spawn(async move {
             if let Err(error) = read_all(container, files, options, &sender).await {
                 let _ = sender.send(Err(error)).await;
             }
         });
-        Ok(futures::stream::unfold(receiver, |mut receiver| async move {
-            receiver.recv().await.map(|entry| (entry, receiver))
-        }))
+        let blocks = stream::poll_fn(move |context| receiver.poll_recv(context));
+        Ok(blocks.map_ok(|entries| stream::iter(entries.into_iter().map(Ok))).try_flatten())
     }
 
     /// The attributes of every line of a container's log, as pairs of key and value.
@@ -64,7 +63,7 @@ impl Engine {
     }
 }
 
-type Entries = mpsc::Sender<Result<LogEntry>>;
+type Entries = mpsc::Sender<Result<Vec<LogEntry>>>;
 
 async fn read_all(
     container: Arc<Container>,
@@ -98,14 +97,13 @@ async fn read_all(
             })
             .await?;
             files = rest;
-            let Some(entries) = block.map_err(io_error(&shown))? else { break };
-            for entry in entries {
-                if last_nanos.is_some_and(|last| entry.time_nanos > last) {
-                    return Ok(());
-                }
-                if options.passes(&entry) && out.send(Ok(entry)).await.is_err() {
-                    return Ok(());
-                }
+            let Some(mut entries) = block.map_err(io_error(&shown))? else { break };
+            let end =
+                last_nanos.and_then(|last| entries.iter().position(|it| it.time_nanos > last));
+            entries.truncate(end.unwrap_or(entries.len()));
+            entries.retain(|entry| options.passes(entry));
+            if out.send(Ok(entries)).await.is_err() || end.is_some() {
+                return Ok(());
             }
         }
         let is_over = options.until_nanos.is_some_and(|until| timestamp::now_nanos() > until);

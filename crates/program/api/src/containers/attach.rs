@@ -11,7 +11,7 @@ use crate::engine_backend::{AttachContainer, ReadLogs};
 use crate::error::ApiError;
 use crate::http::detach_keys::DetachKeys;
 use crate::http::hijack::{Streams, connect, encoded};
-use crate::http::logs::{Layout, encode_item};
+use crate::http::logs::{Layout, encode_lines};
 use crate::http::params::Params;
 use crate::http::version::ApiVersion;
 use crate::http::websocket::Handshake;
@@ -75,7 +75,7 @@ async fn streams(
         let options =
             ReadLogs { stdout: wanted.stdout, stderr: wanted.stderr, ..Default::default() };
         let lines = state.engine.container_logs(&id, options).await?;
-        lines.map(move |line| encode_item(line, layout)).boxed()
+        encode_lines(lines, layout).boxed()
     } else {
         futures::stream::empty().boxed()
     };

@@ -3,11 +3,12 @@
 //! Without a terminal, a header of 8 bytes precedes each line: the number of the stream, three zeros, and the length in
 //! big endian. Mirrors moby's `httputils/logstream` and `stdcopy`.
 
+use std::task::Poll;
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::response::Response;
-use bytes::{BufMut, Bytes, BytesMut};
-use futures::{Stream, StreamExt};
+use bytes::Bytes;
+use futures::{Stream, StreamExt, stream};
 use swarm_base::calendar;
 
 use super::params::Params;
@@ -15,6 +16,11 @@ use super::stream::streaming;
 use super::version::ApiVersion;
 use crate::engine_backend::{LogLine, LogSource, ReadLogs};
 use crate::error::ApiError;
+
+/// A chunk takes no further line once it has this size.
+const CHUNK_BYTES: usize = 32 * 1024;
+/// moby sends the daemon's errors on this stream. Clients print them and fail.
+const ERROR_STREAM: u8 = 3;
 
 /// The format of lines.
 #[derive(Debug, Clone, Copy, Default)]
@@ -71,7 +77,7 @@ pub(crate) fn respond(
     layout: Layout,
     version: ApiVersion,
 ) -> Response {
-    streaming(content_type(layout, version), lines.map(move |line| Ok(encode_item(line, layout))))
+    streaming(content_type(layout, version), encode_lines(lines, layout).map(Ok))
 }
 
 /// The content type of the stream.
@@ -83,17 +89,38 @@ pub(crate) fn content_type(layout: Layout, version: ApiVersion) -> &'static str 
     }
 }
 
-/// Encodes a line, or the error that ended the lines.
-pub(crate) fn encode_item(line: Result<LogLine, ApiError>, layout: Layout) -> Bytes {
-    match line {
-        Ok(line) => encode(&line, layout),
-        Err(error) => encode_error(&error, layout),
-    }
+/// Encodes lines, and the error that ends them. Lines that are ready share a chunk, but each has its own frame.
+pub(crate) fn encode_lines(
+    lines: impl Stream<Item = Result<LogLine, ApiError>>,
+    layout: Layout,
+) -> impl Stream<Item = Bytes> + Unpin {
+    let mut lines = Box::pin(lines.fuse());
+    stream::poll_fn(move |context| {
+        let mut chunk = Vec::new();
+        while chunk.len() < CHUNK_BYTES {
+            match lines.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(line))) => encode(&line, layout, &mut chunk),
+                Poll::Ready(Some(Err(error))) => {
+                    let text = format!("Error grabbing logs: {error}\n");
+                    frame(ERROR_STREAM, &[text.as_bytes()], layout, &mut chunk);
+                }
+                _ if !chunk.is_empty() => break,
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => return Poll::Pending,
+            }
+        }
+        Poll::Ready(Some(chunk.into()))
+    })
 }
 
 /// Encodes a chunk of a container's output, unchanged.
 pub(crate) fn encode_chunk(source: LogSource, data: Bytes, layout: Layout) -> Bytes {
-    if layout.tty { data } else { frame(number(source), &data) }
+    if layout.tty {
+        return data;
+    }
+    let mut out = Vec::new();
+    frame(number(source), &[&data], layout, &mut out);
+    out.into()
 }
 
 fn number(source: LogSource) -> u8 {
@@ -103,36 +130,25 @@ fn number(source: LogSource) -> u8 {
     }
 }
 
-fn encode(line: &LogLine, layout: Layout) -> Bytes {
-    let mut text = BytesMut::with_capacity(line.data.len() + 48);
+fn encode(line: &LogLine, layout: Layout, out: &mut Vec<u8>) {
+    let mut prefix = String::new();
     if layout.timestamps {
-        text.put_slice(timestamp(line.time_nanos).as_bytes());
-        text.put_u8(b' ');
+        prefix = timestamp(line.time_nanos) + " ";
     }
     if layout.details {
-        text.put_slice(details(&line.attributes).as_bytes());
-        text.put_u8(b' ');
+        prefix = prefix + &details(&line.attributes) + " ";
     }
-    text.put_slice(&line.data);
-    if layout.tty { text.freeze() } else { frame(number(line.source), &text) }
+    frame(number(line.source), &[prefix.as_bytes(), &line.data], layout, out);
 }
 
-fn encode_error(error: &ApiError, layout: Layout) -> Bytes {
-    let text = format!("Error grabbing logs: {error}\n");
-    if layout.tty {
-        text.into()
-    } else {
-        // moby sends the daemon's errors on stream 3. Clients print them and fail.
-        frame(3, text.as_bytes())
+/// Appends the parts as one frame. The output of a terminal has no headers.
+fn frame(stream: u8, parts: &[&[u8]], layout: Layout, out: &mut Vec<u8>) {
+    if !layout.tty {
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        out.extend([stream, 0, 0, 0]);
+        out.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
     }
-}
-
-fn frame(stream: u8, data: &[u8]) -> Bytes {
-    let mut framed = BytesMut::with_capacity(data.len() + 8);
-    framed.put_slice(&[stream, 0, 0, 0]);
-    framed.put_u32(u32::try_from(data.len()).unwrap_or(u32::MAX));
-    framed.put_slice(data);
-    framed.freeze()
+    parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// Formats a time in RFC 3339, always with nine digits, so that columns align.
@@ -165,6 +181,8 @@ fn escape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn line() -> LogLine {
@@ -179,12 +197,23 @@ mod tests {
     #[test]
     fn encodes_all_layouts() {
         let check = |tty, timestamps, details, expected: &[u8]| {
-            assert_eq!(&encode(&line(), Layout { tty, timestamps, details })[..], expected);
+            let mut out = Vec::new();
+            encode(&line(), Layout { tty, timestamps, details }, &mut out);
+            assert_eq!(out, expected);
         };
         check(true, false, false, b"hi\n");
         check(false, false, false, b"\x02\0\0\0\0\0\0\x03hi\n");
         check(true, true, false, b"2023-11-14T22:13:20.000000005Z hi\n");
         check(true, true, true, b"2023-11-14T22:13:20.000000005Z a=1%2C2,b=x+y hi\n");
+    }
+
+    #[test]
+    fn ready_lines_share_chunks_and_wait_for_no_others() {
+        let lines = stream::repeat_with(|| Ok(line())).take(4000).chain(stream::pending());
+        let mut chunks = encode_lines(lines, Layout::default());
+        let ready: Vec<_> = std::iter::from_fn(|| chunks.next().now_or_never()?).collect();
+        assert_eq!(ready.len(), 2);
+        assert!(ready.concat() == b"\x02\0\0\0\0\0\0\x03hi\n".repeat(4000));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use swarm_docker_values::timestamp;
 
 use super::log_archives::{Archive, Archives};
 use super::log_entry::LogEntry;
-use crate::container::logs::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, parse_line};
+use crate::container::logs::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, lines, parse_line};
 
 /// How far the clock may be set back between two lines of a log without the search for a time missing any lines.
 pub(super) const SET_BACK_NANOS_MAX: u64 = 60_000_000_000;
@@ -150,9 +150,10 @@ impl LogFiles {
         }
         self.left = self.left.map(|left| left.saturating_sub(read as u64));
         let complete = self.partial.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
-        let lines = self.partial[..complete].split(|b| *b == b'\n');
-        let wanted = lines.filter(|line| time_of(line).is_none_or(|time| time >= self.since_nanos));
-        let entries = wanted.filter_map(parse_line).collect();
+        // Finding only the time is cheaper than parsing a line.
+        let is_early = |line: &&[u8]| time_of(line).is_some_and(|time| time < self.since_nanos);
+        let entries = lines(&self.partial).skip_while(is_early).filter_map(parse_line);
+        let entries = entries.filter(|entry| entry.time_nanos >= self.since_nanos).collect();
         self.partial.drain(..complete);
         if self.partial.len() > LINE_BYTES_MAX {
             self.partial.clear();
