@@ -10,6 +10,7 @@ mod health;
 mod images;
 mod leader;
 mod load;
+mod logs;
 mod memory;
 pub(crate) mod network;
 mod newcomer;
@@ -36,7 +37,7 @@ pub(crate) enum Goal {
     UnboundMilliseconds,
     /// A ratio of two of our own rates: at least this.
     Share(f64),
-    /// A multiple of an image's size: at most this.
+    /// A multiple of another of our own figures: at most this.
     TimesAtMost(f64),
     /// At most this many megabytes.
     Megabytes(f64),
@@ -81,7 +82,8 @@ pub(crate) struct Suite {
 
 /// Measurements that Docker can't run: it sends no images or volumes to other nodes, and its overlay networks need a
 /// kernel with IPVS. Each gets a new swarm.
-pub(crate) const OURS_ONLY: [(&str, Measure); 4] = [
+pub(crate) const OURS_ONLY: [(&str, Measure); 5] = [
+    ("full-node", network::full_node::measure),
     ("image-rebuild", sharing::rebuild),
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
@@ -102,6 +104,7 @@ pub(crate) const SUITES: [Suite; 14] = [
             ("container-run", containers::run),
             ("container-exec", containers::exec),
             ("container-dns", dns::measure),
+            ("container-logs", logs::measure),
             ("container-list", containers::list),
             ("container-stats", containers::stats),
         ],

@@ -125,9 +125,7 @@ impl Row {
             Some(Goal::Milliseconds(most)) => {
                 (format!("<= {most} ms"), ours.map(|ours| ours <= most))
             }
-            Some(Goal::TimesAtMost(most)) => {
-                (format!("<= {most} images"), ours.map(|ours| ours <= most))
-            }
+            Some(Goal::TimesAtMost(most)) => (format!("<= {most}x"), ours.map(|ours| ours <= most)),
             Some(Goal::Share(least)) => (format!(">= {least}x"), ours.map(|ours| ours >= least)),
             Some(Goal::UnboundMilliseconds) => return ("-".into(), "-"),
             None => ("-".into(), None),

@@ -35,7 +35,7 @@ pub(super) fn run(side: &mut Side) -> Result<Vec<Samples>> {
             ensure!(exit["StatusCode"] == 0, "the container failed: {exit}");
             Ok(())
         })?;
-        Ok(Samples::new(figure, Goal::ShareOfDocker(0.15), values))
+        Ok(Samples::new(figure, Goal::ShareOfDocker(0.07), values))
     };
     Ok(vec![
         measure("run and remove a container", "bridge")?,
@@ -59,7 +59,7 @@ pub(super) fn exec(side: &mut Side) -> Result<Vec<Samples>> {
         Ok(())
     })?;
     client.delete(&format!("/containers/{container}?force=1"))?;
-    Ok(vec![Samples::new("exec", Goal::ShareOfDocker(0.2), values)])
+    Ok(vec![Samples::new("exec", Goal::ShareOfDocker(0.1), values)])
 }
 
 /// Lists many running containers.
@@ -97,7 +97,8 @@ pub(super) fn start_idle(
     start(client, name, image, network, &["sleep", "3600"])
 }
 
-fn start(
+/// Starts a container, and returns its ID.
+pub(super) fn start(
     client: &mut Client,
     name: &str,
     image: &str,

@@ -4,6 +4,7 @@
 //! every path is measured with the same code.
 
 pub(crate) mod changes;
+pub(super) mod full_node;
 mod names;
 pub(super) mod requests;
 pub(super) mod spread;
@@ -46,7 +47,14 @@ struct Overlay<'a> {
 
 impl<'a> Overlay<'a> {
     fn create(side: &'a Side, name: &'static str) -> Result<Self> {
-        side.manager()?.post("/networks/create", &json!({ "Name": name, "Driver": "overlay" }))?;
+        Self::create_with(side, name, json!({}))
+    }
+
+    /// Creates the network with these further fields in the request.
+    fn create_with(side: &'a Side, name: &'static str, mut request: Value) -> Result<Self> {
+        request["Name"] = name.into();
+        request["Driver"] = "overlay".into();
+        side.manager()?.post("/networks/create", &request)?;
         Ok(Self { side, name })
     }
 
