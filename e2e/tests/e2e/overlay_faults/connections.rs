@@ -91,3 +91,28 @@ fn connections_outlast_a_silence_and_are_reset_once_their_task_is_given_up() {
     });
     assert_eq!(ask(), [Err(ErrorKind::ConnectionReset); 2]);
 }
+
+#[test]
+fn an_encrypted_connection_is_reset_if_its_node_is_lost_after_its_task_was_given_up() {
+    if !can_run() {
+        return;
+    }
+    let mut site = Site::start(1, 1, "--opt encrypted");
+    create_probes(&site.cluster[0], "web", "--constraint node.role==worker -p 8080:80");
+    site.await_service("web", 1);
+    let virtual_ip = site.callers[0].resolve("web").expect("an address")[0];
+    let connection = site.callers[0].connect((virtual_ip, 80)).expect("a connection");
+    connection.0.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let ask = || connection.ask(1).map(drop).map_err(|error| error.kind());
+
+    // Nothing but the task may give the manager's node a reason to probe the worker.
+    site.cluster[1].docker_line("rm --force caller").ok();
+    site.cluster[1].kill();
+    eventually(|| {
+        let task = site.on_manager("service ps --quiet --filter desired-state=shutdown web");
+        ensure(!task.is_empty(), || "the managers still want the task".to_owned())
+    });
+    assert_eq!(ask(), Ok(()));
+    site.cluster[1].host().cut_off();
+    assert_eq!(ask(), Err(ErrorKind::ConnectionReset));
+}

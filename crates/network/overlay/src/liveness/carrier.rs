@@ -47,14 +47,10 @@ impl<'a> Carrier<'a> {
         self.is_ingress && self.path == Path::Plain
     }
 
-    /// Whether a living node has its router by now. A WireGuard handshake that comes too early is repeated only after 5 s,
-    /// and real packets would wait for it. Without that risk, a task that drains counts too: it may have connections.
+    /// Whether a living node has its router by now. A WireGuard handshake that comes too early may be repeated only after
+    /// 5 s, and real packets would wait for it. A task that drains counts, since it may have connections.
     pub(super) fn expects_answer(&self, node: NodeNumber) -> bool {
-        let has_router = |record: &EndpointRecord| match record.state() {
-            State::Starting => false,
-            State::Serving => true,
-            State::Draining => self.path == Path::Plain,
-        };
+        let has_router = |record: &EndpointRecord| record.state() != State::Starting;
         node != self.view.own
             && (self.reaches_all() && self.view.peers.contains_key(&node)
                 || self.network.endpoints_on(node).any(has_router))
