@@ -91,6 +91,7 @@ impl Overlays {
     ) -> Result<()> {
         self.inner.dns.get_or_init(|| dns);
         tokio::spawn(retry(Arc::downgrade(&self.inner), self.inner.failed.clone()));
+        self.watch_host_routing();
         let encryption =
             Encryption::new(&self.inner.directory, self.inner.key_path.clone(), launch);
         self.change(move |state| state.restore(&kept, encryption)).await?;

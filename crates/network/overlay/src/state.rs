@@ -123,6 +123,17 @@ impl OverlayState {
         self.host.as_mut().map_or(Ok(()), |host| host.publish(BTreeSet::new()))
     }
 
+    /// Moves the ingress ports to another address if the machine has taken theirs.
+    pub(crate) fn follow_host_routing(&mut self) {
+        let Some(host) = self.host.as_ref().filter(|host| host.is_entrance_taken()) else { return };
+        let mut changes = Changes::default();
+        self.routers
+            .iter()
+            .filter(|(_, router)| router.netns == host.netns)
+            .for_each(|(id, _)| changes.add_all(id));
+        self.reconcile(changes);
+    }
+
     pub(crate) fn has_failures(&self) -> bool {
         !self.failures.is_empty()
     }

@@ -209,10 +209,16 @@ fn the_hosts_firewall_sees_a_private_address() {
         filter(cluster[0].host(), &format!("ip daddr {range} ct state new reject"));
         from.ask((address, 8080)).expect_err("the port is closed");
 
-        // The next daemon avoids an address that the host has.
-        cluster[0].kill();
-        cluster[0].host().shell(&format!("ip address add {entrance}/32 dev lo")).ok();
-        cluster[0].restart();
-        cluster[0].docker_line("ps").ok();
+        // The daemon avoids an address that the host has got, while it ran or while it did not.
+        let take = format!("ip address add {entrance}/32 dev lo");
+        if entrance.starts_with("172") {
+            cluster[0].kill();
+            cluster[0].host().shell(&take).ok();
+            cluster[0].restart();
+            cluster[0].docker_line("ps").ok();
+        } else {
+            cluster[0].host().shell(&take).ok();
+            from.await_answer((address, 8080));
+        }
     }
 }

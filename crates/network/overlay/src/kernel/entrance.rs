@@ -55,6 +55,17 @@ pub(super) fn fault(address: IpAddr) -> Option<String> {
         .then(|| format!("the link {} does not lead from {own} to {address}", HostLink::NAME))
 }
 
+/// Whether the machine has begun to use the address for something else, as a VPN that starts late may do.
+pub(super) fn is_taken(address: IpAddr) -> bool {
+    let choose_again = || -> Result<_> {
+        let mut netlink = Netlink::open()?;
+        let link = netlink.link_index(HostLink::NAME)?;
+        Ok(choose(&mut netlink, link)?.map_or(HostLink::of(false).router.addr(), IpAddr::V4))
+    };
+    // A choice reads all routes, so the cheap check comes first.
+    fault(address).is_some() && choose_again().is_ok_and(|chosen| chosen != address)
+}
+
 fn choose(netlink: &mut Netlink, link: u32) -> Result<Option<Ipv4Addr>> {
     let own = host_addresses()?.into_iter().filter_map(|own| match own.address.addr() {
         IpAddr::V4(address) => Some(address),

@@ -96,6 +96,12 @@ impl Host {
         Ok(())
     }
 
+    /// Whether the host's side must be opened again, with another address.
+    pub(crate) fn is_entrance_taken(&self) -> bool {
+        let address = lock(&self.rules).entrance;
+        entrance::is_taken(address)
+    }
+
     /// Removes whatever exists of the host's side.
     pub(crate) fn remove(host: Option<Self>) -> Result<()> {
         let ports = host.map(|host| lock(&host.rules).ports.clone()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Follows what each container does to its own addresses and routes, with one task for each container.
+//! Follows the addresses and routes of the host and of each container, with one task for each.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use crate::definition::Definition;
 use crate::kernel::container;
 use crate::local::Local;
 use crate::own_routing::OwnRouting;
+use crate::state::OverlayState;
 use crate::{Error, Result};
 
 /// Changes come in bursts. The pause also limits the work that a container can cause.
@@ -27,6 +28,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct RoutingWatches(Mutex<HashMap<String, JoinSet<()>>>);
 
 impl Overlays {
+    pub(super) fn watch_host_routing(&self) {
+        match RoutingChanges::open() {
+            Ok(changes) => drop(tokio::spawn(follow_host(Arc::downgrade(&self.inner), changes))),
+            Err(error) => tracing::warn!(error = causes(&error), "can't follow the host's routing"),
+        }
+    }
+
     /// Follows the containers of the previous daemon, which may have changed their routing meanwhile.
     pub(super) async fn watch_all_routing(&self) {
         let namespaces: HashMap<String, PathBuf> = {
@@ -96,6 +104,18 @@ impl Overlays {
             self.change(move |state| state.set_routing(&id, &container, routing)).await?;
         }
         Ok(())
+    }
+}
+
+async fn follow_host(inner: Weak<Inner>, changes: RoutingChanges) -> Option<()> {
+    loop {
+        changes.next().await;
+        tokio::time::sleep(PAUSE).await;
+        changes.skip();
+        Overlays { inner: inner.upgrade()? }
+            .change(OverlayState::follow_host_routing)
+            .await
+            .ok()?;
     }
 }
 
