@@ -101,11 +101,12 @@ impl Builder {
         self.0.settings.gc_rules(disk.map_or(0, |disk| disk.blocks() * disk.fragment_size()))
     }
 
-    /// Ends all builds, and waits until they have removed their containers and mounts.
+    /// Ends all builds, and waits until they have removed their containers, mounts and directories.
     pub async fn shutdown(&self) {
         self.0.shutdown.cancel();
         self.0.builds.close();
         self.0.builds.wait().await;
+        self.0.engine.finish_scratch_removals().await;
     }
 
     async fn job(

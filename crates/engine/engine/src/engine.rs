@@ -49,6 +49,7 @@ pub(crate) struct Inner {
     pub(crate) limit_support: LimitSupport,
     pub(crate) containers: Arc<Mutex<Registry>>,
     pub(crate) execs: Execs,
+    pub(crate) scratch_removals: tokio_util::task::TaskTracker,
     /// Set once the machine shuts down.
     pub(crate) is_shutting_down: AtomicBool,
 }

@@ -69,6 +69,7 @@ impl Engine {
             cgroups,
             containers,
             execs: Mutex::default(),
+            scratch_removals: tokio_util::task::TaskTracker::new(),
             is_shutting_down: false.into(),
         };
         let engine = Self { inner: Arc::new(inner) };

@@ -9,13 +9,17 @@ use nix::mount::{MntFlags, umount2};
 use swarm_base::error::{Result, io as io_error};
 use swarm_files::durable::scratch_path;
 use swarm_files::tree_removal::remove_tree;
+use tokio_util::task::TaskTracker;
 
 use crate::container::mounts::propagation::mounts_below;
 use crate::engine::Engine;
 
 /// A directory that only root can enter. Dropping it removes it in the background.
 #[derive(Debug)]
-pub struct Scratch(PathBuf);
+pub struct Scratch {
+    path: PathBuf,
+    removals: TaskTracker,
+}
 
 impl Engine {
     /// The builder's directory in the data root. It may not exist yet.
@@ -28,7 +32,13 @@ impl Engine {
         let path = scratch_path(&self.builder_directory().join("tmp"));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&path);
         made.map_err(io_error("creating a folder for the build"))?;
-        Ok(Scratch(path))
+        Ok(self.scratch_at(path))
+    }
+
+    /// Waits until the directories that were dropped are gone. A runtime that ends skips the removals in its queue.
+    pub async fn finish_scratch_removals(&self) {
+        self.inner.scratch_removals.close();
+        self.inner.scratch_removals.wait().await;
     }
 
     /// Removes the directories of a daemon that was killed.
@@ -38,20 +48,24 @@ impl Engine {
         for point in mounts_below(&directory).unwrap_or_default().iter().rev() {
             let _ = umount2(point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
         }
-        entries.flatten().for_each(|entry| drop(Scratch(entry.path())));
+        entries.flatten().for_each(|entry| drop(self.scratch_at(entry.path())));
+    }
+
+    fn scratch_at(&self, path: PathBuf) -> Scratch {
+        Scratch { path, removals: self.inner.scratch_removals.clone() }
     }
 }
 
 impl Scratch {
     /// Its path.
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let path = std::mem::take(&mut self.0);
+        let path = std::mem::take(&mut self.path);
         let remove = move || match remove_tree(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(path = %path.display(), %error, "can't remove a build's folder before the next start");
@@ -59,7 +73,7 @@ impl Drop for Scratch {
             _ => {}
         };
         match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(remove)),
+            Ok(runtime) => drop(self.removals.spawn_blocking_on(remove, &runtime)),
             Err(_) => remove(),
         }
     }
