@@ -161,12 +161,12 @@ impl<S> LenientStream<S> {
                 (Position::Tail, b'!'..) => {
                     // The rest is dropped, so that the client gets to read the refusal.
                     if sequence.tail.len() < TARGET_BYTES_MAX {
-                        sequence.tail.push(byte);
+                        push_encoded(&mut sequence.tail, byte);
                     }
                     continue;
                 }
-                (Position::Target, b'"' | b'<' | b'>' | b'`') => {
-                    encoded.extend_from_slice(format!("%{byte:02X}").as_bytes());
+                (Position::Target, _) if is_refused(byte) => {
+                    push_encoded(&mut encoded, byte);
                     self.target_bytes += 3;
                     continue;
                 }
@@ -263,6 +263,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientStream<S> {
     }
 }
 
+/// Whether hyper refuses this byte in a target, although Go's server accepts it.
+fn is_refused(byte: u8) -> bool {
+    matches!(byte, b'"' | b'<' | b'>' | b'`')
+}
+
+fn push_encoded(target: &mut Vec<u8>, byte: u8) {
+    if is_refused(byte) {
+        target.extend_from_slice(format!("%{byte:02X}").as_bytes());
+    } else {
+        target.push(byte);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use http_body_util::{BodyExt as _, Full};
@@ -290,6 +303,8 @@ mod tests {
             assert_eq!(request.uri(), "/path?b=1&a=2");
             assert!(long_query(request.extensions()) == Ok(Some(&query)), "{start}{filler}");
         }
+        let quoted = received(&format!("/?long={}&a=\"<b>\"", "x".repeat(70_000))).await;
+        assert_eq!(quoted.uri(), "/?a=%22%3Cb%3E%22");
         let fits = received(&format!("/?{}", "x".repeat(HEAD_BYTES_MAX - 2))).await;
         assert_eq!(long_query(fits.extensions()), Ok(None));
         for (start, filler, count) in
