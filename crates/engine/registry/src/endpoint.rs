@@ -80,10 +80,11 @@ impl Endpoint {
         format!("{}://{}/v2/", self.scheme(), self.location())
     }
 
-    /// Its directory in `certs.d`: that of the host, unless the mirror has one of its own below it.
+    /// Its directory in `certs.d`: that of the host, unless the mirror has files of its own below it.
     pub(super) fn certificates(&self, all: &Path) -> PathBuf {
         let own = all.join(self.location());
-        if own.is_dir() { own } else { all.join(&self.host) }
+        let mut entries = own.read_dir().into_iter().flatten().flatten();
+        if entries.any(|entry| entry.path().is_file()) { own } else { all.join(&self.host) }
     }
 }
 
@@ -122,8 +123,7 @@ impl RegistryConfig {
         let location = location.trim_end_matches('/');
         let (host, path) = location.split_at(location.find('/').unwrap_or(location.len()));
         let of_host = self.endpoint(host.to_owned(), resolve);
-        let verify = of_host.verify && !self.insecure.iter().any(|listed| listed == location);
-        Endpoint { path: path.to_owned(), tls: scheme != "http", verify, mirror: true, ..of_host }
+        Endpoint { path: path.to_owned(), tls: scheme != "http", mirror: true, ..of_host }
     }
 
     /// The endpoint of a host with TLS.
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_mirror_with_a_path_has_the_settings_of_its_host() {
-        let insecure = ["listed.example", "192.0.2.1/hub", "10.1.0.0/16"].map(String::from).into();
+        let insecure = ["listed.example", "192.0.2.1", "10.1.0.0/16"].map(String::from).into();
         let config = RegistryConfig { insecure, ..RegistryConfig::default() };
         for (url, host, verify) in [
             ("https://listed.example/a/b/", "listed.example", false),
@@ -220,6 +220,17 @@ mod tests {
             let all = Path::new("/nonexistent/certs.d");
             assert_eq!(mirror.certificates(all), all.join(host));
         }
+    }
+
+    #[test]
+    fn only_a_directory_with_files_replaces_the_certificates_of_the_host() {
+        let all = tempfile::tempdir().expect("a directory");
+        let own = all.path().join("192.0.2.1/hub");
+        let mirror = RegistryConfig::default().mirror("https://192.0.2.1/hub");
+        std::fs::create_dir_all(own.join("other")).expect("a directory");
+        assert_eq!(mirror.certificates(all.path()), all.path().join("192.0.2.1"));
+        std::fs::write(own.join("ca.crt"), "").expect("a file");
+        assert_eq!(mirror.certificates(all.path()), own);
     }
 
     #[test]
