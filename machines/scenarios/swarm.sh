@@ -50,6 +50,20 @@ table ip count {
 END
 answers peer secret-client vault || true
 check "the encrypted network's packets go through WireGuard" between 5 100000 "$(encrypted_packets)"
+# shellcheck disable=SC2016
+check "the machine uses its kernel's WireGuard" shows wireguard0 \
+  machine sh -c 'nsenter --net="$(find /run/swarm -name wireguard.netns)" ip link show type wireguard'
+
+# downloads FROM TO: a large file crosses the encrypted network unchanged.
+downloads() {
+  local address
+  address=$("$1" inspect --format '{{.NetworkSettings.Networks.secret.IPAddress}}' secret-client)
+  "$1" exec secret-client sh -c 'mkdir /www && head -c 4000000 /dev/urandom >/www/file && httpd -h /www'
+  prints "$("$1" exec secret-client sh -c 'md5sum </www/file')" \
+    "$2" exec secret-client sh -c "timeout 60 wget -q -O - http://$address/file | md5sum"
+}
+check "a large encrypted download from the machine arrives intact" downloads docker peer
+check "a large encrypted download from the peer arrives intact" downloads peer docker
 
 case $security in
 apparmor) machine ufw reload ;;

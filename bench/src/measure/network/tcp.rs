@@ -1,4 +1,4 @@
-//! The throughput of one TCP connection between two hosts: over our overlay, a bare VXLAN, and Docker's overlay.
+//! The throughput of one TCP connection between two hosts: over our overlays, a bare VXLAN, and Docker's overlay.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
 use swarm_testkit::Output;
 
 use super::{Overlay, Place, interleave, share};
@@ -31,12 +32,14 @@ type Path = [Place; 2];
 pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
     let start = |side: Result<Side>| {
         let side = side?;
-        Ok((between_tasks(&side)?, side))
+        Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
     };
     let stock = with_docker.then(|| catch_panic(|| start(Side::stock(LAYOUT))));
     let rates = catch_panic(|| {
         let (path, ours) = start(Side::ours(LAYOUT))?;
-        let mut paths = vec![path, bare_vxlan(&ours)];
+        let encrypted =
+            Overlay::create_with(&ours, "encrypted", json!({ "Options": { "encrypted": "" } }))?;
+        let mut paths = vec![path, bare_vxlan(&ours), between_tasks(&encrypted)?];
         paths.extend(stock.iter().flatten().map(|(path, _)| path.clone()));
         interleave(&paths, ROUNDS, megabits_per_second)
     });
@@ -48,19 +51,18 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
         let figure = "TCP between tasks on two hosts, Mbit/s";
         vec![Samples::new(figure, Goal::TimesDocker(0.95), rates[path].clone())]
     };
-    let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(2))));
-    let figure = "TCP between tasks on two hosts / bare VXLAN";
-    rows.extend(Row::merge(
-        NAME,
-        Ok(vec![share(figure, 0.9, &rates[0], &rates[1], "Mbit/s")]),
-        None,
-    ));
+    let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(3))));
+    let shares = vec![
+        share("TCP between tasks on two hosts / bare VXLAN", 0.9, &rates[0], &rates[1], "Mbit/s"),
+        share("TCP on an encrypted overlay / a plain one", 0.25, &rates[2], &rates[0], "Mbit/s"),
+    ];
+    rows.extend(Row::merge(NAME, Ok(shares), None));
     rows
 }
 
-fn between_tasks(side: &Side) -> Result<Path> {
-    let overlay = Overlay::create(side, "tcp")?;
-    Ok([overlay.start_one("sender", 0)?, overlay.start_one("receiver", 1)?])
+fn between_tasks(overlay: &Overlay<'_>) -> Result<Path> {
+    let start = |node| overlay.start_one(&format!("{}{node}", overlay.name), node);
+    Ok([start(0)?, start(1)?])
 }
 
 /// Connects the hosts themselves by a VXLAN device with default settings, and so with the MTU of the overlays.
@@ -70,7 +72,7 @@ fn bare_vxlan(side: &Side) -> Path {
         let address = Ipv4Addr::new(192, 168, 77, index + 1);
         let remote = other.address();
         for command in [
-            format!("link add bare up type vxlan id 1 remote {remote} dstport 4790 dev eth0"),
+            format!("link add bare up type vxlan id 1 remote {remote} dstport 8472 dev eth0"),
             format!("address add {address}/24 dev bare"),
         ] {
             Output::of(host.command("ip").args(command.split(' '))).ok();

@@ -19,7 +19,9 @@ pub fn main(args: &[String]) -> i32 {
                 "run" if args.len() == 2 => launch::run(&args[1]),
                 "exec" if args.len() == 2 => exec::run(&args[1]),
                 "dns" => sidecar::run(c"swarm-dns", &args[1..], swarm_dns::serve),
-                "wireguard" => sidecar::run(c"swarm-wireguard", &args[1..], swarm_wireguard::serve),
+                "wireguard" => sidecar::run(c"swarm-wireguard", &args[1..], |control| {
+                    swarm_wireguard::serve(control, swarm_wireguard::Preference::Kernel)
+                }),
                 "logger" => logger::run(),
                 "compress" if args.len() == 2 => log_compression::run(&args[1]),
                 "probe" => probe::run(&args[1..]),

@@ -4,6 +4,7 @@
 //! do all of their work in one blocking task. The messages are those of the `rtnetlink` crate.
 
 mod changes;
+mod connection;
 mod lan_links;
 mod routing;
 mod virtual_links;
@@ -13,40 +14,36 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::RawFd;
 
 use ipnet::{Ipv4Net, Ipv6Net};
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
-    NetlinkPayload,
-};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage as Message;
 use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{
     InfoData, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
 use rtnetlink::packet_route::route::RouteMessage;
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{
     AddressMessageBuilder, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
     RouteMessageBuilder,
 };
 
+use self::connection::Connection;
 use crate::{Error, MacAddress, Result};
 
 pub use changes::RoutingChanges;
+pub use connection::GenericNetlink;
 pub use lan_links::LanKind;
 pub(crate) use routing::destination_v4;
 pub use routing::{MAIN_TABLE, Neighbour, NeighbourTable, Route, Selector};
 pub use virtual_links::{NewLink, Vxlan, delete_link_promptly, link_mtu};
 
-/// The size of the kernel's largest response to one read of a dump.
-const RECEIVE_BYTES_MAX: usize = 64 * 1024;
 /// The kernel's metric for IPv6 routes that name none.
 const DEFAULT_METRIC_V6: u32 = 1024;
 
 /// An open connection to the kernel.
 #[derive(Debug)]
 pub struct Netlink {
-    socket: Socket,
-    sequence: u32,
+    connection: Connection,
 }
 
 /// A veth pair between a bridge here and a container's namespace.
@@ -69,14 +66,9 @@ pub struct VethPair<'a> {
 impl Netlink {
     /// Opens a connection for the calling thread's network namespace.
     pub fn open() -> Result<Self> {
-        let open = || {
-            let mut socket = Socket::new(NETLINK_ROUTE)?;
-            socket.bind_auto()?;
-            socket.connect(&SocketAddr::new(0, 0))?;
-            Ok(socket)
-        };
-        let socket = open().map_err(failed("open a netlink socket"))?;
-        Ok(Self { socket, sequence: 0 })
+        let connection =
+            Connection::open(NETLINK_ROUTE).map_err(failed("open a netlink socket"))?;
+        Ok(Self { connection })
     }
 
     /// Brings a link up.
@@ -266,48 +258,8 @@ impl Netlink {
         self.exchange(message, NLM_F_DUMP).map_err(failed(operation))
     }
 
-    /// Sends one request and collects the responses up to the acknowledgement.
     fn exchange(&mut self, message: Message, flags: u16) -> io::Result<Vec<Message>> {
-        self.sequence = self.sequence.wrapping_add(1);
-        let mut request = NetlinkMessage::from(message);
-        request.header.flags = NLM_F_REQUEST | flags;
-        request.header.sequence_number = self.sequence;
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
-        self.socket.send(&bytes, 0)?;
-        self.collect()
-    }
-
-    fn collect(&self) -> io::Result<Vec<Message>> {
-        let mut answers = Vec::new();
-        let mut buffer = Vec::with_capacity(RECEIVE_BYTES_MAX);
-        loop {
-            buffer.clear();
-            self.socket.recv(&mut buffer, 0)?;
-            let mut rest = buffer.as_slice();
-            while !rest.is_empty() {
-                let answer = NetlinkMessage::<Message>::deserialize(rest).map_err(|error| {
-                    io::Error::new(io::ErrorKind::InvalidData, error.to_string())
-                })?;
-                let length = (answer.header.length as usize).next_multiple_of(4).min(rest.len());
-                if length == 0 {
-                    return Err(io::ErrorKind::InvalidData.into());
-                }
-                rest = &rest[length..];
-                // Skip what is left of an earlier request that failed midway.
-                if answer.header.sequence_number != self.sequence {
-                    continue;
-                }
-                match answer.payload {
-                    NetlinkPayload::Done(_) => return Ok(answers),
-                    NetlinkPayload::Error(error) if error.code.is_none() => return Ok(answers),
-                    NetlinkPayload::Error(error) => return Err(error.to_io()),
-                    NetlinkPayload::InnerMessage(message) => answers.push(message),
-                    _ => {}
-                }
-            }
-        }
+        self.connection.exchange(message, flags)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The settings of a node's tunnel.
 
+use std::collections::HashSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -48,6 +49,25 @@ pub struct Peer {
 }
 
 impl Config {
+    /// Removes the peers that must be ignored, and returns them.
+    pub(crate) fn remove_duplicates(&mut self) -> Vec<Peer> {
+        let mut keys = HashSet::from([self.private_key.public_key()]);
+        let mut addresses = HashSet::from([self.address.addr()]);
+        let is_duplicate = |peer: &mut Peer| {
+            if keys.contains(&peer.public_key) || addresses.contains(&peer.address) {
+                return true;
+            }
+            keys.insert(peer.public_key);
+            addresses.insert(peer.address);
+            false
+        };
+        self.peers.extract_if(.., is_duplicate).collect()
+    }
+
+    pub(crate) fn port_error(&self, error: &io::Error) -> io::Error {
+        io::Error::new(error.kind(), format!("can't listen on UDP port {}: {error}", self.port))
+    }
+
     pub(crate) fn validate(&self) -> io::Result<()> {
         let address = self.address.addr();
         let problem = if !MTU_RANGE.contains(&self.mtu) {

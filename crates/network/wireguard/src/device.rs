@@ -1,7 +1,7 @@
 //! The TUN device. It is persistent, so routes and links that depend on it survive the end of the process.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IoSlice, Write as _};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
@@ -10,6 +10,7 @@ use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use tokio::io::unix::AsyncFd;
 
+use crate::offload::{HEADER_BYTES, Offload, Splitter};
 use crate::{Config, sys};
 
 /// The name of the device in [`Config::netns`].
@@ -39,6 +40,8 @@ pub fn check_support() -> Result<(), SupportError> {
 /// The open device.
 pub(crate) struct Device {
     pub(crate) file: AsyncFd<File>,
+    /// Whether the kernel exchanges large TCP packets inside VXLAN, as Linux does since 6.17.
+    pub(crate) has_offloads: bool,
     /// The inode of its namespace. The open file keeps the namespace alive, so no other one gets this number.
     namespace: u64,
 }
@@ -49,16 +52,32 @@ impl Device {
         let file = in_namespace(&config.netns, || {
             let file = open_tun()?;
             sys::attach(&file, DEVICE)?;
+            sys::set_header_bytes(&file, HEADER_BYTES)?;
             sys::set_persistent(&file, true)?;
             Ok(file)
         })?;
+        let has_offloads = sys::enable_offloads(&file).is_ok();
         let file = sys::watch(file)?;
-        Ok(Self { file, namespace: fs::metadata(&config.netns)?.ino() })
+        Ok(Self { file, has_offloads, namespace: fs::metadata(&config.netns)?.ino() })
     }
 
     /// Whether the device is in the namespace that is mounted on this path at present.
     pub(crate) fn is_in(&self, netns: &Path) -> bool {
-        fs::metadata(netns).is_ok_and(|metadata| metadata.ino() == self.namespace)
+        is_mounted(self.namespace, netns)
+    }
+
+    /// Passes a packet to the kernel, which drops it while the device is down.
+    pub(crate) fn write(&self, offload: Offload, packet: &[u8]) {
+        let write = |offload: Offload, packet: &[u8]| {
+            self.file
+                .get_ref()
+                .write_vectored(&[IoSlice::new(&offload.encode()), IoSlice::new(packet)])
+        };
+        // Kernels differ in how they check a joined packet. A refusal must cost only speed.
+        if write(offload, packet).is_err() && offload != Offload::Nothing {
+            Splitter::default()
+                .split(offload, packet, |segment| drop(write(Offload::Nothing, segment)));
+        }
     }
 
     /// Deletes the device.
@@ -66,6 +85,11 @@ impl Device {
         // This fails only if the device is gone.
         let _ = sys::set_persistent(self.file.get_ref(), false);
     }
+}
+
+/// Whether the namespace with this inode is the one that is mounted on a path at present.
+pub(crate) fn is_mounted(namespace: u64, path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.ino() == namespace)
 }
 
 /// Sets the device's address and MTU, and brings it up.
@@ -88,7 +112,7 @@ fn open_tun() -> io::Result<File> {
     file.map_err(|error| io::Error::new(error.kind(), format!("can't open {TUN_PATH}: {error}")))
 }
 
-fn in_namespace<T: Send>(
+pub(crate) fn in_namespace<T: Send>(
     netns: &Path,
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
@@ -97,7 +121,7 @@ fn in_namespace<T: Send>(
 }
 
 /// Only the text of an error reaches the daemon, so it has to include the cause.
-fn with_cause(error: swarm_network::Error) -> io::Error {
+pub(crate) fn with_cause(error: swarm_network::Error) -> io::Error {
     match std::error::Error::source(&error) {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),
         None => io::Error::other(error),

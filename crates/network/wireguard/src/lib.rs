@@ -1,13 +1,13 @@
-//! WireGuard in user space, which carries the traffic of encrypted overlay networks between nodes.
+//! WireGuard, which carries the traffic of encrypted overlay networks between nodes.
 //!
 //! ```text
-//! daemon: Supervisor ──unix socket──> process: server ──> tunnel
+//! daemon: Supervisor ──unix socket──> process: server ──> tunnel: kernel or user_space
 //!
-//!            device (TUN, in a namespace) <──> peers <──> socket (UDP, on the host)
+//! user_space: device (TUN, in a namespace) <──> offload <──> peers <──> socket (UDP, on the host)
 //! ```
 //!
-//! One process serves all peers of a node. It outlives the daemon, so traffic flows while the daemon restarts. `peers`
-//! does no I/O. The protocol itself is boringtun's.
+//! One process serves all peers of a node. It outlives the daemon, so traffic flows while the daemon restarts. It uses
+//! the kernel's WireGuard if there is one, and otherwise boringtun's. `offload` and `peers` do no I/O.
 //!
 //! # Invariants
 //!
@@ -18,7 +18,9 @@
 
 mod config;
 mod device;
+mod kernel;
 mod key;
+mod offload;
 mod peers;
 mod protocol;
 mod server;
@@ -26,6 +28,7 @@ mod socket;
 mod supervisor;
 mod sys;
 mod tunnel;
+mod user_space;
 
 pub use config::{Config, OVERHEAD_BYTES, Peer};
 pub use device::{DEVICE, SupportError, check_support};
@@ -33,3 +36,4 @@ pub use key::PrivateKey;
 pub use server::serve;
 pub use supervisor::Supervisor;
 pub use swarm_sidecar_client::Launch;
+pub use tunnel::Preference;

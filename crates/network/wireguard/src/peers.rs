@@ -80,19 +80,10 @@ impl Peers {
         }
     }
 
-    /// Sets this node's address and replaces the peers. Those that stay keep their sessions. Returns the ignored ones.
-    pub(crate) fn set(&mut self, address: Ipv4Addr, peers: &[Peer]) -> Vec<Peer> {
+    /// Sets this node's address and replaces the peers, which have no duplicates. Those that stay keep their sessions.
+    pub(crate) fn set(&mut self, address: Ipv4Addr, peers: &[Peer]) {
         let mut table = Table::default();
-        let mut ignored = Vec::new();
         for peer in peers {
-            if peer.public_key == self.public.to_bytes()
-                || peer.address == address
-                || table.by_key.contains_key(&peer.public_key)
-                || table.by_address.contains_key(&peer.address)
-            {
-                ignored.push(peer.clone());
-                continue;
-            }
             let position = table.entries.len();
             table.by_key.insert(peer.public_key, position);
             table.by_address.insert(peer.address, position);
@@ -106,7 +97,6 @@ impl Peers {
             true
         });
         (self.address, self.table) = (address, table);
-        ignored
     }
 
     /// Whether [`Peers::tick`] has work to do.

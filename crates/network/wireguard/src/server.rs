@@ -1,22 +1,22 @@
-//! The process: forwards packets, and applies the requests of one daemon after the other.
+//! The process: runs the tunnel, and applies the requests of one daemon after the other.
 
-use std::io;
+use std::io::{self, Write as _};
 
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::protocol::{Reply, Request, send};
-use crate::tunnel::Tunnel;
+use crate::tunnel::{Preference, Tunnel};
 
 /// Serves until there is neither a daemon nor a tunnel. Fails if the device is deleted, so that the next process
 /// creates it again.
-pub fn serve(control: std::os::unix::net::UnixListener) -> io::Result<()> {
+pub fn serve(control: std::os::unix::net::UnixListener, preference: Preference) -> io::Result<()> {
     control.set_nonblocking(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let control = UnixListener::from_std(control)?;
         // Makes this process the peer that later daemons see, instead of the daemon that created the socket.
         nix::sys::socket::listen(&control, nix::sys::socket::Backlog::MAXCONN)?;
-        let mut server = Server { tunnel: None };
+        let mut server = Server { tunnel: None, preference };
         loop {
             let (daemon, _) = server.forward_until(control.accept()).await??;
             server.follow(daemon).await?;
@@ -29,6 +29,7 @@ pub fn serve(control: std::os::unix::net::UnixListener) -> io::Result<()> {
 
 struct Server {
     tunnel: Option<Tunnel>,
+    preference: Preference,
 }
 
 impl Server {
@@ -53,10 +54,17 @@ impl Server {
     }
 
     fn apply(&mut self, request: &str) -> io::Result<()> {
-        match (serde_json::from_str(request)?, &mut self.tunnel) {
-            (Request::Configure(config), Some(tunnel)) => tunnel.configure(&config)?,
-            (Request::Configure(config), None) => self.tunnel = Some(Tunnel::open(&config)?),
-            (Request::Stop, tunnel) => tunnel.take().into_iter().for_each(Tunnel::close),
+        let Request::Configure(mut config) = serde_json::from_str(request)? else {
+            self.tunnel.take().into_iter().for_each(Tunnel::close);
+            return Ok(());
+        };
+        for peer in config.remove_duplicates() {
+            let _ =
+                writeln!(io::stderr(), "ignoring {}: its key or address is in use", peer.endpoint);
+        }
+        match &mut self.tunnel {
+            Some(tunnel) => tunnel.configure(&config)?,
+            None => self.tunnel = Some(Tunnel::open(&config, self.preference)?),
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use socket2::{Domain, Type};
 use tokio::io::unix::AsyncFd;
 
 use crate::config::DATAGRAM_BYTES_MAX;
-use crate::sys;
+use crate::{Config, sys};
 
 /// The kernel's buffer in each direction: about 30 ms of traffic at 1 Gbit/s, for when the process is not scheduled.
 const BUFFER_BYTES: usize = 4 << 20;
@@ -44,10 +44,8 @@ pub(crate) struct Batch {
 }
 
 impl Socket {
-    pub(crate) fn bind(port: u16) -> io::Result<Self> {
-        Self::open(port).map_err(|error| {
-            io::Error::new(error.kind(), format!("can't listen on UDP port {port}: {error}"))
-        })
+    pub(crate) fn bind(config: &Config) -> io::Result<Self> {
+        Self::open(config.port).map_err(|error| config.port_error(&error))
     }
 
     fn open(port: u16) -> io::Result<Self> {

@@ -1,134 +1,60 @@
-//! Moves packets between the device and the socket.
+//! Chooses between the kernel's WireGuard and the one in user space. Both speak the same protocol.
 
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::io;
 
-use tokio::io::Interest;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use crate::Config;
+use crate::kernel::KernelTunnel;
+use crate::user_space::UserSpaceTunnel;
 
-use crate::device::{self, Device};
-use crate::peers::{BUFFER_BYTES, Output, Peers};
-use crate::socket::{Batch, Socket};
-use crate::{Config, PrivateKey};
+/// Which WireGuard a new device uses. An existing device keeps its kind, so an upgrade interrupts no traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Preference {
+    /// The kernel's, if it has one and lets this process use it.
+    Kernel,
+    /// The one in this process.
+    UserSpace,
+}
 
-/// How often the timers of sessions run. The shortest one repeats a first handshake.
-const TICK: Duration = Duration::from_millis(250);
-/// After this many packets in one direction, the other direction and the daemon get their turn.
-const BURST_MAX: usize = 128;
-
-pub(crate) struct Tunnel {
-    device: Device,
-    socket: Socket,
-    key: PrivateKey,
-    peers: Peers,
-    ticks: Interval,
-    buffer: Vec<u8>,
-    batch: Batch,
+pub(crate) enum Tunnel {
+    Kernel(KernelTunnel),
+    UserSpace(Box<UserSpaceTunnel>),
 }
 
 impl Tunnel {
-    pub(crate) fn open(config: &Config) -> io::Result<Self> {
-        let socket = Socket::bind(config.port)?;
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut tunnel = Self {
-            device: Device::open(config)?,
-            socket,
-            key: config.private_key.clone(),
-            peers: Peers::new(&config.private_key),
-            ticks,
-            buffer: vec![0; BUFFER_BYTES],
-            batch: Batch::default(),
-        };
-        tunnel.configure(config)?;
-        Ok(tunnel)
+    pub(crate) fn open(config: &Config, preference: Preference) -> io::Result<Self> {
+        if let Some(tunnel) = KernelTunnel::adopt(config)? {
+            return Ok(Self::Kernel(tunnel));
+        }
+        // A fault of the configuration, such as a port in use, is reported by the attempt in user space.
+        if preference == Preference::Kernel
+            && let Ok(tunnel) = KernelTunnel::create(config)
+        {
+            return Ok(Self::Kernel(tunnel));
+        }
+        Ok(Self::UserSpace(Box::new(UserSpaceTunnel::open(config)?)))
     }
 
     /// Applies what differs. If the port or the namespace is not available, nothing changes.
     pub(crate) fn configure(&mut self, config: &Config) -> io::Result<()> {
-        let socket = (config.port != self.socket.port).then(|| Socket::bind(config.port));
-        let socket = socket.transpose()?;
-        if !self.device.is_in(&config.netns) {
-            std::mem::replace(&mut self.device, Device::open(config)?).delete();
+        match self {
+            Self::Kernel(tunnel) => tunnel.configure(config),
+            Self::UserSpace(tunnel) => tunnel.configure(config),
         }
-        device::configure(config)?;
-        if let Some(socket) = socket {
-            self.socket = socket;
+    }
+
+    /// Runs until the device fails, as it does when it is deleted. Cancelling this loses no packet.
+    pub(crate) async fn run(&mut self) -> io::Error {
+        match self {
+            Self::Kernel(tunnel) => tunnel.watch().await,
+            Self::UserSpace(tunnel) => tunnel.run().await,
         }
-        if config.private_key != self.key {
-            self.key = config.private_key.clone();
-            self.peers = Peers::new(&self.key);
-        }
-        for peer in self.peers.set(config.address.addr(), &config.peers) {
-            let endpoint = peer.endpoint;
-            let _ = writeln!(io::stderr(), "ignoring {endpoint}: its key or address is in use");
-        }
-        Ok(())
     }
 
     /// Frees the port and deletes the device.
     pub(crate) fn close(self) {
-        self.device.delete();
-    }
-
-    /// Forwards packets until the device fails, as it does when it is deleted. Cancelling this loses no packet.
-    pub(crate) async fn run(&mut self) -> io::Error {
-        loop {
-            if let Err(error) = self.step().await {
-                return error;
-            }
-            // Lets the runtime poll the other files.
-            tokio::task::yield_now().await;
+        match self {
+            Self::Kernel(mut tunnel) => tunnel.delete(),
+            Self::UserSpace(tunnel) => tunnel.close(),
         }
-    }
-
-    async fn step(&mut self) -> io::Result<()> {
-        let Self { device, socket, peers, ticks, buffer, batch, .. } = self;
-        let mut output = Ends { device: device.file.get_ref(), socket, batch };
-        tokio::select! {
-                    ready = device.file.ready(Interest::READABLE | Interest::ERROR) => {
-                        let mut ready = ready?;
-        let now = Instant::now();
-                        for _ in 0..BURST_MAX {
-                            let Ok(bytes) = ready.try_io(|file| file.get_ref().read(buffer)) else { break };
-                            peers.send(now, &buffer[..bytes?], &mut output);
-                        }
-                    }
-                    ready = socket.file.readable() => {
-                        let mut ready = ready?;
-        let now = Instant::now();
-        let mut count = 0;
-                        while count < BURST_MAX {
-                            // An error concerns one datagram.
-                            let Ok(Ok(received)) = ready.try_io(|_| socket.receive(buffer)) else { break };
-                            for datagram in buffer[..received.bytes].chunks(received.segment_bytes) {
-                                peers.receive(now, received.from, datagram, &mut output);
-                            }
-                            count += 1 + received.bytes / received.segment_bytes;
-                        }
-                    }
-                    _ = ticks.tick(), if peers.has_sessions() => peers.tick(Instant::now(), &mut output),
-                }
-        socket.flush(batch);
-        Ok(())
-    }
-}
-
-struct Ends<'a> {
-    device: &'a File,
-    socket: &'a Socket,
-    batch: &'a mut Batch,
-}
-
-impl Output for Ends<'_> {
-    fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
-        self.socket.send(self.batch, to, datagram);
-    }
-
-    fn deliver(&mut self, packet: &[u8]) {
-        // The kernel refuses packets while the device is down.
-        let _ = self.device.write(packet);
     }
 }

@@ -4,6 +4,13 @@
 
 #![expect(clippy::print_stdout, reason = "a test says what it measured")]
 
+#[path = "tunnel/kernel.rs"]
+mod kernel;
+#[path = "tunnel/node.rs"]
+mod node;
+#[path = "tunnel/streams.rs"]
+mod streams;
+
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd;
@@ -19,100 +26,16 @@ use parking_lot::Mutex;
 use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use swarm_testkit::{require, require_root};
-use swarm_wireguard::{Config, DEVICE, Peer, PrivateKey, Supervisor};
+use swarm_wireguard::{Config, DEVICE, Peer, Preference, PrivateKey, Supervisor};
 use tempfile::TempDir;
+
+use self::node::{Node, supervise, this_test};
 
 const ROLE: &str = "SWARM_WIREGUARD_TEST_ROLE";
 const PLAINTEXT: &[u8] = b"a message that nobody on the wire may read";
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a packet that must not arrive is waited for.
 const SILENCE: Duration = Duration::from_millis(600);
-
-struct Node {
-    directory: TempDir,
-    config: Config,
-    supervisor: Supervisor,
-    /// The process that was launched last.
-    pid: Arc<AtomicI32>,
-    socket: UdpSocket,
-}
-
-impl Node {
-    fn new(number: u8) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let config = Config {
-            netns: directory.path().join("netns"),
-            address: format!("10.9.0.{number}/16").parse().expect("an address"),
-            mtu: 1420,
-            port: 7000 + u16::from(number),
-            private_key: PrivateKey::load_or_create(directory.path().join("key")).expect("a key"),
-            peers: Vec::new(),
-        };
-        netns::create(&config.netns).expect("a namespace");
-        let socket = netns::run_in(&config.netns, || UdpSocket::bind("0.0.0.0:9"));
-        let pid = Arc::default();
-        let supervisor = supervise(directory.path(), &pid);
-        Self { directory, config, supervisor, pid, socket: socket.expect("enter").expect("bind") }
-    }
-
-    fn address(&self) -> Ipv4Addr {
-        self.config.address.addr()
-    }
-
-    fn at(&self, endpoint: impl Into<SocketAddr>) -> Peer {
-        let public_key = self.config.private_key.public_key();
-        Peer { public_key, endpoint: endpoint.into(), address: self.address() }
-    }
-
-    async fn configure(&self) {
-        self.supervisor.configure(self.config.clone()).await.expect("configure");
-    }
-
-    fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        netns::run_in(&self.config.netns, work).expect("enter")
-    }
-
-    fn device_index(&self) -> Option<u32> {
-        self.inside(|| nix::net::if_::if_nametoindex(DEVICE).ok())
-    }
-
-    fn pid(&self) -> Pid {
-        Pid::from_raw(self.pid.load(Ordering::SeqCst))
-    }
-
-    fn receives(&self, within: Duration) -> bool {
-        let mut buffer = [0; 100];
-        self.socket.set_read_timeout(Some(within)).expect("a timeout");
-        self.socket.recv(&mut buffer).is_ok_and(|length| &buffer[..length] == PLAINTEXT)
-    }
-
-    fn reaches(&self, other: &Self, within: Duration) -> bool {
-        self.socket.send_to(PLAINTEXT, (other.address(), 9)).is_ok() && other.receives(within)
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = netns::remove(&self.config.netns);
-    }
-}
-
-fn this_test(role: &str) -> Vec<String> {
-    let executable = std::env::current_exe().expect("this test").display().to_string();
-    vec![format!("{ROLE}={role}"), executable, "--nocapture".into()]
-}
-
-fn supervise(directory: &Path, pid: &Arc<AtomicI32>) -> Supervisor {
-    let pid = pid.clone();
-    let launch = move |socket| {
-        let mut command = tokio::process::Command::new("env");
-        let child =
-            command.args(this_test("server")).stdin(socket).stdout(Stdio::null()).spawn()?;
-        pid.store(child.id().expect("a PID") as i32, Ordering::SeqCst);
-        Ok(child)
-    };
-    Supervisor::start(directory.join("run"), Box::new(launch))
-}
 
 type Wire = Arc<Mutex<Vec<Vec<u8>>>>;
 
@@ -146,27 +69,40 @@ fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
 
 #[test]
 fn two_nodes() {
+    run("two_nodes", scenario());
+}
+
+#[test]
+fn nodes_with_the_kernels_wireguard() {
+    run("nodes_with_the_kernels_wireguard", kernel::scenario());
+}
+
+fn run(test: &str, scenario: impl Future<Output = ()>) {
+    let serve = |preference| {
+        let socket = io::stdin().as_fd().try_clone_to_owned().expect("the socket");
+        let _ = swarm_wireguard::serve(socket.into(), preference);
+    };
     match std::env::var(ROLE).as_deref() {
-        Ok("server") => {
-            let socket = io::stdin().as_fd().try_clone_to_owned().expect("the socket");
-            let _ = swarm_wireguard::serve(socket.into());
+        Ok("Kernel") => serve(Preference::Kernel),
+        Ok("UserSpace") => serve(Preference::UserSpace),
+        Ok(_) => {
+            Netlink::open().expect("netlink").link_up(1).expect("loopback");
+            tokio::runtime::Runtime::new().expect("a runtime").block_on(scenario);
         }
-        Ok(_) => tokio::runtime::Runtime::new().expect("a runtime").block_on(scenario()),
         Err(_) if !require_root() => {}
         Err(_) if !require(swarm_wireguard::check_support().is_ok(), "needs /dev/net/tun") => {}
         Err(_) => {
             // The namespace of PIDs ends the servers even if the test fails.
             let mut command = Command::new("unshare");
             command.args(["--net", "--pid", "--fork", "--mount-proc", "--", "env"]);
-            assert!(command.args(this_test("nodes")).status().expect("unshare").success());
+            assert!(command.args(this_test(test, "nodes")).status().expect("unshare").success());
         }
     }
 }
 
 async fn scenario() {
-    Netlink::open().expect("netlink").link_up(1).expect("loopback");
-    let mut a = Node::new(1);
-    let mut b = Node::new(2);
+    let mut a = Node::new(1, Preference::UserSpace);
+    let mut b = Node::new(2, Preference::UserSpace);
     let wire = Wire::default();
     a.supervisor.stop().await;
     assert_eq!(a.pid().as_raw(), 0, "nothing is launched before it is needed");
@@ -191,12 +127,14 @@ async fn scenario() {
         a.configure().await;
         b.configure().await;
         eventually("a direct path", || b.reaches(&a, SILENCE) && a.reaches(&b, SILENCE));
-        a_stream_arrives_intact(&a, &b);
+        streams::arrive_intact(&a, &b, b.address().into());
     }
+    streams::cross_vxlan(&a, &b);
+    streams::were_joined_if_split(&a, &b);
     a_lost_device_returns(&a, &b).await;
 
     // The second node is stopped by a daemon that never configured it.
-    b.supervisor = supervise(b.directory.path(), &b.pid);
+    b.supervisor = supervise(b.directory.path(), &b.pid, Preference::UserSpace);
     for node in [a, b] {
         node.supervisor.stop().await;
         assert_eq!(node.device_index(), None);
@@ -208,7 +146,7 @@ async fn scenario() {
 async fn a_new_daemon_takes_over(a: &mut Node, b: &Node, wire: &Wire) {
     let pid = a.pid();
     let before = handshakes(wire);
-    a.supervisor = supervise(a.directory.path(), &a.pid);
+    a.supervisor = supervise(a.directory.path(), &a.pid, Preference::UserSpace);
     assert!(a.reaches(b, PATIENCE));
     a.config.peers.extend((0..3000u32).map(|number| Peer {
         public_key: rand::random(),
@@ -263,22 +201,6 @@ async fn another_key_gets_nothing(a: &mut Node, b: &Node) {
         PrivateKey::load_or_create(a.directory.path().join("other")).expect("key");
     a.configure().await;
     assert!(!a.reaches(b, SILENCE) && !b.reaches(a, SILENCE));
-}
-
-fn a_stream_arrives_intact(a: &Node, b: &Node) {
-    let data: Vec<u8> = (0..=250).collect::<Vec<u8>>().repeat(64 << 10);
-    let listener = b.inside(|| TcpListener::bind((b.address(), 0))).expect("listen");
-    let address = listener.local_addr().expect("an address");
-    let mut sender = a.inside(|| TcpStream::connect_timeout(&address, PATIENCE)).expect("connect");
-    let (mut receiver, _) = listener.accept().expect("accept");
-    receiver.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let start = Instant::now();
-    let sent = data.clone();
-    let mut received = Vec::new();
-    std::thread::spawn(move || sender.write_all(&sent));
-    receiver.read_to_end(&mut received).expect("receive");
-    println!("{} bytes in {:?}", data.len(), start.elapsed());
-    assert!(received == data);
 }
 
 async fn a_lost_device_returns(a: &Node, b: &Node) {

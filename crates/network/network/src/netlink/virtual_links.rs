@@ -1,4 +1,4 @@
-//! The links of routed networks: VXLAN devices, and veth pairs without a bridge.
+//! The links of routed networks: VXLAN and WireGuard devices, and veth pairs without a bridge.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags, AddressMessage};
 use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkAttribute, LinkMessage};
-use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan};
+use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, LinkWireguard};
 
 use super::{Message, Netlink, failed};
 use crate::{MacAddress, Result};
@@ -65,6 +65,14 @@ impl Netlink {
                 "create a VXLAN device with the identifier {} on port {}",
                 vxlan.vni, vxlan.port
             )
+        })
+    }
+
+    /// Creates a WireGuard device that is down. Its UDP socket stays in the namespace of this connection.
+    pub fn add_wireguard(&mut self, name: &str, netns: RawFd) -> Result<()> {
+        let message = LinkWireguard::new(name).setns_by_fd(netns).down().build();
+        self.change(Message::NewLink(message), NLM_F_CREATE | NLM_F_EXCL, || {
+            format!("create the WireGuard device {name}")
         })
     }
 

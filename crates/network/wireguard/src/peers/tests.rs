@@ -40,7 +40,17 @@ impl Node {
     }
 
     fn know(&mut self, peers: &[Peer]) -> Vec<Peer> {
-        self.peers.set([10, 0, 0, self.number].into(), peers)
+        let mut config = crate::Config {
+            netns: "".into(),
+            address: self.peer().address.into(),
+            mtu: 1420,
+            port: 7000,
+            private_key: self.key.clone(),
+            peers: peers.to_vec(),
+        };
+        let ignored = config.remove_duplicates();
+        self.peers.set(config.address.addr(), &config.peers);
+        ignored
     }
 
     fn send(&mut self, packet: &[u8]) {
