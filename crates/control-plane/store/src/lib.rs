@@ -17,6 +17,7 @@ mod control_loop;
 mod entry;
 mod error;
 mod feed;
+mod image_index;
 mod immediate_proposer;
 mod loop_driver;
 pub mod metrics;

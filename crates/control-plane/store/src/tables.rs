@@ -11,6 +11,7 @@ use swarm_proto::v1::{
 use crate::DEFAULT_CLUSTER_NAME;
 use crate::change::{Change, Delta};
 use crate::error::Error;
+use crate::image_index::ImageIndex;
 use crate::object::Object;
 use crate::table::Table;
 
@@ -72,6 +73,7 @@ pub struct Tables {
     tasks_by_slot: OrdSet<(Arc<str>, u64, Arc<str>)>,
     /// The tasks of each node that has any.
     tasks_by_node: OrdMap<Arc<str>, OrdSet<Arc<str>>>,
+    services_by_image: ImageIndex,
     pub(crate) version: u64,
 }
 
@@ -132,6 +134,11 @@ impl Tables {
     pub fn tasks_by_node(&self, node: &str) -> impl Iterator<Item = &Arc<Task>> {
         let ids = self.tasks_by_node.get(node);
         ids.into_iter().flatten().filter_map(|id| self.tasks.get(id))
+    }
+
+    /// A few services, one of which has had the newest digest or build under this image name, if any service has.
+    pub fn services_with_newest_image(&self, name: &str) -> impl Iterator<Item = &Arc<Service>> {
+        self.services_by_image.candidates(name).filter_map(|id| self.services.get(id))
     }
 
     /// The one cluster object.
@@ -210,9 +217,16 @@ impl Tables {
         Some(change)
     }
 
-    /// Updates the task indexes after a change; `id` is the changed object's.
+    /// Updates the indexes after a change; `id` is the changed object's.
     fn index(&mut self, id: &Arc<str>, change: &Change) {
-        let Change::Task(Delta { old, new }) = change else { return };
+        match change {
+            Change::Task(delta) => self.index_task(id, delta),
+            Change::Service(delta) => self.services_by_image.follow(id, delta),
+            _ => {}
+        }
+    }
+
+    fn index_task(&mut self, id: &Arc<str>, Delta { old, new }: &Delta<Task>) {
         if old.as_deref().map(slot_of) != new.as_deref().map(slot_of) {
             if let Some(task) = old {
                 let key = self.slot_key(id, task);

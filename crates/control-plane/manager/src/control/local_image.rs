@@ -115,7 +115,7 @@ fn newest(tables: &Tables, service: &Service, name: &str, has_name: bool) -> Opt
     if has_name {
         return under_name(service);
     }
-    let all = tables.iter::<Service>().filter_map(|service| under_name(service));
+    let all = tables.services_with_newest_image(name).filter_map(|service| under_name(service));
     all.filter(|it| it.image != Image::Tag).max_by_key(|it| it.at_nanos)
 }
 
