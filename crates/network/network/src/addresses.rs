@@ -1,6 +1,5 @@
 //! The host's interfaces and their addresses, as the kernel lists them.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 use ipnet::IpNet;
@@ -25,20 +24,21 @@ pub struct HostAddress {
 /// All addresses, in the order of the interfaces. Blocks for less than a millisecond.
 pub fn host_addresses() -> Result<Vec<HostAddress>> {
     let mut netlink = Netlink::open()?;
-    let links: BTreeMap<u32, _> =
-        netlink.links()?.into_iter().map(|link| (link.header.index, link)).collect();
-    let mut addresses = netlink.addresses()?;
-    addresses.sort_by_key(|address| address.header.index);
-    let known = addresses.iter().filter_map(|address| {
-        let link = links.get(&address.header.index)?;
-        Some(HostAddress {
-            interface: link_name(link)?.to_owned(),
-            address: net(address)?,
-            up: link_is_up(link),
-            device: link_kind(link).is_none(),
-        })
-    });
-    Ok(known.collect())
+    let mut messages = netlink.addresses()?;
+    messages.sort_by_key(|message| message.header.index);
+    let mut addresses = Vec::new();
+    // A list of all links would include one for each container.
+    for of_link in messages.chunk_by(|one, next| one.header.index == next.header.index) {
+        let Some(link) = netlink.link_by_index(of_link[0].header.index)? else { continue };
+        let Some(name) = link_name(&link) else { continue };
+        addresses.extend(of_link.iter().filter_map(net).map(|address| HostAddress {
+            interface: name.to_owned(),
+            address,
+            up: link_is_up(&link),
+            device: link_kind(&link).is_none(),
+        }));
+    }
+    Ok(addresses)
 }
 
 /// The host's address on the route to another one. Connecting a UDP socket looks up a route and sends nothing.

@@ -9,6 +9,7 @@ mod lan_links;
 mod routing;
 mod virtual_links;
 
+use std::fmt::Display;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::RawFd;
@@ -85,7 +86,15 @@ impl Netlink {
 
     /// The link with this name, if there is one.
     pub fn link_by_name(&mut self, name: &str) -> Result<Option<LinkMessage>> {
-        let message = LinkUnspec::new_with_name(name).build();
+        self.link(LinkUnspec::new_with_name(name).build(), name)
+    }
+
+    /// The link with this index, if there is one.
+    pub fn link_by_index(&mut self, index: u32) -> Result<Option<LinkMessage>> {
+        self.link(LinkUnspec::new_with_index(index).build(), index)
+    }
+
+    fn link(&mut self, message: LinkMessage, name: impl Display) -> Result<Option<LinkMessage>> {
         match self.exchange(Message::GetLink(message), NLM_F_ACK) {
             Ok(answers) => Ok(answers.into_iter().find_map(as_link)),
             Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(None),

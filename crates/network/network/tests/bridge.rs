@@ -230,6 +230,9 @@ async fn containers_communicate() {
     assert_eq!(fetch(to_second).expect("from the host"), "172.17.0.1");
     assert_eq!(two.fetch(SocketAddrV4::new(CLIENT, 80)).expect("to the outside"), "10.99.0.1");
     assert!(client.fetch(to_second).is_err(), "an unpublished port is closed to the outside");
+    let addresses = swarm_network::addresses::host_addresses().expect("the addresses");
+    assert!(addresses.iter().any(|own| own.address.addr() == first.gateway && own.up));
+    assert!(addresses.iter().all(|own| own.interface != first.host_interface), "{addresses:?}");
     bridge.detach("c1").await.expect("detach");
     bridge.detach("c1").await.expect("detach twice");
     assert!(one.fetch(to_second).is_err(), "detached");

@@ -79,6 +79,9 @@ fn create_pair(
         mtu: port.mtu,
     };
     netlink.add_veth(&pair)?;
+    // A port forwards IPv6 without an address of its own, which would only lengthen the host's lists of addresses and
+    // routes. So a host whose settings are read-only works too.
+    let _ = sysctl::set_if_present(&format!("ipv6/conf/{}/disable_ipv6", pair.name), "1");
     let index = netlink.link_index(pair.name)?;
     netlink.set_bridge_port(index, true, port.isolated)
 }
