@@ -72,7 +72,8 @@ impl Router {
         let found = self.read()?;
         self.entries.clear();
         let parts = plan.parts();
-        self.replan(plan, &parts, found)?;
+        let (_, planned) = self.replan(plan, &parts);
+        self.replace(&found, &planned)?;
         // Only the kernel knows where the connections of an earlier daemon lead.
         self.holders = Holders::default();
         self.holders.follow(plan, &parts);
@@ -83,8 +84,8 @@ impl Router {
 
     /// Changes the entries of some parts. After an error, only [`Router::synchronize`] helps.
     pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> Result<()> {
-        let old = parts.iter().filter_map(|part| self.entries.remove(part)).flatten().collect();
-        self.replan(plan, parts, old)?;
+        let (old, new) = self.replan(plan, parts);
+        self.replace(&old, &new)?;
         let gone = self.holders.follow(plan, parts);
         if !gone.is_empty() {
             let only = gone.first().copied().filter(|_| gone.len() == 1);
@@ -144,17 +145,27 @@ impl Router {
         Ok(ours.map(|(name, index)| (name.to_owned(), index)).collect())
     }
 
-    fn replan(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>, old: Entries) -> Result<()> {
-        let mut new = Entries::new();
+    /// Plans some parts again. Returns the old and the new entries of those that have changed.
+    fn replan(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> (Entries, Entries) {
+        let mut old = Vec::new();
+        let mut new = Vec::new();
         for part in parts {
+            let before = self.entries.remove(part).unwrap_or_default();
             let entries = plan.entries(part);
-            new.extend(entries.iter().cloned());
+            if entries != before {
+                old.extend(before);
+                new.extend(entries.iter().cloned());
+            }
             if !entries.is_empty() {
                 self.entries.insert(part.clone(), entries);
             }
         }
-        self.write(&old, &new)?;
-        self.forget_flows(&LostBackends::between(&old, &new, &self.definition));
+        (Entries::from_iter(old), Entries::from_iter(new))
+    }
+
+    fn replace(&mut self, old: &Entries, new: &Entries) -> Result<()> {
+        self.write(old, new)?;
+        self.forget_flows(&LostBackends::between(old, new, &self.definition));
         Ok(())
     }
 
