@@ -19,6 +19,7 @@ pub use freezer::Freezer;
 use libcgroups::common::{CgroupConfig, CgroupManager as _, ControllerOpt, create_cgroup_manager};
 use oci_spec::runtime::LinuxResources;
 pub use realtime::Realtime;
+use serde::{Deserialize, Serialize};
 pub use support::LimitSupport;
 use swarm_base::error::{Error, Result};
 
@@ -29,7 +30,7 @@ pub const CGROUP_DIRECTORY: &str = "/sys/fs/cgroup";
 const EXIT_WAIT: Duration = Duration::from_secs(1);
 
 /// One mounted cgroup hierarchy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Hierarchy {
     mount: PathBuf,
     unified: bool,
@@ -38,7 +39,7 @@ struct Hierarchy {
 }
 
 /// The cgroup hierarchies of this host.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CgroupLayout {
     hierarchies: Vec<Hierarchy>,
 }

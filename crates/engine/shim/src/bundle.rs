@@ -8,7 +8,7 @@ use std::time::Duration;
 use libcontainer::oci_spec::runtime::{Hook, Mount, Process, Spec};
 use serde::{Deserialize, Serialize};
 use swarm_log_drivers::Forwarding;
-use swarm_oci::cgroup::BlockIoLimits;
+use swarm_oci::cgroup::{BlockIoLimits, CgroupLayout};
 
 use crate::executable::HostFile;
 
@@ -57,6 +57,9 @@ pub struct ShimConfig {
     /// The container's cgroups (directories) in hierarchies that the runtime does not manage.
     #[serde(default)]
     pub container_cgroups: Vec<PathBuf>,
+    /// The host's hierarchies. Without them, each exec and health check reads the mounts of all containers.
+    #[serde(default)]
+    pub cgroup_layout: Option<CgroupLayout>,
     /// cgroups (directories) that the shim itself moves to once the container runs.
     pub shim_cgroups: Vec<PathBuf>,
     /// The container's cgroup (a directory) if cgroup v2, which has no devices controller, needs a program instead.

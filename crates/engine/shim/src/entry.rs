@@ -70,7 +70,8 @@ impl ContainerEntry {
 
         // The cgroups are opened now, since the host's paths are out of reach in the container's mount namespace.
         let cgroup = spec.linux().as_ref().and_then(|linux| linux.cgroups_path().clone());
-        let layout = CgroupLayout::detect().map_err(|e| internal("cgroups", e))?;
+        let layout = config.cgroup_layout.clone().map_or_else(CgroupLayout::detect, Ok);
+        let layout = layout.map_err(|e| internal("cgroups", e))?;
         let cgroups = layout.entrances(&cgroup.unwrap_or_default(), pid);
         let cgroups = cgroups.map_err(|e| internal("cgroups", e))?;
 

@@ -166,6 +166,7 @@ impl Engine {
             log_forwarding: log_config::forwarding(record, self.plugins())?,
             exit_path,
             oom_path: cgroups.oom_counter(&container.cgroup),
+            cgroup_layout: Some(cgroups.clone()),
             container_cgroups: cgroups.unmanaged(&container.cgroup),
             shim_cgroups: cgroups.tracking(&self.inner.config.cgroup("shims")),
             device_cgroup: cgroups.device_program_target(&container.cgroup),
