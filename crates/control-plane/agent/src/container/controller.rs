@@ -223,7 +223,7 @@ impl Controller for ContainerController {
 
     async fn wait(&self) -> Result<Progress, ControllerError> {
         if self.engine.has_dead_socket(&self.name) && self.task.job_iteration.is_none() {
-            return self.replace_dead_socket().await;
+            return Box::pin(self.replace_dead_socket()).await;
         }
         self.watch(false).await
     }
@@ -387,9 +387,12 @@ impl ContainerController {
 
     /// Waits until the container ends, becomes unhealthy, or changes its readiness. A task that starts needs the last.
     async fn watch(&self, is_starting: bool) -> Result<Progress, ControllerError> {
+        // This future lives as long as the task runs, so its large parts are boxed.
         let readiness = async {
             match &self.readiness {
-                Some(monitor) => monitor.next(&self.engine, &self.name, is_starting).await,
+                Some(monitor) => {
+                    Box::pin(monitor.next(&self.engine, &self.name, is_starting)).await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -401,7 +404,15 @@ impl ContainerController {
                 return Ok(if is_starting && is_ready { Progress::Done } else { Progress::Partial });
             }
         };
-        match verdict.map_err(|error| fatal(&error))? {
+        Box::pin(self.follow_verdict(verdict.map_err(|error| fatal(&error))?, is_starting)).await
+    }
+
+    async fn follow_verdict(
+        &self,
+        verdict: Verdict,
+        is_starting: bool,
+    ) -> Result<Progress, ControllerError> {
+        match verdict {
             Verdict::Unhealthy if is_starting => self.stop_unhealthy().await,
             Verdict::Unhealthy => {
                 if self.withdraw().await? == Progress::Partial {

@@ -20,6 +20,8 @@ use tokio::sync::{Mutex, mpsc};
 
 /// How many answers are buffered. Requests are made one at a time.
 const ANSWERS_MAX: usize = 4;
+/// Answers are short, and each running container has such a buffer.
+const READ_BYTES: usize = 256;
 /// How often the daemon checks that a shim which has not answered yet still exists.
 const LIFE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -54,7 +56,8 @@ impl ShimClient {
         let (read, requests) = connection.into_split();
         let (sender, answers) = mpsc::channel(ANSWERS_MAX);
         let exchange = Arc::new(Mutex::new(Exchange { requests, answers }));
-        Ok((Self { exchange, process }, ShimEnd { lines: BufReader::new(read), answers: sender }))
+        let lines = BufReader::with_capacity(READ_BYTES, read);
+        Ok((Self { exchange, process }, ShimEnd { lines, answers: sender }))
     }
 
     /// Sends a signal to the container's init process.

@@ -182,7 +182,7 @@ impl Engine {
         let container = container.clone();
         tokio::spawn(async move {
             let reported = end.await.ok().flatten();
-            engine.ended(container, pid, reported).await;
+            Box::pin(engine.ended(container, pid, reported)).await;
         });
         true
     }

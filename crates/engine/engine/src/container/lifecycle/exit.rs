@@ -27,7 +27,8 @@ impl Engine {
         let engine = self.clone();
         tokio::spawn(async move {
             let reported = end.wait().await;
-            engine.ended(container, pid, reported).await;
+            // Unboxed, this future would take 8 kB for as long as the container runs.
+            Box::pin(engine.ended(container, pid, reported)).await;
         });
     }
 
