@@ -32,6 +32,7 @@
 
 mod api_socket;
 mod base_layer;
+mod blocking;
 pub mod build;
 mod config;
 mod config_check;

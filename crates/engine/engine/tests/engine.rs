@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bollard_stubs::models::{
-    ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, ResourcesUlimits,
-    RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, Mount, MountType,
+    ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
 use futures::StreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -109,6 +109,7 @@ async fn open_with(directory: &Path, bridge: Option<swarm_network::Bridge>) -> E
     let config = EngineConfig::new(directory.join("data"), directory.join("exec"), HELPER.into());
     let config = EngineConfig {
         cgroup_parent: cgroup_of(directory).path().to_owned(),
+        cdi_spec_dirs: vec![directory.join("cdi")],
         runtimes: HashMap::from([("runc".to_owned(), PathBuf::from("/usr/sbin/runc"))]),
         ..config
     };
@@ -1101,4 +1102,31 @@ async fn containers_cannot_reach_the_daemon_s_executable_or_files() {
     let (_, out) = fixture.finish("checked").await;
     assert_eq!(files(&out), 4, "{out}");
     drop(leaked);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_start_that_waits_for_the_host_delays_no_other_task() {
+    let Some(fixture) = Fixture::open().await else { return };
+    let device = DeviceRequest {
+        driver: Some("cdi".to_owned()),
+        device_ids: Some(vec!["example.com/device=one".to_owned()]),
+        ..Default::default()
+    };
+    let host = HostConfig { device_requests: Some(vec![device]), ..Default::default() };
+    fixture.create("slow", "true", host).await;
+    let directory = fixture.directory.path().join("cdi");
+    let pipe = directory.join("slow.json");
+    std::fs::create_dir(&directory).expect("a directory");
+    nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).expect("a pipe");
+
+    let engine = fixture.engine.clone();
+    let start = tokio::spawn(async move { engine.start("slow").await });
+    // This returns when the start reads the pipe, which it does until the writer is dropped.
+    let writer = std::fs::File::create(&pipe).expect("open the pipe");
+    let (sender, receiver) = std::sync::mpsc::channel();
+    tokio::spawn(async move { sender.send(()) });
+    let has_run = receiver.recv_timeout(TIMEOUT).is_ok();
+    drop(writer);
+    start.await.expect("no panic").expect_err("the device is unknown");
+    assert!(has_run, "the start blocked the runtime");
 }

@@ -8,8 +8,8 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use swarm_base::error::{Error, Result};
 
 /// The name of the default profile.
@@ -79,9 +79,11 @@ pub fn profile(supported: bool, wanted: Option<&str>, privileged: bool) -> Optio
 
 /// Loads the default profile if a container needs it and the kernel may not have this version.
 pub fn ensure_loaded(profile: &str) -> Result<()> {
-    static HAS_LOADED: AtomicBool = AtomicBool::new(false);
+    // Containers that start together wait for one run of the parser.
+    static HAS_LOADED: Mutex<bool> = Mutex::new(false);
+    let mut has_loaded = HAS_LOADED.lock();
     let is_present = || is_loaded(&fs::read_to_string(LOADED).unwrap_or_default());
-    if profile != DEFAULT || (HAS_LOADED.load(Ordering::Relaxed) && is_present()) {
+    if profile != DEFAULT || (*has_loaded && is_present()) {
         return Ok(());
     }
     let failed = |why: String| {
@@ -102,7 +104,7 @@ pub fn ensure_loaded(profile: &str) -> Result<()> {
     }
     let output = parser.wait_with_output().map_err(|error| failed(error.to_string()))?;
     if output.status.success() {
-        HAS_LOADED.store(true, Ordering::Relaxed);
+        *has_loaded = true;
         return Ok(());
     }
     Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()))

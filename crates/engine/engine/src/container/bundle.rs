@@ -42,6 +42,8 @@ pub(super) enum Attachers {
 
 impl Engine {
     /// Replaces the container's bundle. `rootfs` must be mounted, and `network` must exist.
+    ///
+    /// May block for long: it compiles the AppArmor profile, relabels volumes, and looks at the sources of binds.
     pub(super) fn write_bundle(
         &self,
         container: &Container,

@@ -28,6 +28,7 @@ use super::settings::validate;
 use super::shim_client::ShimClient;
 use super::shim_launch::launch;
 use super::{Container, ContainerId, Record};
+use crate::blocking::aside;
 use crate::engine::Engine;
 
 /// The file in a step's directory that names its cgroup.
@@ -74,7 +75,7 @@ impl Engine {
             made.and_then(|()| fs::write(container.directory.join(CGROUP_FILE), cgroup))
                 .map_err(io_error(container.directory.display()))?;
             let network = self.attach_networks(&container, &mut record).await?;
-            self.write_bundle(&container, &record, &rootfs, network, Attachers::Owner)?;
+            aside(|| self.write_bundle(&container, &record, &rootfs, network, Attachers::Owner))?;
             self.launch_step(&container.bundle, output, cancel).await
         };
         let exit = run.await;

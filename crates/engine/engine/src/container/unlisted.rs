@@ -16,6 +16,7 @@ use super::network::files;
 use super::shim_client::ShimClient;
 use super::shim_launch::launch;
 use super::{Container, ContainerId, Record};
+use crate::blocking::aside;
 use crate::engine::Engine;
 
 /// The exit code of a run whose shim was lost.
@@ -60,7 +61,9 @@ impl Unlisted {
         for path in files::NAMES.map(|name| self.directory.join(name)) {
             fs::write(&path, "").map_err(io_error(path.display()))?;
         }
-        self.engine.write_bundle(&container, &record, rootfs, network, Attachers::Count(0))?;
+        aside(|| {
+            self.engine.write_bundle(&container, &record, rootfs, network, Attachers::Count(0))
+        })?;
         let reply = launch(&inner.config, &inner.executable, "run", &self.bundle).await?;
         if let Some(run) = self.clone().adopt().await {
             self.engine.share_api_sockets(&container).await;

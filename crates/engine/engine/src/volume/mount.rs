@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_base::error::{Error, Result, io};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::mount_options::MountOptions;
 use super::store::{VolumeStore, no_such_volume};
+use crate::blocking::aside;
 
 impl VolumeStore {
     /// Prepares the volume for a container; returns the directory to bind. Repeated calls for the same container are
@@ -70,14 +70,6 @@ impl VolumeStore {
         }
         umount2(&data, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)
             .map_err(|e| io(format!("unmount volume {name}"))(e.into()))
-    }
-}
-
-/// Runs blocking work without holding up the runtime's other tasks.
-pub(super) fn aside<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
     }
 }
 

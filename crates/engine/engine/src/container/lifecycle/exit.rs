@@ -8,6 +8,7 @@ use swarm_docker_values::timestamp;
 use swarm_shim::ExitRecord;
 
 use super::restart_policy::{self, Ended};
+use crate::blocking::aside;
 use crate::container::health::HealthStatus;
 use crate::container::shim_client::ShimEnd;
 use crate::container::{Container, Record, Status};
@@ -140,7 +141,7 @@ impl Engine {
         {
             self.stop_logging(&container.record()).await;
         }
-        self.inner.cgroups.remove(&cgroup);
+        aside(|| self.inner.cgroups.remove(&cgroup));
         self.remove_memory_files(&container.id);
         self.remove_shm(&container.id);
         if container.read(|record| record.host.device_requests.iter().flatten().next().is_some()) {
@@ -162,7 +163,7 @@ impl Engine {
         if let Err(error) = self.unmount_volumes(&container.record()) {
             tracing::warn!(container.id = %container.id, %error, "unmounting volumes failed");
         }
-        if let Err(error) = container.overlay.unmount() {
+        if let Err(error) = aside(|| container.overlay.unmount()) {
             tracing::warn!(container.id = %container.id, %error, "unmounting failed");
         }
     }

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use swarm_base::error::{Error, Result, io as io_error};
 
+use crate::blocking::aside;
 use crate::container::record::FILE;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;
@@ -78,13 +79,7 @@ impl Engine {
         let network = self.detach_networks(container).await;
         // A `docker cp` may still use the files that are removed next.
         container.copies.end().await;
-        let overlay = self.unmount_images(&record).and_then(|()| container.overlay.remove());
-        self.inner.cgroups.remove(&container.cgroup);
-        self.remove_memory_files(&container.id);
-        let _ = fs::remove_dir_all(&container.bundle);
-        let volume = self.release_volumes(&record, volumes);
-        let directory = remove_directory(&container.directory);
-        let directory = directory.map_err(io_error(container.directory.display()));
+        let files = aside(|| self.remove_files(container, &record, volumes));
 
         self.with_registry(|registry| registry.remove(&container.id));
         self.volumes().unmount_plugin_volumes(container.id.as_str()).await;
@@ -102,11 +97,20 @@ impl Engine {
             progress.running = false;
             progress.removed = true;
         });
-        network.and(overlay).and(volume).and(directory)
+        network.and(files)
     }
-}
 
-impl Engine {
+    fn remove_files(&self, container: &Container, record: &Record, volumes: bool) -> Result<()> {
+        let overlay = self.unmount_images(record).and_then(|()| container.overlay.remove());
+        self.inner.cgroups.remove(&container.cgroup);
+        self.remove_memory_files(&container.id);
+        let _ = fs::remove_dir_all(&container.bundle);
+        let volume = self.release_volumes(record, volumes);
+        let directory = remove_directory(&container.directory);
+        let directory = directory.map_err(io_error(container.directory.display()));
+        overlay.and(volume).and(directory)
+    }
+
     /// Removes the rest of images that were removed by force, which was kept only for their containers.
     pub(crate) fn drop_removed_images(&self) {
         if let Err(error) = self.inner.images.drop_removed(&|image| self.image_users(image)) {

@@ -10,6 +10,7 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_docker_values::timestamp;
 use swarm_shim::LaunchReply;
 
+use crate::blocking::aside;
 use crate::container::bundle::Attachers;
 use crate::container::health::{Health, HealthCheck};
 use crate::container::mounts::memory_files::MemoryFile;
@@ -162,7 +163,9 @@ impl Engine {
         self.volumes().mount_plugin_volumes(record.id.as_str(), &record.mounts).await?;
         self.start_logging(&record).await?;
         let network = self.attach_networks(container, &mut record).await?;
-        self.write_bundle(container, &record, &rootfs, network, Attachers::Count(attachers))?;
+        aside(|| {
+            self.write_bundle(container, &record, &rootfs, network, Attachers::Count(attachers))
+        })?;
         Ok(record.sandbox)
     }
 }

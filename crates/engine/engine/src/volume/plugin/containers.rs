@@ -13,10 +13,11 @@ use swarm_image::Digest;
 use super::driver::{Driver, Reported};
 use super::records::Mounted;
 use super::verbs::{describe, is_plugin, lookup_failed};
+use crate::blocking::aside;
 use crate::plugin::{Failure, Kind};
 use crate::volume::Volumes;
 use crate::volume::store::ANONYMOUS_LABEL;
-use crate::volume::{CreateVolume, copy_up, mount};
+use crate::volume::{CreateVolume, copy_up};
 
 impl Volumes {
     /// Creates the volumes of a new container that belong to plugins.
@@ -110,7 +111,7 @@ impl Volumes {
         if self.of_plugins.get(name).is_none() {
             return self.local.copy_up_into(name, into, rootfs, inside);
         }
-        let filled = mount::aside(|| copy_up::copy_into_empty(rootfs, inside, into));
+        let filled = aside(|| copy_up::copy_into_empty(rootfs, inside, into));
         filled.map_err(swarm_base::error::io(format!("fill volume {name}")))
     }
 
