@@ -50,6 +50,7 @@ pub mod plugin;
 pub mod volume;
 
 pub use api_socket::{ApiSocket, KeptSocket};
+pub use blocking::aside;
 pub use config::{EngineConfig, LogDefaults};
 pub use container::ContainerId;
 pub use container::attach::{Attachment, Output};

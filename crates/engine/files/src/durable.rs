@@ -49,13 +49,15 @@ pub fn move_directory(from: &Path, dest: &Path) -> io::Result<bool> {
 /// Removes a directory atomically: a crash midway leaves only scratch files. After an error the directory is still
 /// complete.
 pub fn remove_directory(scratch: &Path, directory: &Path) -> io::Result<()> {
+    move_to_scratch(scratch, directory).map(drop)
+}
+
+/// The quick half of [`remove_directory`]. Dropping the result deletes the files, which the caller can do without its locks.
+pub fn move_to_scratch(scratch: &Path, directory: &Path) -> io::Result<Option<ScratchDirectory>> {
     let removed = scratch_path(scratch);
     match fs::rename(directory, &removed) {
-        Ok(()) => {
-            drop(ScratchDirectory(removed));
-            Ok(())
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Ok(()) => Ok(Some(ScratchDirectory(removed))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -39,7 +39,7 @@ use swarm_api::{ApiError, Filters};
 use swarm_engine::volume::CreateVolume;
 use swarm_engine::{
     AttachOptions, Engine, ExecStreams, ListOptions, LogEntry, LogOptions, Output, StopOptions,
-    WaitCondition,
+    WaitCondition, aside,
 };
 use swarm_image as image;
 use swarm_image::{Digest, ImportOptions, Platform, Reference, RemoveOptions};
@@ -212,7 +212,7 @@ impl EngineBackend for EmbeddedEngine {
     ) -> EngineResult<ContainerInspectResponse> {
         let mut found = self.engine.inspect(id).map_err(refused)?;
         if size {
-            let (own, all) = self.engine.sizes(id).map_err(refused)?;
+            let (own, all) = aside(|| self.engine.sizes(id)).map_err(refused)?;
             (found.size_rw, found.size_root_fs) = (Some(own), Some(all));
         }
         Ok(found)
@@ -225,9 +225,10 @@ impl EngineBackend for EmbeddedEngine {
     async fn list_containers(&self, options: ListContainers) -> EngineResult<Vec<u8>> {
         let ListContainers { all, limit, size, annotations, filters } = options;
         let filters = filters.into_map();
-        self.engine
-            .list_json(&ListOptions { all, limit, size, annotations, filters })
-            .map_err(refused)
+        let list =
+            || self.engine.list_json(&ListOptions { all, limit, size, annotations, filters });
+        let json = if size { aside(list) } else { list() };
+        json.map_err(refused)
     }
 
     async fn attach_container(
@@ -368,17 +369,17 @@ impl EngineBackend for EmbeddedEngine {
         prune: bool,
     ) -> EngineResult<Vec<ImageDeleteResponseItem>> {
         let options = RemoveOptions { force, no_prune: !prune };
-        self.engine
-            .images()
-            .remove(name, options, &|image| self.engine.image_users(image))
-            .map_err(refused)
+        aside(|| {
+            self.engine.images().remove(name, options, &|image| self.engine.image_users(image))
+        })
+        .map_err(refused)
     }
 
     async fn prune_images(&self, filters: Filters) -> EngineResult<ImagePruneResponse> {
-        self.engine
-            .images()
-            .prune(&filters, &|image| self.engine.image_users_and_tasks(image))
-            .map_err(refused)
+        aside(|| {
+            self.engine.images().prune(&filters, &|image| self.engine.image_users_and_tasks(image))
+        })
+        .map_err(refused)
     }
 
     async fn load_images(
@@ -521,6 +522,6 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn prune_volumes(&self, filters: Filters) -> EngineResult<VolumePruneResponse> {
-        self.engine.volumes().prune(&filters).map_err(refused)
+        aside(|| self.engine.volumes().prune(&filters)).map_err(refused)
     }
 }

@@ -229,10 +229,12 @@ impl VolumeStore {
             return Err(Error::conflict(format!("remove {name}: volume is in use - [{users}]")));
         }
         self.release_mount(name)?;
-        durable::remove_directory(&self.scratch(), &self.directory(name))
+        let files = durable::move_to_scratch(&self.scratch(), &self.directory(name))
             .map_err(io(format!("remove {name}")))?;
         volumes.remove(name);
         self.publish("destroy", name, &[]);
+        drop(volumes);
+        crate::blocking::aside(|| drop(files));
         Ok(())
     }
 
