@@ -43,16 +43,6 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    /// Joins `count` nodes to a swarm as workers. The machines are its managers; the first one leads.
-    pub(crate) fn start(managers: &[Machine], count: usize) -> Result<Self> {
-        Self::spawn(managers, count, false)
-    }
-
-    /// Like [`Crowd::start`], with nodes that follow the endpoints of overlay networks.
-    pub(crate) fn start_followers(managers: &[Machine], count: usize) -> Result<Self> {
-        Self::spawn(managers, count, true)
-    }
-
     /// Stops the nodes, and returns the arrivals of each one's frames.
     pub(crate) fn finish(mut self) -> Result<Vec<Arrivals>> {
         let mut arrivals = Vec::new();
@@ -63,7 +53,9 @@ impl Crowd {
         Ok(arrivals)
     }
 
-    fn spawn(managers: &[Machine], count: usize, follows: bool) -> Result<Self> {
+    /// Joins `count` nodes to a swarm as workers, which follow the endpoints of their overlay networks. The machines are
+    /// its managers; the first one leads.
+    pub(crate) fn start(managers: &[Machine], count: usize) -> Result<Self> {
         let machine = managers.first().context("no managers")?;
         let token = machine.docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
         let address = |manager: &Machine| format!("{}:2377", manager.host().address());
@@ -76,7 +68,6 @@ impl Crowd {
                 network: machine.host().netns(),
                 managers: managers.clone(),
                 token: token.clone(),
-                follows,
             };
             let process = Command::new(std::env::current_exe()?)
                 .arg("--crowd")
@@ -108,7 +99,6 @@ struct Part {
     network: PathBuf,
     managers: Vec<String>,
     token: String,
-    follows: bool,
 }
 
 /// Runs such a process until its standard input is closed. Then prints the arrivals of its followers' frames.
@@ -134,8 +124,8 @@ async fn crowd(part: Part, directory: &Path, stop: CancellationToken) -> Result<
     let join_permits = Arc::new(Semaphore::new(JOINING_MAX));
     let mut followers = Vec::new();
     for number in part.first..part.first + part.count {
-        let arrivals = part.follows.then(Arc::<Mutex<Arrivals>>::default);
-        followers.extend(arrivals.clone());
+        let arrivals = Arc::<Mutex<Arrivals>>::default();
+        followers.push(arrivals.clone());
         let node = SimulatedNode {
             number,
             managers: part.managers.clone(),
@@ -153,10 +143,9 @@ async fn crowd(part: Part, directory: &Path, stop: CancellationToken) -> Result<
         }));
     }
     stop.cancelled().await;
-    if part.follows {
-        let copy = |it: &Arc<Mutex<Arrivals>>| it.lock().clone();
-        serde_json::to_writer(std::io::stdout(), &followers.iter().map(copy).collect::<Vec<_>>())?;
-    }
+    let arrivals: Vec<_> = followers.iter().map(|it| it.lock().clone()).collect();
+    // A parent that needs no arrivals has closed the pipe.
+    let _ = serde_json::to_writer(std::io::stdout(), &arrivals);
     Ok(())
 }
 
@@ -168,8 +157,7 @@ struct SimulatedNode {
     root: RootCa,
     token: String,
     join_permits: Arc<Semaphore>,
-    /// Set if the node follows endpoints.
-    arrivals: Option<Arc<Mutex<Arrivals>>>,
+    arrivals: Arc<Mutex<Arrivals>>,
 }
 
 impl SimulatedNode {
@@ -243,7 +231,7 @@ impl Connector for Managers {
 /// An executor whose tasks run without doing anything.
 struct IdleExecutor {
     hostname: String,
-    arrivals: Option<Arc<Mutex<Arrivals>>>,
+    arrivals: Arc<Mutex<Arrivals>>,
 }
 
 #[async_trait]
@@ -251,7 +239,7 @@ impl Executor for IdleExecutor {
     async fn describe(&self) -> NodeDescription {
         let overlay = PluginDescription { r#type: "Network".into(), name: "overlay".into() };
         NodeDescription {
-            data_path: self.arrivals.as_ref().map(|_| DataPath::default().into()),
+            data_path: Some(DataPath::default().into()),
             hostname: self.hostname.clone(),
             platform: Some(Platform { architecture: "x86_64".into(), os: "linux".into() }),
             resources: Some(Resources {
@@ -261,7 +249,7 @@ impl Executor for IdleExecutor {
             }),
             engine: Some(EngineDescription {
                 engine_version: "20.10.24".into(),
-                plugins: self.arrivals.as_ref().map(|_| overlay).into_iter().collect(),
+                plugins: vec![overlay],
                 ..EngineDescription::default()
             }),
             ..NodeDescription::default()
@@ -271,10 +259,7 @@ impl Executor for IdleExecutor {
     async fn configure(&self, _node: &Node) {}
 
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
-        match &self.arrivals {
-            Some(arrivals) => follow(channel, session_id, arrivals).await,
-            None => std::future::pending().await,
-        }
+        follow(channel, session_id, &self.arrivals).await
     }
 
     async fn leave(&self) {}

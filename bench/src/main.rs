@@ -8,6 +8,7 @@
 //! versions of Docker, or hours are deliberately not included.
 
 mod api;
+mod check;
 mod crowd;
 mod follower;
 mod in_memory;
@@ -17,6 +18,8 @@ mod measure;
 mod pool;
 mod process;
 mod register;
+mod rounding;
+mod run;
 mod service;
 mod side;
 mod simulated;
@@ -28,10 +31,7 @@ use std::path::PathBuf;
 use anyhow::{Result, anyhow};
 use clap::Parser;
 
-use crate::measure::network::{changes, tcp};
-use crate::measure::{FOLLOWERS, OURS_ONLY, SUITES, Suite, THREE_HOSTS, sharing};
-use crate::side::Side;
-use crate::table::{Row, Table};
+use crate::measure::network::changes;
 
 /// Runs the benchmarks, and prints our results, Docker's and the ratio
 #[derive(Debug, Parser)]
@@ -43,6 +43,12 @@ struct Arguments {
     /// Do not measure stock Docker
     #[arg(long)]
     ours_only: bool,
+    /// Measure a few figures, and fail if one is worse than in bench/recorded.json
+    #[arg(long, conflicts_with_all = ["only", "ours_only", "record"])]
+    check: bool,
+    /// Measure the figures of --check, and write them to bench/recorded.json
+    #[arg(long, conflicts_with_all = ["only", "ours_only"])]
+    record: bool,
     /// Simulate nodes. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true)]
     crowd: Option<String>,
@@ -59,6 +65,9 @@ struct Arguments {
 
 impl Arguments {
     fn selects(&self, name: &str) -> bool {
+        if self.check || self.record {
+            return check::needs(name);
+        }
         self.only.is_empty() || self.only.iter().any(|only| name.contains(only))
     }
 }
@@ -82,72 +91,13 @@ fn main() -> Result<()> {
         return changes::run_dns();
     }
     interrupt::watch()?;
-    let mut table = Table::default();
-    if arguments.selects(in_memory::NAME) {
-        table::progress(in_memory::NAME);
-        table.extend(Row::merge(in_memory::NAME, catch_panic(in_memory::scheduler), None));
+    let recorded = arguments.check.then(check::recorded).transpose()?;
+    let table = run::measure(&arguments);
+    table.print()?;
+    if arguments.record {
+        check::record(&table)?;
     }
-    if arguments.selects(pool::NAME) {
-        table::progress(pool::NAME);
-        table.extend(Row::merge(pool::NAME, catch_panic(pool::measure), None));
-    }
-    if arguments.selects(register::NAME) {
-        table::progress(register::NAME);
-        table.extend(Row::merge(register::NAME, catch_panic(register::measure), None));
-    }
-    if arguments.selects(sharing::FAN_OUT) {
-        table::progress(sharing::FAN_OUT);
-        table.extend(Row::merge(sharing::FAN_OUT, catch_panic(sharing::from_one_registry), None));
-    }
-    run_overlays(&arguments, &mut table);
-    for suite in &SUITES {
-        run(suite, &arguments, &mut table);
-    }
-    table.print()
-}
-
-/// Runs the selected measurements of overlay networks, and the others that Docker can't run.
-fn run_overlays(arguments: &Arguments, table: &mut Table) {
-    if arguments.selects(tcp::NAME) {
-        table::progress(tcp::NAME);
-        table.extend(tcp::measure(!arguments.ours_only));
-    }
-    for (name, measure) in OURS_ONLY.iter().filter(|(name, _)| arguments.selects(name)) {
-        table::progress(name);
-        let samples = catch_panic(|| measure(&mut Side::ours(THREE_HOSTS)?));
-        table.extend(Row::merge(name, samples, None));
-    }
-    if arguments.selects(changes::NAME) {
-        table::progress(changes::NAME);
-        table.extend(Row::merge(changes::NAME, catch_panic(changes::measure), None));
-    }
-}
-
-/// Runs the selected measurements of a suite, on one swarm per side.
-fn run(suite: &Suite, arguments: &Arguments, table: &mut Table) {
-    if !suite.measures.iter().any(|(name, _)| arguments.selects(name)) {
-        return;
-    }
-    let ours_only =
-        arguments.ours_only || suite.measures.iter().all(|(name, _)| *name == FOLLOWERS);
-    let mut ours = catch_panic(|| Side::ours(suite.layout));
-    let mut stock = if ours_only {
-        Err(anyhow!("not measured"))
-    } else {
-        catch_panic(|| Side::stock(suite.layout))
-    };
-    for (name, measure) in suite.measures.iter().filter(|(name, _)| arguments.selects(name)) {
-        let run_on = |side: &mut Result<Side>| match side {
-            Ok(side) => catch_panic(|| measure(side)),
-            Err(error) => Err(anyhow!("no swarm to measure: {error:#}")),
-        };
-        table::progress(&format!("{name}: ours"));
-        let ours = run_on(&mut ours);
-        if !ours_only {
-            table::progress(&format!("{name}: Docker"));
-        }
-        table.extend(Row::merge(name, ours, (!ours_only).then(|| run_on(&mut stock))));
-    }
+    recorded.map_or(Ok(()), |recorded| check::compare(&recorded, &table))
 }
 
 /// Runs a step and turns a panic into an error, so that the other measurements continue.

@@ -1,9 +1,10 @@
 //! The measurements, in the order in which they run: those that kill workers or fill the store come last.
 
 mod builds;
-mod containers;
+pub(crate) mod containers;
 mod create;
 mod dns;
+pub(crate) mod executable;
 mod failover;
 mod followers;
 mod health;
@@ -11,15 +12,15 @@ mod images;
 mod leader;
 mod load;
 mod logs;
-mod memory;
+pub(crate) mod memory;
 pub(crate) mod network;
 mod newcomer;
 mod nodes;
 mod partition;
-mod scale;
+pub(crate) mod scale;
 pub(crate) mod sharing;
 mod stack;
-mod throughput;
+pub(crate) mod throughput;
 mod volume_move;
 
 use anyhow::Result;
@@ -41,6 +42,8 @@ pub(crate) enum Goal {
     TimesAtMost(f64),
     /// At most this many megabytes.
     Megabytes(f64),
+    /// In megabytes, without a goal.
+    UnboundMegabytes,
     /// In milliseconds: at most this share of Docker's time.
     ShareOfDocker(f64),
     /// Per second: at least this many times Docker's rate.
@@ -72,10 +75,20 @@ impl Samples {
 /// A measurement of one side.
 type Measure = fn(&mut Side) -> Result<Vec<Samples>>;
 
+/// Whether Docker is measured too.
+pub(crate) enum Peer {
+    Always,
+    /// Only with `--only`, since Docker takes many minutes.
+    OnRequest,
+    /// Docker's managers have no stream of endpoints for the simulated nodes.
+    Never,
+}
+
 /// Measurements that share a swarm's layout.
 pub(crate) struct Suite {
     /// The machines of the swarm.
     pub(crate) layout: Layout,
+    pub(crate) peer: Peer,
     /// The measurements by name.
     pub(crate) measures: &'static [(&'static str, Measure)],
 }
@@ -83,15 +96,12 @@ pub(crate) struct Suite {
 /// Measurements that Docker can't run: it sends no images or volumes to other nodes, and its overlay networks need a
 /// kernel with IPVS. Each gets a new swarm.
 pub(crate) const OURS_ONLY: [(&str, Measure); 5] = [
-    ("full-node", network::full_node::measure),
-    ("image-rebuild", sharing::rebuild),
     ("overlay-requests", network::requests::measure),
     ("overlay-spread", network::spread::measure),
+    ("full-node", network::full_node::measure),
     ("volume-move", volume_move::measure),
+    ("image-rebuild", sharing::rebuild),
 ];
-
-/// A measurement that never runs on Docker, whose managers have no stream of endpoints.
-pub(crate) const FOLLOWERS: &str = "overlay-followers";
 
 /// The machines for [`OURS_ONLY`].
 pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares: 0 };
@@ -100,6 +110,7 @@ pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares:
 pub(crate) const SUITES: [Suite; 14] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Always,
         measures: &[
             ("container-run", containers::run),
             ("container-exec", containers::exec),
@@ -111,18 +122,22 @@ pub(crate) const SUITES: [Suite; 14] = [
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Always,
         measures: &[("image-transfer", images::transfer), ("commit", images::commit)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 1, spares: 0 },
+        peer: Peer::Always,
         measures: &[("image-between-nodes", sharing::between_nodes)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Always,
         measures: &[("build-steps", builds::steps), ("build-context", builds::context)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 2, spares: 0 },
+        peer: Peer::Always,
         measures: &[
             ("rest", memory::at_rest),
             ("create", create::measure),
@@ -132,9 +147,10 @@ pub(crate) const SUITES: [Suite; 14] = [
             ("throughput", throughput::one_manager),
         ],
     },
-    Suite { layout: THREE_HOSTS, measures: &[("stack", stack::measure)] },
+    Suite { layout: THREE_HOSTS, peer: Peer::Always, measures: &[("stack", stack::measure)] },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
+        peer: Peer::Always,
         measures: &[
             ("managers-throughput", throughput::three_managers),
             ("managers-handover", leader::handover),
@@ -144,6 +160,7 @@ pub(crate) const SUITES: [Suite; 14] = [
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
+        peer: Peer::OnRequest,
         measures: &[
             ("parted-leader", partition::leader),
             ("parted-mute-leader", partition::mute_leader),
@@ -153,6 +170,7 @@ pub(crate) const SUITES: [Suite; 14] = [
     },
     Suite {
         layout: Layout { managers: 5, workers: 0, spares: 0 },
+        peer: Peer::OnRequest,
         measures: &[
             ("five-managers-lose-two", leader::two_lost),
             ("parted-two-of-five", partition::two_of_five),
@@ -160,22 +178,27 @@ pub(crate) const SUITES: [Suite; 14] = [
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 1 },
+        peer: Peer::OnRequest,
         measures: &[("newcomer", newcomer::measure)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
+        peer: Peer::Never,
         measures: &[("crowd", nodes::crowd)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
+        peer: Peer::Never,
         measures: &[("multitude", nodes::multitude)],
     },
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Never,
         measures: &[("thousand-nodes", nodes::memory)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },
-        measures: &[(FOLLOWERS, followers::measure)],
+        peer: Peer::Never,
+        measures: &[("overlay-followers", followers::measure)],
     },
 ];

@@ -5,9 +5,7 @@ use std::io::Write;
 use anyhow::{Result, ensure};
 
 use crate::measure::{Goal, Samples};
-
-/// From this number of samples on, the table shows a percentile in addition to the range.
-const DISTRIBUTION_MIN: usize = 10;
+use crate::rounding;
 
 /// All results.
 #[derive(Debug, Default)]
@@ -16,7 +14,7 @@ pub(crate) struct Table {
 }
 
 /// One row of the table.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Row {
     figure: String,
     goal: Option<Goal>,
@@ -27,8 +25,9 @@ pub(crate) struct Row {
 #[derive(Debug, Clone)]
 struct Figure {
     median: f64,
-    range: String,
-    note: String,
+    /// The smallest and the largest of several samples.
+    range: Option<[f64; 2]>,
+    note: Option<String>,
 }
 
 /// Prints on standard error what the benchmark is doing.
@@ -58,8 +57,8 @@ impl Row {
         heads
             .into_iter()
             .enumerate()
-            .map(|(index, (name, goal))| Self {
-                figure: name,
+            .map(|(index, (head, goal))| Self {
+                figure: head,
                 goal,
                 ours: figure(&ours, index),
                 stock: stock.as_ref().map(|stock| figure(stock, index)),
@@ -68,44 +67,66 @@ impl Row {
     }
 
     fn line(&self) -> String {
-        let cell = |side: &Result<Figure, String>| match side {
-            Ok(figure) => format!("{}{}{}", self.number(figure.median), figure.range, figure.note),
-            Err(_) => "failed".into(),
-        };
-        let stock = self.stock.as_ref().map_or_else(|| "-".into(), cell);
-        let ratio = self.ratio().map_or_else(|| "-".into(), |ratio| format!("{ratio:.2}"));
         let (goal, verdict) = self.verdict(self.ratio());
-        format!(
-            "| {} | {} | {stock} | {ratio} | {goal} | {verdict} |",
-            self.figure,
-            cell(&self.ours)
-        )
+        format!("| {} | {goal} | {verdict} |", self.cells())
+    }
+
+    /// The figure's name, both sides with their ranges and notes, and the ratio.
+    pub(crate) fn cells(&self) -> String {
+        let [ours, stock] = self.sides(|figure| {
+            let (write, unit) = self.notation(figure.median);
+            let range =
+                figure.range.map(|ends| ends.map(write)).filter(|[least, most]| least != most);
+            let range =
+                range.map(|[least, most]| format!(" ({least} to {most})")).unwrap_or_default();
+            let note = figure.note.as_ref().map(|note| format!("; {note}")).unwrap_or_default();
+            format!("{}{unit}{range}{note}", write(figure.median))
+        });
+        let ratio = self.ratio().map_or_else(|| "-".into(), rounding::number);
+        format!("{} | {ours} | {stock} | {ratio}", self.figure)
+    }
+
+    fn sides(&self, show: impl Fn(&Figure) -> String) -> [String; 2] {
+        [Some(&self.ours), self.stock.as_ref()].map(|side| match side {
+            Some(Ok(figure)) => show(figure),
+            Some(Err(_)) => "failed".into(),
+            None => "-".into(),
+        })
+    }
+
+    pub(crate) fn our_median(&self) -> Option<f64> {
+        self.ours.as_ref().ok().map(|ours| ours.median)
     }
 
     /// Returns our median divided by Docker's.
-    fn ratio(&self) -> Option<f64> {
+    pub(crate) fn ratio(&self) -> Option<f64> {
         match (&self.ours, &self.stock) {
             (Ok(ours), Some(Ok(stock))) => Some(ours.median / stock.median),
             _ => None,
         }
     }
 
-    fn number(&self, value: f64) -> String {
+    /// How to write values near this median, and in which unit.
+    fn notation(&self, median: f64) -> (fn(f64) -> String, &'static str) {
         match self.goal {
-            Some(Goal::Seconds(_)) => format!("{value:.3} s"),
+            Some(Goal::Seconds(_)) if median < 1.0 => (|it| rounding::number(it * 1000.0), " ms"),
+            Some(Goal::Seconds(_)) => (rounding::number, " s"),
             Some(Goal::ShareOfDocker(_) | Goal::Milliseconds(_) | Goal::UnboundMilliseconds) => {
-                format!("{value:.1} ms")
+                if median < 1000.0 {
+                    (rounding::number, " ms")
+                } else {
+                    (|it| rounding::number(it / 1000.0), " s")
+                }
             }
-            Some(Goal::Share(_) | Goal::TimesAtMost(_)) => format!("{value:.2}"),
-            Some(Goal::Megabytes(_)) => format!("{value:.1} MB"),
-            Some(Goal::PerSecondMax(_)) => format!("{value:.1}"),
-            _ => format!("{value:.0}"),
+            Some(Goal::Megabytes(_) | Goal::UnboundMegabytes) => (rounding::number, " MB"),
+            Some(Goal::AtLeast(_)) => (rounding::count, ""),
+            _ => (rounding::number, ""),
         }
     }
 
     fn verdict(&self, ratio: Option<f64>) -> (String, &'static str) {
         let reached = |reached| if reached { "reached" } else { "missed" };
-        let ours = self.ours.as_ref().ok().map(|ours| ours.median);
+        let ours = self.our_median();
         let (goal, met) = match self.goal {
             Some(Goal::Seconds(most)) => (format!("<= {most} s"), ours.map(|ours| ours <= most)),
             Some(Goal::Megabytes(most)) => (format!("<= {most} MB"), ours.map(|ours| ours <= most)),
@@ -127,13 +148,13 @@ impl Row {
             }
             Some(Goal::TimesAtMost(most)) => (format!("<= {most}x"), ours.map(|ours| ours <= most)),
             Some(Goal::Share(least)) => (format!(">= {least}x"), ours.map(|ours| ours >= least)),
-            Some(Goal::UnboundMilliseconds) => return ("-".into(), "-"),
+            Some(Goal::UnboundMilliseconds | Goal::UnboundMegabytes) => return ("-".into(), "-"),
             None => ("-".into(), None),
         };
         (goal, met.map_or("unknown", reached))
     }
 
-    fn failures(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn failures(&self) -> impl Iterator<Item = String> {
         let describe = |side: &str, result: Option<&Result<Figure, String>>| match result {
             Some(Err(error)) => Some(format!("{}, {side}: {error}", self.figure)),
             _ => None,
@@ -149,16 +170,10 @@ impl Figure {
         let mut sorted = samples.values.clone();
         sorted.sort_by(f64::total_cmp);
         let range = match sorted.as_slice() {
-            [first, .., last] if sorted.len() < DISTRIBUTION_MIN => {
-                format!(" ({first:.3} to {last:.3})")
-            }
-            [first, .., last] => {
-                format!(" ({first:.3} to {last:.3}, p90 {:.3})", percentile(&sorted, 90))
-            }
-            _ => String::new(),
+            [first, .., last] => Some([*first, *last]),
+            _ => None,
         };
-        let note = samples.note.as_ref().map(|note| format!(" ({note})")).unwrap_or_default();
-        Self { median: median(&sorted), range, note }
+        Self { median: median(&sorted), range, note: samples.note.clone() }
     }
 }
 
@@ -178,16 +193,14 @@ fn median(sorted: &[f64]) -> f64 {
     }
 }
 
-/// Returns the smallest sample that is not below `percent` percent of them.
-fn percentile(sorted: &[f64], percent: usize) -> f64 {
-    let rank = (sorted.len() * percent).div_ceil(100).max(1);
-    sorted.get(rank - 1).copied().unwrap_or(f64::NAN)
-}
-
 impl Table {
     /// Adds rows.
     pub(crate) fn extend(&mut self, rows: Vec<Row>) {
         self.rows.extend(rows);
+    }
+
+    pub(crate) fn row(&self, figure: &str) -> Option<&Row> {
+        self.rows.iter().find(|row| row.figure == figure)
     }
 
     /// Prints the table. Fails if any measurement failed.
@@ -206,7 +219,7 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{median, percentile};
+    use super::*;
 
     #[test]
     fn medians() {
@@ -216,11 +229,10 @@ mod tests {
     }
 
     #[test]
-    fn percentiles() {
-        let ten: Vec<f64> = (1..=10).map(f64::from).collect();
-        for (percent, expected) in [(1, 1.0), (50, 5.0), (90, 9.0), (91, 10.0), (100, 10.0)] {
-            let found = percentile(&ten, percent);
-            assert!((found - expected).abs() < f64::EPSILON, "{percent}: {found}");
-        }
+    fn each_side_gets_the_unit_that_suits_it() {
+        let side =
+            |values: &[f64]| Ok(vec![Samples::new("time", Goal::Seconds(1.0), values.into())]);
+        let rows = Row::merge("name", side(&[0.534, 1.2, 0.387]), Some(side(&[16.209])));
+        assert_eq!(rows[0].cells(), "time | 530 ms (390 to 1,200) | 16.2 s | 0.033");
     }
 }

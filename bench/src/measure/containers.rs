@@ -12,6 +12,8 @@ use crate::api::Client;
 use crate::interrupt;
 use crate::side::Side;
 
+pub(crate) const RUN: &str = "run and remove a container";
+pub(crate) const EXEC: &str = "exec";
 const ROUNDS: usize = 20;
 /// A round takes Docker two seconds or more.
 const STATS_ROUNDS: usize = 3;
@@ -38,7 +40,7 @@ pub(super) fn run(side: &mut Side) -> Result<Vec<Samples>> {
         Ok(Samples::new(figure, Goal::ShareOfDocker(0.07), values))
     };
     Ok(vec![
-        measure("run and remove a container", "bridge")?,
+        measure(RUN, "bridge")?,
         measure("run and remove a container without a network", "none")?,
     ])
 }
@@ -59,7 +61,7 @@ pub(super) fn exec(side: &mut Side) -> Result<Vec<Samples>> {
         Ok(())
     })?;
     client.delete(&format!("/containers/{container}?force=1"))?;
-    Ok(vec![Samples::new("exec", Goal::ShareOfDocker(0.1), values)])
+    Ok(vec![Samples::new(EXEC, Goal::ShareOfDocker(0.1), values)])
 }
 
 /// Lists many running containers.

@@ -35,7 +35,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let nodes = std::env::var(NODES_VARIABLE).map_or(Ok(NODES), |text| text.parse());
     let nodes = nodes.with_context(|| format!("{NODES_VARIABLE} must be a number"))?;
     let mut manager = side.manager()?;
-    let crowd = Crowd::start_followers(side.managers(), nodes)?;
+    let crowd = Crowd::start(side.managers(), nodes)?;
     wait_for_nodes(side, &mut manager, nodes)?;
     let subnet = json!({ "Config": [{ "Subnet": "10.8.0.0/16" }] });
     let network = json!({ "Name": NETWORK, "Driver": "overlay", "IPAM": subnet });

@@ -39,6 +39,6 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     Ok(vec![
         Samples::new("a container writes a million log lines", Goal::ShareOfDocker(0.25), written),
         Samples::new("docker logs of them", Goal::ShareOfDocker(0.2), printed),
-        Samples::new("the same over the API", Goal::ShareOfDocker(0.2), served),
+        Samples::new("read a million log lines over the API", Goal::ShareOfDocker(0.2), served),
     ])
 }

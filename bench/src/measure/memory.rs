@@ -10,6 +10,9 @@ use crate::process::Process;
 use crate::service::{Service, spec};
 use crate::side::Side;
 
+pub(crate) const MANAGER: &str = "manager at rest, resident";
+pub(crate) const WORKER: &str = "worker at rest, resident";
+pub(crate) const SHIM_PRIVATE: &str = "a container's shim, private";
 /// How long the daemons are idle before their memory is measured.
 const REST: Duration = Duration::from_secs(5);
 
@@ -17,20 +20,20 @@ const REST: Duration = Duration::from_secs(5);
 pub(super) fn at_rest(side: &mut Side) -> Result<Vec<Samples>> {
     std::thread::sleep(REST);
     check()?;
-    let measure = |index, figure| {
+    let measure = |index, figure, most| {
         let mut parts = Vec::new();
         for process in side.processes(index)? {
             parts.push((process.name(), process.resident_mb()?));
         }
         let total = parts.iter().map(|(_, size)| size).sum();
-        let mut samples = Samples::new(figure, Goal::Megabytes(30.0), vec![total]);
+        let mut samples = Samples::new(figure, Goal::Megabytes(most), vec![total]);
         if parts.len() > 1 {
             let parts: Vec<_> = parts.iter().map(|(name, mb)| format!("{name} {mb:.1}")).collect();
             samples.note = Some(parts.join(", "));
         }
         anyhow::Ok(samples)
     };
-    Ok(vec![measure(0, "manager at rest, resident")?, measure(1, "worker at rest, resident")?])
+    Ok(vec![measure(0, MANAGER, 30.0)?, measure(1, WORKER, 24.0)?])
 }
 
 /// Measures the parent processes of the containers on the manager's host.
@@ -54,6 +57,6 @@ pub(super) fn shim(side: &mut Side) -> Result<Vec<Samples>> {
     service.remove(&mut manager)?;
     Ok(vec![
         Samples::new("a container's shim, resident", Goal::Megabytes(4.0), resident),
-        Samples::new("a container's shim, private", Goal::Megabytes(1.0), private),
+        Samples::new(SHIM_PRIVATE, Goal::Megabytes(0.7), private),
     ])
 }

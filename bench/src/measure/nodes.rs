@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use serde_json::{Value, json};
 
 use super::{Goal, Samples};
 use crate::api::Client;
@@ -13,6 +14,8 @@ use crate::side::Side;
 
 const NODES: usize = 1_000;
 const TASKS: u64 = 30_000;
+/// The tasks belong to this many services. Each has its own overlay network.
+const SERVICES: u64 = 100;
 const MANY_NODES: usize = 5_000;
 /// How long the nodes are watched.
 const WATCHED: Duration = Duration::from_secs(60);
@@ -25,7 +28,7 @@ const REST: Duration = Duration::from_secs(15);
 /// The number of requests per list.
 const LISTS: usize = 10;
 
-/// Measures the memory of a single manager with simulated nodes, each of which runs its part of one service.
+/// Measures the memory of a single manager with simulated nodes, each of which runs its part of the services.
 pub(super) fn memory(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
     let _crowd = start_nodes(side, &mut manager, NODES)?;
@@ -106,6 +109,12 @@ fn lists(
     Ok(samples)
 }
 
+fn count_running(manager: &mut Client) -> Result<u64> {
+    let services = manager.get("/services?status=true")?;
+    let services = services.as_array().context("no list of services")?.iter();
+    Ok(services.filter_map(|service| service["ServiceStatus"]["RunningTasks"].as_u64()).sum())
+}
+
 fn count_ready(manager: &mut Client) -> Result<usize> {
     let nodes = manager.get("/nodes")?;
     let nodes = nodes.as_array().context("no list of nodes")?;
@@ -130,17 +139,33 @@ pub(super) fn wait_for_nodes(side: &Side, manager: &mut Client, count: usize) ->
     })
 }
 
-/// Creates one service on all simulated nodes, and returns how long it takes until all its tasks run.
-fn start_tasks(side: &mut Side, manager: &mut Client) -> Result<Duration> {
+/// Creates the network of a service, and returns the service's specification. The first one has an ingress port.
+fn prepare_service(manager: &mut Client, image: &str, number: u64) -> Result<Value> {
+    let name = format!("many{number}");
+    let subnet = json!({ "Config": [{ "Subnet": format!("10.{}.0.0/22", 100 + number) }] });
+    manager
+        .post("/networks/create", &json!({ "Name": name, "Driver": "overlay", "IPAM": subnet }))?;
+    let mut spec = spec(&name, image, TASKS / SERVICES);
     // Tasks on the machines of the benchmark itself must not be counted.
-    let mut many = spec("many", &side.image, TASKS);
-    many["TaskTemplate"]["Placement"] =
-        serde_json::json!({ "Constraints": ["node.role == worker"] });
+    spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.role == worker"] });
+    spec["TaskTemplate"]["Networks"] = json!([{ "Target": name }]);
+    if number == 0 {
+        spec["EndpointSpec"] = json!({ "Ports": [{ "TargetPort": 80 }] });
+    }
+    Ok(spec)
+}
+
+/// Creates the services on the simulated nodes, and returns how long it takes until all their tasks run.
+fn start_tasks(side: &mut Side, manager: &mut Client) -> Result<Duration> {
+    let specs = (0..SERVICES).map(|number| prepare_service(manager, &side.image, number));
+    let specs: Vec<Value> = specs.collect::<Result<_>>()?;
     let start = Instant::now();
-    let service = Service::create(manager, &many)?;
+    for spec in &specs {
+        Service::create(manager, spec)?;
+    }
     let mut reported = Instant::now();
     wait("the tasks to run", TIMEOUT, FAST_POLL, || {
-        let Ok(running) = service.count_running(manager) else { return Ok(None) };
+        let Ok(running) = count_running(manager) else { return Ok(None) };
         if reported.elapsed() >= POLL {
             reported = Instant::now();
             crate::table::progress(&format!("{running} of {TASKS} tasks run"));

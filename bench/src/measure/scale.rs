@@ -8,6 +8,7 @@ use super::{Goal, Samples};
 use crate::service::{Service, spec};
 use crate::side::Side;
 
+pub(crate) const FIGURE: &str = "scale 5 to 50 over three hosts";
 const ROUNDS: usize = 3;
 /// The pause between rounds, so that the cleanup of one round does not slow down the next.
 const PAUSE: Duration = Duration::from_secs(6);
@@ -21,9 +22,9 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         service.running(&mut manager, 5, &[], Instant::now())?;
         let start = Instant::now();
         service.update(&mut manager, &spec(&name, &side.image, 50))?;
-        values.push(service.running(&mut manager, 50, &[], start)?.as_secs_f64());
+        values.push(service.running(&mut manager, 50, &[], start)?.as_secs_f64() * 1000.0);
         service.remove(&mut manager)?;
         std::thread::sleep(PAUSE);
     }
-    Ok(vec![Samples::new("scale 5 to 50 over three hosts", Goal::Seconds(1.0), values)])
+    Ok(vec![Samples::new(FIGURE, Goal::ShareOfDocker(0.07), values)])
 }

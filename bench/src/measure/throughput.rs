@@ -13,6 +13,8 @@ use crate::interrupt::check;
 use crate::service::spec;
 use crate::side::Side;
 
+pub(crate) const THREE_MANAGERS_BUSY: &str =
+    "three managers: service creates per second, 16 clients";
 const ROUND: Duration = Duration::from_secs(3);
 const ROUNDS: u32 = 3;
 
@@ -27,9 +29,8 @@ pub(super) fn one_manager(side: &mut Side) -> Result<Vec<Samples>> {
 /// Measures three managers, of which two must flush a write before it is acknowledged.
 pub(super) fn three_managers(side: &mut Side) -> Result<Vec<Samples>> {
     let figure = "three managers: service creates per second, 1 client";
-    let one = with_clients(side, 1, figure, Goal::PerSecond(1000.0))?;
-    let figure = "three managers: service creates per second, 16 clients";
-    Ok(vec![one, with_clients(side, 16, figure, Goal::PerSecond(4000.0))?])
+    let one = with_clients(side, 1, figure, Goal::TimesDocker(4.5))?;
+    Ok(vec![one, with_clients(side, 16, THREE_MANAGERS_BUSY, Goal::TimesDocker(15.0))?])
 }
 
 fn with_clients(side: &Side, clients: u32, figure: &'static str, goal: Goal) -> Result<Samples> {

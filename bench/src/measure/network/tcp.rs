@@ -15,6 +15,7 @@ use crate::measure::{Goal, Samples};
 use crate::side::{Layout, Side};
 use crate::table::Row;
 
+pub(crate) const ENCRYPTED: &str = "TCP on an encrypted overlay / a plain one";
 /// The name of this measurement.
 pub(crate) const NAME: &str = "overlay-tcp";
 
@@ -54,7 +55,7 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
     let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(3))));
     let shares = vec![
         share("TCP between tasks on two hosts / bare VXLAN", 0.9, &rates[0], &rates[1], "Mbit/s"),
-        share("TCP on an encrypted overlay / a plain one", 0.25, &rates[2], &rates[0], "Mbit/s"),
+        share(ENCRYPTED, 0.25, &rates[2], &rates[0], "Mbit/s"),
     ];
     rows.extend(Row::merge(NAME, Ok(shares), None));
     rows

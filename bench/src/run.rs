@@ -1,0 +1,71 @@
+//! Runs the selected measurements, one after the other.
+
+use anyhow::{Result, anyhow};
+
+use crate::measure::network::{changes, tcp};
+use crate::measure::{OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, executable, sharing};
+use crate::side::Side;
+use crate::table::{Row, Table, progress};
+use crate::{Arguments, catch_panic, in_memory, pool, register};
+
+struct Run<'a> {
+    arguments: &'a Arguments,
+    table: Table,
+}
+
+pub(crate) fn measure(arguments: &Arguments) -> Table {
+    let mut run = Run { arguments, table: Table::default() };
+    run.alone(executable::NAME, executable::measure);
+    for suite in &SUITES {
+        run.suite(suite);
+    }
+    run.step(tcp::NAME, || tcp::measure(!arguments.ours_only));
+    run.alone(changes::NAME, changes::measure);
+    for (name, measure) in OURS_ONLY {
+        run.alone(name, || measure(&mut Side::ours(THREE_HOSTS)?));
+    }
+    run.alone(sharing::FAN_OUT, sharing::from_one_registry);
+    run.alone(in_memory::NAME, in_memory::scheduler);
+    run.alone(pool::NAME, pool::measure);
+    run.alone(register::NAME, register::measure);
+    run.table
+}
+
+impl Run<'_> {
+    /// Runs the measurements of a suite, on one swarm per side.
+    fn suite(&mut self, suite: &Suite) {
+        let has_peer = match suite.peer {
+            Peer::Always => true,
+            Peer::OnRequest => !self.arguments.only.is_empty(),
+            Peer::Never => false,
+        };
+        let with_docker = has_peer && !self.arguments.ours_only;
+        let start = || {
+            let ours = catch_panic(|| Side::ours(suite.layout));
+            (ours, with_docker.then(|| catch_panic(|| Side::stock(suite.layout))))
+        };
+        let mut sides = None;
+        for (name, measure) in suite.measures {
+            let run_on = |side: &mut Result<Side>| match side {
+                Ok(side) => catch_panic(|| measure(side)),
+                Err(error) => Err(anyhow!("no swarm to measure: {error:#}")),
+            };
+            self.step(name, || {
+                let (ours, stock) = sides.get_or_insert_with(start);
+                Row::merge(name, run_on(ours), stock.as_mut().map(run_on))
+            });
+        }
+    }
+
+    /// Runs a measurement without Docker.
+    fn alone(&mut self, name: &str, measure: impl FnOnce() -> Result<Vec<Samples>>) {
+        self.step(name, || Row::merge(name, catch_panic(measure), None));
+    }
+
+    fn step(&mut self, name: &str, measure: impl FnOnce() -> Vec<Row>) {
+        if self.arguments.selects(name) {
+            progress(name);
+            self.table.extend(measure());
+        }
+    }
+}
