@@ -42,6 +42,7 @@ mod log_compression;
 mod log_feed;
 mod logger;
 mod monitor;
+mod mount_stage;
 mod probe;
 mod process;
 mod propagation;

@@ -129,6 +129,11 @@ pub(super) fn clone_mount(path: &Path) -> io::Result<OwnedFd> {
     clone_tree(&*create_syscall(), path, false)
 }
 
+/// Returns a detached copy of the mounts at and below a path.
+pub(super) fn clone_mounts(path: &Path) -> io::Result<OwnedFd> {
+    clone_tree(&*create_syscall(), path, true)
+}
+
 /// The flags of mount(2) for one of Docker's options.
 fn flags(option: &str) -> Option<MsFlags> {
     let (word, depth) = match option.strip_prefix('r') {
@@ -144,7 +149,7 @@ fn flags(option: &str) -> Option<MsFlags> {
     Some(kind | depth)
 }
 
-fn set(path: &Path, propagation: MsFlags) -> io::Result<()> {
+pub(super) fn set(path: &Path, propagation: MsFlags) -> io::Result<()> {
     Ok(mount(None::<&str>, path, None::<&str>, propagation, None::<&str>)?)
 }
 

@@ -15,6 +15,7 @@ use super::cgroup_view::CgroupView;
 use super::executor::ContainerExecutor;
 use super::failure::{Failure, internal, read_failure};
 use super::late_mounts::LateMounts;
+use super::mount_stage::MountStage;
 use super::propagation::Propagation;
 use super::start_hooks::StartHooks;
 use super::streams::{CONSOLE_SOCKET, Launched, Output, Pipes, Streams, pipe};
@@ -68,6 +69,7 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         }
     };
 
+    let stage = MountStage::enter(&spec, &bundle).map_err(|e| internal("mount namespace", e))?;
     let mut container = builder
         .as_init(&bundle)
         .with_systemd(false)
@@ -81,8 +83,11 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         message: "the container has no process".to_owned(),
     })?;
 
+    let on_host =
+        stage.map_or(Ok(()), MountStage::leave).map_err(|e| internal("mount namespace", e));
     // libcontainer leaves these limits out. They are applied before the start, so the program never runs without them.
-    let limited = restrict_devices(config, &spec)
+    let limited = on_host
+        .and_then(|()| restrict_devices(config, &spec))
         .and_then(|()| limit_block_io(config))
         .and_then(|()| disable_oom_killer(config, &spec));
     if let Err(failure) = limited {
