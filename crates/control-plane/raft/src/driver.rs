@@ -6,6 +6,7 @@
 
 mod config;
 mod gauges;
+mod group_commit;
 mod inbox;
 mod manual;
 mod node;
