@@ -5,6 +5,7 @@
 //! packet ever sees a partial set.
 
 pub mod connections;
+pub mod duplication;
 pub mod elements;
 pub(crate) mod staging;
 

@@ -8,7 +8,7 @@ use std::io;
 use rtnetlink::packet_core::NLM_F_CREATE;
 use rtnetlink::sys::{Socket, protocols::NETLINK_NETFILTER};
 
-use crate::nfnetlink::{self, attribute, nested, request};
+use crate::nfnetlink::{self, attribute, nested, request, text};
 use crate::{Error, Result};
 
 const MESSAGE_NEW: u16 = 0xa0c;
@@ -115,7 +115,6 @@ impl Elements {
 
 impl SetName {
     fn payload(&self, rest: Vec<u8>) -> Vec<u8> {
-        let text = |kind, text: &str| attribute(kind, &[text.as_bytes(), &[0]].concat());
         nfnetlink::payload(
             self.family as u8,
             &[text(TABLE, self.table), text(SET, self.name), rest],

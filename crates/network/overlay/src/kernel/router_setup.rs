@@ -14,7 +14,8 @@ use super::tunnel::Tunnel;
 use super::{GATEWAY_MAC, faults};
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
-use crate::plan::ruleset::{self, RETURN_LINK};
+use crate::plan::ruleset::{self, DUPLICATION_CHAIN, RETURN_LINK};
+use crate::plan::sets::TABLE;
 use crate::plan::{HostLink, TUNNEL};
 use crate::{Error, Result};
 
@@ -84,9 +85,12 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
 /// A kernel that lacks the ARP family or `dup` has everything but containers as gateways.
 fn load_rules(definition: &Definition) -> Result<()> {
     let required = ruleset::router(definition) + &ruleset::arrivals();
-    let Err(error) = nft::apply(&(required.clone() + &ruleset::next_hops(definition))) else {
-        return Ok(());
-    };
+    if definition.is_ingress {
+        return Ok(nft::apply(&required)?);
+    }
+    let with_gateways = nft::duplication::set_chain(TABLE, DUPLICATION_CHAIN)
+        .and_then(|()| nft::apply(&(required.clone() + &ruleset::next_hops(definition))));
+    let Err(error) = with_gateways else { return Ok(()) };
     nft::apply(&required)?;
     tracing::warn!(%error, "containers can't be gateways on overlay networks");
     Ok(())

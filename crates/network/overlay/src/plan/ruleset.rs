@@ -27,6 +27,9 @@ pub(crate) const LINK_PREFIX: &str = "v";
 /// The two ends of a link inside the ingress router, through which answers for other nodes pass.
 pub(crate) const RETURN_LINK: [&str; 2] = ["return0", "return1"];
 
+/// The chain of `nft::duplication`, which must exist before [`next_hops`] is loaded.
+pub(crate) const DUPLICATION_CHAIN: &str = "to_next_hop";
+
 /// How often a random index is drawn before the choice falls back to the first half of the backends. Each draw hits
 /// with a probability above one half, so no backend gets less than 98 % of its share.
 const DRAWS: usize = 6;
@@ -87,14 +90,11 @@ pub(crate) fn arrivals() -> String {
     )
 }
 
-/// The rules that let a container use another one as its gateway. The ingress network has none.
+/// The rules that let a container use another one as its gateway.
 ///
 /// The router answers ARP with an Ethernet address that contains the next hop. It is a multicast address, since the kernel
 /// would drop a frame for a foreign unicast address before any rule of IP sees it.
 pub(crate) fn next_hops(definition: &Definition) -> String {
-    if definition.is_ingress {
-        return String::new();
-    }
     let list = |show: fn(&Ipv4Net) -> String| {
         definition.gateways.iter().map(show).collect::<Vec<_>>().join(", ")
     };
@@ -107,10 +107,10 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
          add chain arp {TABLE} answers {{ type filter hook output priority 0; policy accept; }}\n\
          add rule arp {TABLE} answers oifname \"{LINK_PREFIX}*\" arp operation reply arp saddr ip != {{ {gateways} }} \
          @nh,64,16 set {NEXT_HOP_PREFIX} @nh,80,32 set @nh,112,32\n\
-         add table ip {TABLE}\nflush table ip {TABLE}\n\
          add chain ip {TABLE} next_hop {{ type filter hook prerouting priority -300; policy accept; }}\n\
+         flush chain ip {TABLE} next_hop\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip daddr {{ {subnets} }} meta pkttype set host accept\n\
-         add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 dup to @ll,16,32\n\
+         add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 jump {DUPLICATION_CHAIN}\n\
          add rule ip {TABLE} next_hop {has_next_hop} drop\n"
     )
 }
