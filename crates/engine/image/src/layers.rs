@@ -166,10 +166,9 @@ impl ImageStore {
     pub(crate) fn collect(&self, state: &mut StoreState) -> Vec<(Digest, u64)> {
         let removed = state.take_unused_layers();
         for (layer, _) in &removed {
-            if let Err(error) =
-                durable::remove_directory(&self.scratch(), &self.layer_directory(layer))
-            {
-                tracing::warn!(%layer, %error, "layer not removed");
+            match durable::move_to_scratch(&self.scratch(), &self.layer_directory(layer)) {
+                Ok(files) => state.discarded.extend(files),
+                Err(error) => tracing::warn!(%layer, %error, "layer not removed"),
             }
         }
         removed

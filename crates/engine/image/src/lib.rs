@@ -35,6 +35,7 @@ mod remove;
 mod save;
 mod scan;
 mod sharing;
+mod state_guard;
 mod store;
 mod usage;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::{EventMessageTypeEnum, ImageConfig};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use swarm_base::error::{Error, Result, io};
 use swarm_docker_values::digest::{Digest, is_lower_hex};
 use swarm_docker_values::reference::{AnyReference, Reference};
@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use super::config::Image;
 use super::index::{Index, Record};
 use super::layer_record::LayerRecord;
+use super::state_guard::StateGuard;
 
 /// The images of one engine; clones share it.
 #[derive(Clone)]
@@ -48,6 +49,8 @@ pub(crate) struct StoreState {
     pub(crate) layers: BTreeMap<Digest, LayerRecord>,
     pub(crate) leases: HashMap<Digest, usize>,
     pub(crate) pinned: BTreeSet<Digest>,
+    /// The files of layers that the holder of the lock has removed.
+    pub(crate) discarded: Vec<durable::ScratchDirectory>,
 }
 
 impl ImageStore {
@@ -71,6 +74,7 @@ impl ImageStore {
             layers: BTreeMap::new(),
             leases: HashMap::new(),
             pinned: BTreeSet::new(),
+            discarded: Vec::new(),
         };
         let inner = Inner {
             root,
@@ -218,8 +222,8 @@ impl ImageStore {
     }
 
     /// Locks the state. A panic can't leave a change half-done, since the index is replaced as a whole.
-    pub(crate) fn state(&self) -> MutexGuard<'_, StoreState> {
-        self.inner.state.lock()
+    pub(crate) fn state(&self) -> StateGuard<'_> {
+        StateGuard::new(self.inner.state.lock())
     }
 
     /// Changes the index, on disk first, then in memory. A failed write changes nothing.
