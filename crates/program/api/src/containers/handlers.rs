@@ -5,12 +5,13 @@ use axum::response::Response;
 use bollard_stubs::models::{
     ContainerCreateResponse, ContainerPruneResponse, ContainerTopResponse, FilesystemChange,
 };
-use http::{StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri};
 use swarm_docker_values::filter_keys;
 
 use super::{create_body, inspect};
 use crate::engine_backend::{ListContainers, WaitUntil};
 use crate::error::ApiError;
+use crate::http::client::is_docker;
 use crate::http::json::Json;
 use crate::http::list::JsonList;
 use crate::http::logs::{Layout, read_logs, respond};
@@ -181,12 +182,15 @@ pub(super) async fn logs(
     Path(id): Path<String>,
     params: Params,
     version: ApiVersion,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let options = read_logs(&params)?;
     let container = state.engine.inspect_container(&id, false).await?;
     let tty = container.config.and_then(|config| config.tty).unwrap_or_default();
     let lines = state.engine.container_logs(&id, options).await?;
-    Ok(respond(lines, Layout::of(&params, tty), version))
+    let layout = Layout::of(&params, tty);
+    let layout = if is_docker(&headers) { layout.for_docker_logs() } else { layout };
+    Ok(respond(lines, layout, version))
 }
 
 pub(super) async fn prune(

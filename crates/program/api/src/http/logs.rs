@@ -28,11 +28,24 @@ pub(crate) struct Layout {
     pub(crate) tty: bool,
     pub(crate) timestamps: bool,
     pub(crate) details: bool,
+    /// Whether lines may share a frame. Many clients take each frame for one line.
+    pub(crate) shares_frames: bool,
 }
 
 impl Layout {
     pub(crate) fn of(params: &Params, tty: bool) -> Self {
-        Self { tty, timestamps: params.flag("timestamps"), details: params.flag("details") }
+        Self {
+            tty,
+            timestamps: params.flag("timestamps"),
+            details: params.flag("details"),
+            shares_frames: false,
+        }
+    }
+
+    /// `docker logs` only copies frames, with one system call for each. Lines with a prefix keep their own frames, since
+    /// programs that are built on the `docker` command may look for the prefix there.
+    pub(crate) fn for_docker_logs(self) -> Self {
+        Self { shares_frames: !(self.tty || self.timestamps || self.details), ..self }
     }
 }
 
@@ -89,7 +102,7 @@ pub(crate) fn content_type(layout: Layout, version: ApiVersion) -> &'static str 
     }
 }
 
-/// Encodes lines, and the error that ends them. Lines that are ready share a chunk, but each has its own frame.
+/// Encodes lines, and the error that ends them. Lines that are ready share a chunk.
 pub(crate) fn encode_lines(
     lines: impl Stream<Item = Result<LogLine, ApiError>>,
     layout: Layout,
@@ -97,10 +110,20 @@ pub(crate) fn encode_lines(
     let mut lines = Box::pin(lines.fuse());
     stream::poll_fn(move |context| {
         let mut chunk = Vec::new();
+        let mut last_frame = None;
         while chunk.len() < CHUNK_BYTES {
             match lines.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(line))) => encode(&line, layout, &mut chunk),
+                Poll::Ready(Some(Ok(line))) => match last_frame {
+                    Some((start, source)) if layout.shares_frames && source == line.source => {
+                        extend_frame(start, &line.data, &mut chunk);
+                    }
+                    _ => {
+                        last_frame = Some((chunk.len(), line.source));
+                        encode(&line, layout, &mut chunk);
+                    }
+                },
                 Poll::Ready(Some(Err(error))) => {
+                    last_frame = None;
                     let text = format!("Error grabbing logs: {error}\n");
                     frame(ERROR_STREAM, &[text.as_bytes()], layout, &mut chunk);
                 }
@@ -151,6 +174,13 @@ fn frame(stream: u8, parts: &[&[u8]], layout: Layout, out: &mut Vec<u8>) {
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
+/// Appends data to the last frame, which begins at `start`.
+fn extend_frame(start: usize, data: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(data);
+    let (header, content) = out[start..].split_at_mut(8);
+    header[4..].copy_from_slice(&u32::try_from(content.len()).unwrap_or(u32::MAX).to_be_bytes());
+}
+
 /// Formats a time in RFC 3339, always with nine digits, so that columns align.
 fn timestamp(nanos: u64) -> String {
     let time = calendar::utc(UNIX_EPOCH + Duration::from_nanos(nanos));
@@ -198,7 +228,7 @@ mod tests {
     fn encodes_all_layouts() {
         let check = |tty, timestamps, details, expected: &[u8]| {
             let mut out = Vec::new();
-            encode(&line(), Layout { tty, timestamps, details }, &mut out);
+            encode(&line(), Layout { tty, timestamps, details, shares_frames: false }, &mut out);
             assert_eq!(out, expected);
         };
         check(true, false, false, b"hi\n");
@@ -214,6 +244,27 @@ mod tests {
         let ready: Vec<_> = std::iter::from_fn(|| chunks.next().now_or_never()?).collect();
         assert_eq!(ready.len(), 2);
         assert!(ready.concat() == b"\x02\0\0\0\0\0\0\x03hi\n".repeat(4000));
+    }
+
+    #[test]
+    fn for_docker_logs_neighbouring_lines_of_one_stream_share_a_frame() {
+        let lines = [line(), line(), LogLine { source: LogSource::Stdout, ..line() }, line()];
+        let chunk = |layout| {
+            encode_lines(stream::iter(lines.clone().map(Ok)), layout)
+                .next()
+                .now_or_never()
+                .flatten()
+                .expect("a chunk")
+        };
+        let expected =
+            b"\x02\0\0\0\0\0\0\x06hi\nhi\n\x01\0\0\0\0\0\0\x03hi\n\x02\0\0\0\0\0\0\x03hi\n";
+        assert_eq!(chunk(Layout::default().for_docker_logs()), &expected[..]);
+        for layout in [
+            Layout { tty: true, ..Layout::default() },
+            Layout { timestamps: true, ..Layout::default() },
+        ] {
+            assert_eq!(chunk(layout.for_docker_logs()), chunk(layout));
+        }
     }
 
     #[test]
