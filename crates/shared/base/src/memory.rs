@@ -9,8 +9,8 @@ use std::time::Duration;
 
 /// How often the process checks its size.
 const PERIOD: Duration = Duration::from_secs(20);
-/// The growth since the last check that makes trimming worthwhile.
-const GROWTH_KB_MIN: u64 = 32 << 10;
+/// A heap is trimmed when it has grown by a sixteenth, or by this much.
+const GROWTH_KB_MAX: u64 = 32 << 10;
 
 /// Keeps trimming the heap for as long as the process lives, on a thread of its own: walking a large heap must not
 /// block the threads of a runtime.
@@ -26,7 +26,7 @@ fn watch() {
     loop {
         std::thread::sleep(PERIOD);
         let Some(size) = resident_anonymous_kb() else { return };
-        if size < least.saturating_add(GROWTH_KB_MIN) {
+        if size < least + (least / 16).min(GROWTH_KB_MAX) {
             least = least.min(size);
             continue;
         }
@@ -64,7 +64,7 @@ mod tests {
         drop(blocks);
         trim();
         let after = resident_anonymous_kb().expect("the size");
-        assert!(after + (GROWTH_KB_MIN) < peak, "{peak} kB before, {after} kB after");
+        assert!(after + GROWTH_KB_MAX < peak, "{peak} kB before, {after} kB after");
         drop(last);
     }
 }
