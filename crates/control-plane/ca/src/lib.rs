@@ -11,6 +11,7 @@
 mod any_certificate;
 mod chain;
 mod cipher;
+mod client_files;
 pub mod clock;
 mod cross_sign;
 mod der;
@@ -41,6 +42,7 @@ mod validity_warning;
 pub use any_certificate::AnyCertificate;
 pub use chain::{NodeCertificate, certificate_expiry};
 pub use cipher::{Cipher, SEALED_FORM, SecretKey};
+pub use client_files::{ClientFiles, ClientFilesError};
 pub use error::{CaError, rpc_error_text};
 pub use external::{ExternalCa, is_external_url};
 pub use files::CertificateFiles;

@@ -2,7 +2,6 @@
 //! socket.
 
 mod address;
-mod tls;
 
 use std::io;
 use std::sync::Arc;
@@ -14,12 +13,12 @@ use http_body_util::Empty;
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
+use swarm_ca::{ClientFiles, ClientFilesError};
 use swarm_http_client::{Stream, dial, open, read_body, secure};
 use thiserror::Error;
 use tokio::net::UnixStream;
 
 pub(crate) use address::Address;
-pub(crate) use tls::{Certificates, TlsError};
 
 /// If the cluster does not accept a connection within this time, it is unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,12 +71,12 @@ pub(crate) struct Client {
 
 impl Client {
     /// # Errors
-    /// [`TlsError`] for unreadable certificates.
+    /// [`ClientFilesError`] for unreadable certificates.
     pub(crate) fn new(
         address: Address,
-        certificates: Option<&Certificates>,
-    ) -> Result<Self, TlsError> {
-        let config = certificates.map(Certificates::config).transpose()?;
+        certificates: Option<&ClientFiles>,
+    ) -> Result<Self, ClientFilesError> {
+        let config = certificates.map(ClientFiles::config).transpose()?;
         Ok(Self { address, tls: config.map(Arc::new) })
     }
 

@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use swarm_base::log;
+use swarm_ca::ClientFiles;
 
-use crate::client::{Address, Certificates, Client};
+use crate::client::{Address, Client};
 use crate::settings::Settings;
 
 /// The subcommand's name.
@@ -119,7 +120,7 @@ fn check_plugins(names: &[String]) -> Result<(), String> {
 fn cluster(
     flags: &Flags,
     env: impl Fn(&str) -> Option<String>,
-) -> Result<(Address, Option<Certificates>), String> {
+) -> Result<(Address, Option<ClientFiles>), String> {
     let url = flags.swarm_url.clone().or_else(|| env("DOCKER_HOST"));
     let url = url.unwrap_or_else(|| DEFAULT_URL.to_owned());
     let ca = flags.swarm_tls_ca_cert.clone();
@@ -130,17 +131,17 @@ fn cluster(
         (None, None, None) => from_env.filter(|_| !url.starts_with("unix:")).map(|directory| {
             let file = |name| PathBuf::from(&directory).join(name);
             let pair = Some((file("cert.pem"), file("key.pem")));
-            Certificates { ca: Some(file("ca.pem")), pair, is_verified: true }
+            ClientFiles { ca: Some(file("ca.pem")), pair, is_verified: true }
         }),
         (ca, Some(cert), Some(key)) => {
-            Some(Certificates { ca, pair: Some((cert, key)), is_verified: true })
+            Some(ClientFiles { ca, pair: Some((cert, key)), is_verified: true })
         }
-        (ca, None, None) => Some(Certificates { ca, pair: None, is_verified: true }),
+        (ca, None, None) => Some(ClientFiles { ca, pair: None, is_verified: true }),
         _ => return Err("--swarm-tls-cert and --swarm-tls-key must be given together".to_owned()),
     };
     let certificates = match (certificates, flags.swarm_allow_insecure) {
-        (None, true) => Some(Certificates { ca: None, pair: None, is_verified: false }),
-        (Some(certificates), true) => Some(Certificates { is_verified: false, ..certificates }),
+        (None, true) => Some(ClientFiles { ca: None, pair: None, is_verified: false }),
+        (Some(certificates), true) => Some(ClientFiles { is_verified: false, ..certificates }),
         (certificates, false) => certificates,
     };
     if certificates.as_ref().is_some_and(|given| given.is_verified && given.ca.is_none()) {

@@ -99,7 +99,7 @@ async fn serve(answer: &'static str, tls: Option<ServerConfig>) -> String {
     format!("tcp://127.0.0.1:{port}")
 }
 
-async fn ask(url: &str, certificates: Option<Certificates>) -> String {
+async fn ask(url: &str, certificates: Option<ClientFiles>) -> String {
     let address = Address::parse(url, certificates.is_some()).expect("an address");
     let client = match Client::new(address, certificates.as_ref()) {
         Ok(client) => client,
@@ -118,8 +118,7 @@ async fn client_and_server_verify_each_other() {
     let ours = Files::new();
     let others = Files::new();
     let url = serve(GOOD, Some(ours.server())).await;
-    let with =
-        |ca: Option<PathBuf>, pair, is_verified| Some(Certificates { ca, pair, is_verified });
+    let with = |ca: Option<PathBuf>, pair, is_verified| Some(ClientFiles { ca, pair, is_verified });
     let ca = ours.path("ca.pem");
     assert_eq!(ask(&url, with(Some(ca.clone()), ours.pair(), true)).await, "[]");
     assert_eq!(ask(&url, with(None, ours.pair(), false)).await, "[]");

@@ -1,4 +1,4 @@
-//! The TLS configuration for a cluster, read from the files that the command line names.
+//! The TLS configuration of a client of the Docker API, read from the files that the command line names.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,33 +6,38 @@ use std::sync::Arc;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use swarm_ca::{AnyCertificate, Pinned};
 use thiserror::Error;
+
+use crate::{AnyCertificate, Pinned};
 
 /// The certificate options of the command line.
 #[derive(Debug, Clone)]
-pub(crate) struct Certificates {
-    /// The authority that must have signed the cluster's certificate.
-    pub(crate) ca: Option<PathBuf>,
+pub struct ClientFiles {
+    /// The authority that must have signed the server's certificate.
+    pub ca: Option<PathBuf>,
     /// The client certificate and its key.
-    pub(crate) pair: Option<(PathBuf, PathBuf)>,
-    pub(crate) is_verified: bool,
+    pub pair: Option<(PathBuf, PathBuf)>,
+    /// Whether the server's certificate is checked.
+    pub is_verified: bool,
 }
 
 /// Invalid certificates.
 #[derive(Debug, Error)]
-pub(crate) enum TlsError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ClientFilesError {
     #[error("error loading tls {what} {}: {problem}", path.display())]
     File { what: &'static str, path: PathBuf, problem: String },
     #[error("error configuring tls: {0}")]
     Config(#[from] rustls::Error),
 }
 
-impl Certificates {
+impl ClientFiles {
+    /// Reads the files.
+    ///
     /// # Errors
-    /// [`TlsError`], with the file at fault.
-    pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
-        let provider = swarm_ca::provider();
+    /// [`ClientFilesError`], with the file at fault.
+    pub fn config(&self) -> Result<ClientConfig, ClientFilesError> {
+        let provider = crate::provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?;
         let builder = match (&self.ca, self.is_verified) {
@@ -55,11 +60,14 @@ impl Certificates {
         let text = text.map_err(|error| unreadable("key", key_path, &error))?;
         let key = PrivateKeyDer::from_pem_slice(&text);
         let key = key.map_err(|error| unreadable("key", key_path, &error))?;
-        Ok(builder.with_client_cert_resolver(swarm_ca::key_pair(chain, key)?))
+        Ok(builder.with_client_cert_resolver(crate::key_pair(chain, key)?))
     }
 }
 
-fn chain(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn chain(
+    what: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, ClientFilesError> {
     let text = swarm_base::read_pem(path).map_err(|error| unreadable(what, path, &error))?;
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let chain = read.map_err(|error| unreadable(what, path, &error))?;
@@ -69,6 +77,6 @@ fn chain(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>
     Ok(chain)
 }
 
-fn unreadable(what: &'static str, path: &Path, problem: &dyn ToString) -> TlsError {
-    TlsError::File { what, path: path.to_owned(), problem: problem.to_string() }
+fn unreadable(what: &'static str, path: &Path, problem: &dyn ToString) -> ClientFilesError {
+    ClientFilesError::File { what, path: path.to_owned(), problem: problem.to_string() }
 }
