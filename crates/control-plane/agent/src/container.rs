@@ -8,6 +8,7 @@ mod access;
 mod attachment;
 mod cluster_volumes;
 mod controller;
+mod disk;
 mod endpoints;
 mod executor;
 mod expand;

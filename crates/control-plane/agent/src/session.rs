@@ -137,7 +137,7 @@ impl Session<'_> {
             ended = self.config.executor.follow_networks(self.channel.clone(), &id) => ended,
             ended = description_change(labels, "list of labels") => ended,
             () = self.config.executor.plugins_changed() => Err(Status::ok("this node's plugins have changed")),
-            () = self.config.executor.host_changed(&description) => Err(Status::ok("this node's host name or size has changed")),
+            () = self.config.executor.host_changed(&description) => Err(Status::ok("this node's host name, size or free space has changed")),
             () = self.config.executor.gateway_changed(&gateway) => Err(Status::ok("this node's gateway bridge has changed")),
             ended = description_change(tls_info, "root CA") => ended,
             ended = description_change(data_path_addr, "address") => ended,

@@ -22,6 +22,7 @@ use tracing::warn;
 
 use super::attachment::{AttachmentController, Attachments};
 use super::controller::ContainerController;
+use super::disk::Disk;
 use super::endpoints;
 use super::expand::Machine;
 use super::host::{self, Host};
@@ -70,6 +71,7 @@ pub struct ExecutorConfig {
 pub struct ContainerExecutor {
     engine: Engine,
     overlays: Overlays,
+    disk: Disk,
     images: TaskImages,
     plugins: DescribedPlugins,
     attachments: Arc<Attachments>,
@@ -94,6 +96,7 @@ impl ContainerExecutor {
             TaskImages::new(engine.clone(), registries, peers.clone(), config.image_gc_threshold);
         let labels = watch::Sender::new(config.labels.clone());
         Self {
+            disk: Disk::new(engine.config().data_root.clone()),
             local_volumes: LocalVolumes::new(engine.clone(), peers.clone()),
             engine,
             overlays,
@@ -197,6 +200,7 @@ impl Executor for ContainerExecutor {
                 ..self.config.policy.clone()
             })),
             volume_census: Some(Box::new(self.local_volumes.census())),
+            is_disk_nearly_full: self.disk.is_nearly_full(),
             hostname: host.name,
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),
@@ -218,7 +222,7 @@ impl Executor for ContainerExecutor {
     }
 
     async fn host_changed(&self, described: &NodeDescription) {
-        host::changed(described).await;
+        host::changed(described, &self.disk).await;
     }
 
     async fn gateway_changed(&self, described: &str) {

@@ -72,6 +72,7 @@ fn status_json(status: v1::NodeStatus) -> wire::NodeStatus {
 fn description_json(description: v1::NodeDescription) -> wire::NodeDescription {
     wire::NodeDescription {
         hostname: description.hostname,
+        is_disk_nearly_full: description.is_disk_nearly_full,
         platform: description.platform.as_ref().map(update::platform_json).unwrap_or_default(),
         resources: description
             .resources

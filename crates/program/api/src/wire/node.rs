@@ -33,6 +33,7 @@ wire! {
         "Engine" "keep" engine: EngineDescription,
         "TLSInfo" "keep" tls_info: TlsInfo,
         "CSIInfo" "omit" csi_info: Vec<NodeCsiInfo>,
+        "DiskNearlyFull" "omit" is_disk_nearly_full: bool,
     }
     struct NodeStatus {
         "State" "omit" state: String,

@@ -162,12 +162,8 @@ impl TaskImages {
     }
 }
 
-/// The share of the store's file system that is in use, as `df` computes it, but rounded down.
 fn used_percent(store: &ImageStore) -> Result<u64, Error> {
-    let status = nix::sys::statvfs::statvfs(&store.scratch());
-    let status = status.map_err(|errno| io("measuring the disk")(errno.into()))?;
-    let used = status.blocks().saturating_sub(status.blocks_free());
-    Ok((used * 100).checked_div(used + status.blocks_available()).unwrap_or(0))
+    crate::container::disk::used_percent(&store.scratch()).map_err(io("measuring the disk"))
 }
 
 fn digests(ids: &[String]) -> BTreeSet<Digest> {
