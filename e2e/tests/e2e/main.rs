@@ -105,6 +105,7 @@ mod standalone_stores;
 mod standalone_tls;
 mod standalone_words;
 mod start_order;
+mod status;
 mod stock;
 mod stock_images;
 mod stop_delay;

@@ -2,7 +2,7 @@
 //!
 //! The executable has several roles. `swarm manage`, `swarm join`, `swarm list` and `swarm interlock` are those of
 //! standalone Swarm, whose arguments are parsed as the original programs parse them. `swarm daemon` runs on every node
-//! in swarm mode. `swarm backup`, `swarm restore`, `swarm network` and `swarm demo` complement it. The daemon starts `swarm shim` for
+//! in swarm mode. Commands such as `swarm status` and `swarm backup` complement it. The daemon starts `swarm shim` for
 //! each container; this process must stay single-threaded, so it is handled before anything else.
 
 mod backup;
@@ -10,6 +10,7 @@ mod daemon;
 mod documentation;
 mod image;
 mod network;
+mod status;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -45,6 +46,8 @@ struct Arguments {
 enum Command {
     /// Run a node: container engine, Docker API and membership in a swarm
     Daemon(Box<swarm_daemon::Flags>),
+    /// Show what is wrong with the swarm, why, and which command helps
+    Status(status::Flags),
     /// Back up the swarm's state to a file; this node must be a manager
     Backup(backup::BackupFlags),
     /// Create a swarm from a backup, with this node as its only manager
@@ -119,6 +122,7 @@ fn main() -> ExitCode {
 fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
     let done = match command {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
+        Command::Status(flags) => return Ok(status::run(&flags)),
         Command::Takeover(flags) => return swarm_daemon::take_over(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Backup(flags) => backup::back_up(&flags),

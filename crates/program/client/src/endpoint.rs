@@ -1,0 +1,127 @@
+//! Chooses the daemon in the order of the `docker` command: flags, `DOCKER_HOST`, `DOCKER_CONTEXT`, the current context.
+
+use std::path::{Path, PathBuf};
+
+use swarm_ca::ClientFiles;
+
+use crate::address::Address;
+use crate::{Error, context};
+
+/// Where the `docker` command looks, and where our daemon listens if it can't have that path.
+const DOCKER_SOCKET: &str = "/var/run/docker.sock";
+const OWN_SOCKET: &str = "/run/swarm.sock";
+
+/// The flags that name a daemon.
+#[derive(Debug, Default, clap::Args)]
+pub struct EndpointFlags {
+    /// Daemon to connect to: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST [default: that of the docker command]
+    #[arg(short = 'H', long, value_name = "URL")]
+    host: Option<String>,
+    /// Docker context to use
+    #[arg(short, long, value_name = "NAME", conflicts_with = "host")]
+    context: Option<String>,
+    /// Use TLS, and verify the daemon's certificate; implied by the next three flags and by DOCKER_TLS_VERIFY
+    #[arg(long, conflicts_with = "context")]
+    tlsverify: bool,
+    /// Trust only this CA [default: ca.pem in DOCKER_CERT_PATH or ~/.docker]
+    #[arg(long, value_name = "FILE", conflicts_with = "context")]
+    tlscacert: Option<PathBuf>,
+    /// Client certificate [default: cert.pem in the same directory]
+    #[arg(long, value_name = "FILE", conflicts_with = "context")]
+    tlscert: Option<PathBuf>,
+    /// Client key [default: key.pem in the same directory]
+    #[arg(long, value_name = "FILE", conflicts_with = "context")]
+    tlskey: Option<PathBuf>,
+}
+
+/// A daemon, and the way to it.
+#[derive(Debug, Clone)]
+pub struct Endpoint {
+    pub(crate) url: String,
+    pub(crate) address: Address,
+    pub(crate) tls: Option<ClientFiles>,
+}
+
+impl Endpoint {
+    pub(crate) fn new(url: String, tls: Option<ClientFiles>) -> Result<Self, Error> {
+        Ok(Self { address: Address::parse(&url)?, url, tls })
+    }
+}
+
+impl EndpointFlags {
+    /// The daemon that these flags and this process's environment name.
+    pub fn endpoint(&self) -> Result<Endpoint, Error> {
+        self.resolve(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    }
+
+    fn resolve(&self, variable: impl Fn(&str) -> Option<String>) -> Result<Endpoint, Error> {
+        let in_home = || std::env::home_dir().unwrap_or_else(|| "/".into()).join(".docker");
+        let directory = variable("DOCKER_CONFIG").map_or_else(in_home, PathBuf::from);
+        let host = self.host.clone().or_else(|| variable("DOCKER_HOST"));
+        let context = match (&self.context, &host, variable("DOCKER_CONTEXT")) {
+            (Some(name), ..) => Some(name.clone()),
+            (None, Some(_), _) => None,
+            (None, None, Some(name)) => Some(name),
+            (None, None, None) => context::current(&directory)?,
+        };
+        if let Some(name) = context.filter(|name| !["", "default"].contains(&name.as_str())) {
+            return context::endpoint(&directory, &name);
+        }
+        let names_file =
+            [&self.tlscacert, &self.tlscert, &self.tlskey].iter().any(|it| it.is_some());
+        let has_tls = self.tlsverify || names_file || variable("DOCKER_TLS_VERIFY").is_some();
+        let certificates = variable("DOCKER_CERT_PATH").map_or(directory, PathBuf::from);
+        Endpoint::new(host.unwrap_or_else(local_host), has_tls.then(|| self.files(&certificates)))
+    }
+
+    fn files(&self, directory: &Path) -> ClientFiles {
+        let file =
+            |flag: &Option<PathBuf>, name| flag.clone().unwrap_or_else(|| directory.join(name));
+        let pair = (file(&self.tlscert, "cert.pem"), file(&self.tlskey, "key.pem"));
+        let has_pair = self.tlscert.is_some() || self.tlskey.is_some() || pair.0.exists();
+        ClientFiles {
+            ca: Some(file(&self.tlscacert, "ca.pem")),
+            pair: has_pair.then_some(pair),
+            is_verified: true,
+        }
+    }
+}
+
+fn local_host() -> String {
+    let socket = if Path::new(DOCKER_SOCKET).exists() { DOCKER_SOCKET } else { OWN_SOCKET };
+    format!("unix://{socket}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_precede_variables_which_precede_the_current_context() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let config = "\u{feff}{\"currentContext\": \"current\"}\r\n";
+        std::fs::write(directory.path().join("config.json"), config).expect("a file");
+        let both = ["DOCKER_HOST", "DOCKER_CONTEXT"];
+        for (host, context, variables, expected) in [
+            (None, None, &[][..], "current"),
+            (None, None, &both[1..], "DOCKER_CONTEXT"),
+            (None, None, &both, "DOCKER_HOST"),
+            (None, Some("default"), &both, "DOCKER_HOST"),
+            (None, Some("flag"), &both, "flag"),
+            (Some("flag"), None, &both, "flag"),
+        ] {
+            let [host, context] = [host, context].map(|flag| flag.map(str::to_owned));
+            let chosen =
+                EndpointFlags { host, context, ..EndpointFlags::default() }.resolve(|name| {
+                    match name {
+                        "DOCKER_CONFIG" => Some(directory.path().display().to_string()),
+                        _ => variables.contains(&name).then(|| name.to_owned()),
+                    }
+                });
+            let (Ok(Endpoint { url: name, .. }) | Err(Error::NoContext(name))) = &chosen else {
+                panic!("{chosen:?}")
+            };
+            assert_eq!(name, expected);
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Why a daemon could not be asked.
+
+use std::io;
+use std::path::PathBuf;
+
+use http::StatusCode;
+
+/// Why a daemon could not be asked.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error(
+        "invalid host {0:?}: expected unix://PATH, tcp://HOST[:PORT] or ssh://[USER@]HOST[:PORT][/SOCKET]"
+    )]
+    Address(String),
+    #[error("context {0:?} does not exist; \"docker context ls\" lists the contexts")]
+    NoContext(String),
+    #[error("can't read {}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Certificates(#[from] swarm_ca::ClientFilesError),
+    #[error("can't connect to the daemon at {host}")]
+    Connect { host: String, source: io::Error },
+    #[error("the daemon at {host} gave no valid answer to GET {path}")]
+    Answer { host: String, path: String, source: io::Error },
+    #[error("the daemon answered {status}: {message}")]
+    Refused { status: StatusCode, message: String },
+}

@@ -1,0 +1,16 @@
+//! A client of the Docker Engine API that finds its daemon as the `docker` command does.
+//!
+//! `endpoint` chooses the daemon by flags, environment and `context`. `address` parses its URL, `transport` connects to
+//! it, and `client` sends the requests.
+
+mod address;
+mod client;
+mod context;
+mod endpoint;
+mod error;
+mod transport;
+
+pub use client::Client;
+pub use endpoint::{Endpoint, EndpointFlags};
+pub use error::Error;
+pub use transport::CertificateExpiry;

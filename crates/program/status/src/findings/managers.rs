@@ -1,0 +1,79 @@
+//! The managers: whether they answer, and how many of them the swarm can lose.
+
+use crate::finding::{Finding, Kind, quoted};
+use crate::objects::{Info, Membership, Node};
+
+/// Docker's words, which our managers use too. A stock manager may only time out.
+const NO_LEADER: [&str; 2] = ["does not have a leader", "context deadline exceeded"];
+/// How the daemon's warnings about the number of managers begin. [`quorum`] covers them.
+const EVEN_NUMBER: &str = "Running Swarm ";
+
+/// Why the daemon has no lists.
+pub(super) fn unavailable(info: &Info) -> Finding {
+    let Info { name, swarm, .. } = info;
+    let finding = |problem| Finding::new(Kind::Unavailable, name, problem).critical();
+    if swarm.local_node_state == Membership::Locked {
+        finding(format!("manager {name} is locked"))
+            .because("it has restarted, and the swarm has autolock")
+            .remedy("to enter the key", "docker swarm unlock")
+    } else if NO_LEADER.iter().any(|words| swarm.error.contains(words)) {
+        finding(format!("{name} can't reach a leader, and so can't show or change the swarm"))
+            .because(swarm.error.split_once("desc = ").map_or(&*swarm.error, |(_code, text)| text))
+            .remedy("on the other managers, to see why", "docker info")
+            .remedy(
+                "only if most managers are lost for good",
+                "docker swarm init --force-new-cluster",
+            )
+    } else {
+        finding(format!("node {name} is not connected to its swarm"))
+            .because(if swarm.error.is_empty() {
+                "it is still starting or joining"
+            } else {
+                &swarm.error
+            })
+            .remedy("to read its log", "journalctl -u swarm -u docker")
+    }
+}
+
+/// The warnings of `docker info` about the swarm. Each says what to do.
+pub(super) fn warnings(info: &Info) -> impl Iterator<Item = Finding> {
+    let texts = info.swarm.warnings.iter().map(|text| text.trim_start_matches("WARNING: "));
+    texts.filter(|text| !text.starts_with(EVEN_NUMBER)).map(|text| {
+        Finding::new(
+            Kind::ManagerWarning,
+            &info.name,
+            format!("manager {} has a warning", info.name),
+        )
+        .because(text.split_whitespace().collect::<Vec<_>>().join(" "))
+    })
+}
+
+/// A single manager is a choice. Two are twice as likely to fail.
+pub(super) fn quorum(nodes: &[Node]) -> Option<Finding> {
+    let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
+    let lost: Vec<&Node> = nodes.iter().filter(|node| node.is_unreachable_manager()).collect();
+    let majority = managers / 2 + 1;
+    if lost.is_empty() {
+        return (managers == 2).then(|| {
+            Finding::new(Kind::Quorum, "", "the swarm loses its quorum if either manager fails")
+                .because("a majority of 2 managers is both of them")
+                .remedy("to add a third manager", "docker node promote NODE")
+        });
+    }
+    let spare = (managers - lost.len()).saturating_sub(majority);
+    let problem = match spare {
+        0 => "the swarm loses its quorum if one more manager fails".to_owned(),
+        _ => format!("the swarm loses its quorum if {} more managers fail", spare + 1),
+    };
+    let names = lost.iter().map(|node| node.name()).collect::<Vec<_>>().join(", ");
+    let ids = lost.iter().map(|node| quoted(&node.id.0)).collect::<Vec<_>>().join(" ");
+    let finding = Finding::new(Kind::Quorum, "", problem)
+        .critical_if(spare == 0)
+        .because(format!("it needs {majority} of its {managers} managers, and can't reach {names}"))
+        .remedy(format!("on {names}, to see why"), "docker info")
+        .remedy(
+            "to replace managers that won't return",
+            format!("docker node demote {ids} && docker node promote NODE"),
+        );
+    Some(finding)
+}

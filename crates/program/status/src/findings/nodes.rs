@@ -1,0 +1,45 @@
+//! Nodes that are down, or whose disks are full.
+
+use std::collections::BTreeSet;
+
+use crate::finding::{Finding, Kind, quoted};
+use crate::objects::{Availability, Node};
+
+pub(super) fn troubled(nodes: &[Node]) -> impl Iterator<Item = Finding> {
+    let up: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_down()).map(Node::name).collect();
+    nodes.iter().filter_map(move |node| examine(node, &up))
+}
+
+fn examine(node: &Node, up: &BTreeSet<&str>) -> Option<Finding> {
+    if !node.is_down() {
+        return node.description.disk_nearly_full.then(|| full_disk(node));
+    }
+    // A drained node is down for maintenance. The finding about the quorum names unreachable managers.
+    (node.spec.availability != Availability::Drain && !node.is_unreachable_manager())
+        .then(|| if up.contains(node.name()) { replaced(node) } else { down(node) })
+}
+
+fn replaced(node: &Node) -> Finding {
+    let name = node.name();
+    Finding::new(Kind::NodeDown, name, format!("one of the nodes named {name} is down"))
+        .because("a machine that joins again leaves its old entry behind")
+        .remedy("to remove that entry", format!("docker node rm {}", quoted(&node.id.0)))
+}
+
+fn down(node: &Node) -> Finding {
+    let name = node.name();
+    let message = &node.status.message;
+    Finding::new(Kind::NodeDown, name, format!("node {name} is down"))
+        .because(if message.is_empty() { "it does not report to the managers" } else { message })
+        .remedy(format!("on {name}, to see why"), "docker info")
+        .remedy("if it is gone for good", format!("docker node rm {}", quoted(&node.id.0)))
+}
+
+fn full_disk(node: &Node) -> Finding {
+    let name = node.name();
+    Finding::new(Kind::DiskFull, name, format!("the disk of node {name} is nearly full"))
+        // A manager stops when it can't write its log.
+        .critical_if(node.manager_status.is_some())
+        .because("the file system of its data root has less than 10% free")
+        .remedy(format!("on {name}, to see what uses the space"), "docker system df")
+}

@@ -1,0 +1,83 @@
+//! Overlay networks that run out of IPv4 addresses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::Ipv4Net;
+
+use crate::finding::{Finding, Kind, quoted};
+use crate::objects::{Network, NetworkId, NodeId, Pool};
+use crate::snapshot::Lists;
+
+const WARNING_FROM_PERCENT: u64 = 90;
+
+#[derive(Default)]
+struct Usage<'a> {
+    addresses: BTreeSet<&'a str>,
+    /// Each takes an address for its load balancer, which the API does not list.
+    stock_nodes: BTreeSet<&'a NodeId>,
+}
+
+pub(super) fn nearly_full(lists: &Lists) -> Vec<Finding> {
+    let stock =
+        lists.nodes.iter().filter(|node| !node.description.engine.engine_version.contains("swarm"));
+    let stock: BTreeSet<&NodeId> = stock.map(|node| &node.id).collect();
+    let mut usages = BTreeMap::<&NetworkId, Usage<'_>>::new();
+    for ip in lists.services.iter().flat_map(|service| &service.endpoint.virtual_ips) {
+        usages.entry(&ip.network_id).or_default().addresses.insert(&ip.addr);
+    }
+    for task in lists.tasks.iter().filter(|task| !task.has_ended()) {
+        for attachment in &task.networks_attachments {
+            let usage = usages.entry(&attachment.network.id).or_default();
+            usage.addresses.extend(attachment.addresses.iter().map(String::as_str));
+            usage.stock_nodes.extend(stock.get(&task.node_id));
+        }
+    }
+    let findings = lists.networks.iter().filter_map(|network| {
+        let usage = usages.get(&network.id)?;
+        let addresses = usage.addresses.iter().filter(|it| it.parse::<Ipv4Net>().is_ok()).count();
+        let balancers = if network.ingress { stock.len() } else { usage.stock_nodes.len() };
+        examine(network, (addresses + balancers) as u64)
+    });
+    findings.collect()
+}
+
+fn examine(network: &Network, used: u64) -> Option<Finding> {
+    let size: u64 = network.ipam.config.iter().filter_map(capacity).sum();
+    if (used * 100).checked_div(size)? < WARNING_FROM_PERCENT {
+        return None;
+    }
+    let name = &network.name;
+    let state = if used < size { "nearly full" } else { "full" };
+    let finding = Finding::new(Kind::SubnetFull, name, format!("network {name} is {state}"))
+        .because(format!(
+            "{} of its {size} addresses are in use, and each new task needs one",
+            used.min(size)
+        ));
+    let name = quoted(name);
+    Some(if network.ingress {
+        finding.remedy(
+            "to replace it while no service publishes a port",
+            format!("docker network rm {name} && docker network create -d overlay --ingress --subnet SUBNET {name}"),
+        )
+    } else {
+        finding
+            .remedy(
+                "to create a larger network",
+                "docker network create -d overlay --subnet SUBNET NETWORK",
+            )
+            .remedy(
+                "to move a service there",
+                format!("docker service update --network-rm {name} --network-add NETWORK SERVICE"),
+            )
+    })
+}
+
+/// The addresses of a pool, without the subnet's first and last one and the gateway.
+fn capacity(pool: &Pool) -> Option<u64> {
+    let subnet: Ipv4Net = pool.subnet.parse().ok()?;
+    let range = pool.ip_range.parse().unwrap_or(subnet);
+    let gateway = pool.gateway.parse().ok().or_else(|| range.hosts().next())?;
+    let reserved =
+        [subnet.network(), subnet.broadcast(), gateway].into_iter().filter(|it| range.contains(it));
+    (1_u64 << (32 - range.prefix_len())).checked_sub(reserved.count() as u64)
+}

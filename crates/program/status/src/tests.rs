@@ -1,0 +1,158 @@
+//! Findings for states that take long to reach in a real swarm.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use swarm_base::log::rfc3339;
+use swarm_client::CertificateExpiry;
+
+use crate::finding::Kind::{self, *};
+use crate::snapshot::Lists;
+use crate::{Health, Report, Snapshot};
+
+const NOW: u64 = 1_800_000_000;
+
+fn ago(seconds: u64) -> String {
+    rfc3339(UNIX_EPOCH + Duration::from_secs(NOW - seconds))
+}
+
+fn parsed<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).expect("an object of the API")
+}
+
+fn snapshot(lists: &Value) -> Snapshot {
+    let list = |name| lists.get(name).cloned().unwrap_or(json!([]));
+    Snapshot {
+        info: parsed(json!({ "SystemTime": ago(0), "Swarm": { "Warnings": null } })),
+        expiry: CertificateExpiry::default(),
+        lists: Some(Lists {
+            nodes: parsed(list("nodes")),
+            services: parsed(list("services")),
+            tasks: parsed(list("tasks")),
+            networks: parsed(list("networks")),
+        }),
+    }
+}
+
+fn kinds(lists: &Value) -> Vec<Kind> {
+    Report::of(&snapshot(lists)).findings.iter().map(|finding| finding.kind).collect()
+}
+
+fn service() -> Value {
+    json!({ "UpdatedAt": ago(9000), "Spec": { "Name": "web", "Mode": { "Replicated": { "Replicas": 1 } } } })
+}
+
+/// Each task of the slot is `STATE AGE [ERROR]`, with commas between them.
+fn slot(service: &Value, history: &str) -> Value {
+    let tasks = history.split(", ").map(|task| {
+        let words: Vec<_> = task.splitn(3, ' ').collect();
+        let at = ago(words[1].parse().expect("an age"));
+        let status = json!({ "State": words[0], "Timestamp": at, "Err": words.get(2) });
+        json!({ "CreatedAt": at, "DesiredState": "running", "Status": status })
+    });
+    json!({ "services": [service], "tasks": tasks.collect::<Value>() })
+}
+
+#[test]
+fn the_history_of_a_slot_decides_its_finding() {
+    for (history, expected) in [
+        ("running 5", None),
+        ("preparing 100", None),
+        ("preparing 130", Some(TasksWaiting)),
+        ("pending 1 no suitable node", Some(TasksWaiting)),
+        ("pending 1 waiting for node a", Some(WaitingForData)),
+        ("running 1 starts on an empty volume", Some(EmptyVolume)),
+        ("running 9 not ready: 503", Some(TasksNotReady)),
+        ("ready 1, failed 2", Some(TasksFailing)),
+        ("running 1, failed 2", None),
+        ("running 1, failed 2, failed 500", Some(TasksFailing)),
+        ("running 1, failed 2, failed 700", None),
+        ("running 1, shutdown 2, failed 3, failed 4", None),
+        ("ready 1, complete 2, complete 8", Some(TasksFailing)),
+        ("ready 900, complete 901, complete 4500", None),
+        ("failed 5000", Some(TasksFailing)),
+        ("complete 5000, failed 5001", None),
+        ("shutdown 5000", Some(NoTasks)),
+    ] {
+        assert_eq!(kinds(&slot(&service(), history)), expected.as_slice(), "{history}");
+    }
+}
+
+#[test]
+fn an_update_or_a_new_run_of_a_job_clears_earlier_failures() {
+    for (key, value) in [
+        ("UpdateStatus", json!({ "State": "completed", "StartedAt": ago(9) })),
+        ("JobStatus", json!({ "JobIteration": { "Index": 1 } })),
+    ] {
+        let mut service = service();
+        service[key] = value;
+        assert_eq!(kinds(&slot(&service, "running 5, failed 10, failed 20")), []);
+    }
+}
+
+#[test]
+fn a_rejected_task_is_given_up_only_once_it_is_shut_down() {
+    for (desired, expected) in [("ready", "can't start"), ("shutdown", "won't be restarted")] {
+        let mut lists = slot(&service(), "rejected 1 No such image");
+        lists["tasks"][0]["DesiredState"] = json!(desired);
+        assert!(Report::of(&snapshot(&lists)).findings[0].problem.ends_with(expected));
+    }
+}
+
+#[test]
+fn a_service_without_a_sound_task_is_critical() {
+    for history in ["running 9 not ready: 503", "running 1, failed 2, failed 8"] {
+        assert_eq!(Report::of(&snapshot(&slot(&service(), history))).health, Health::Critical);
+    }
+}
+
+#[test]
+fn an_update_is_stuck_five_minutes_after_its_delay() {
+    let mut service = service();
+    service["UpdateStatus"] = json!({ "State": "updating" });
+    service["Spec"]["UpdateConfig"] = json!({ "Delay": 600_000_000_000_u64 });
+    assert_eq!(kinds(&slot(&service, "running 890")), []);
+    assert_eq!(kinds(&slot(&service, "running 910")), [UpdateStuck]);
+}
+
+#[test]
+fn the_quorum_is_critical_when_losses_have_left_no_spare_manager() {
+    use Health::{Critical, Healthy, Warning};
+    for (count, lost, expected) in [
+        (1, 0, Healthy),
+        (2, 0, Warning),
+        (4, 0, Healthy),
+        (4, 1, Critical),
+        (5, 1, Warning),
+        (5, 2, Critical),
+    ] {
+        let states = (0..count).map(|index| if index < lost { "unreachable" } else { "reachable" });
+        let nodes: Value =
+            states.map(|it| json!({ "ManagerStatus": { "Reachability": it } })).collect();
+        assert_eq!(
+            Report::of(&snapshot(&json!({ "nodes": nodes }))).health,
+            expected,
+            "{lost} of {count}"
+        );
+    }
+}
+
+#[test]
+fn a_certificate_is_named_a_month_before_its_end() {
+    for (days, expected) in [(31, Health::Healthy), (29, Health::Warning), (0, Health::Critical)] {
+        let mut snapshot = snapshot(&json!({}));
+        snapshot.expiry.server = Some(UNIX_EPOCH + Duration::from_secs(NOW + days * 86_400));
+        assert_eq!(Report::of(&snapshot).health, expected);
+    }
+}
+
+#[test]
+fn many_lost_nodes_are_abridged_and_their_names_stay_text() {
+    let node = json!({ "ID": "$(x)", "Description": { "Hostname": "a\n\u{1b}[2J" }, "Status": { "State": "down" } });
+    let mut nodes = vec![node; 13];
+    nodes[0]["Spec"] = json!({ "Availability": "drain" });
+    let text = Report::of(&snapshot(&json!({ "nodes": nodes }))).to_string();
+    assert_eq!(text.matches("WARNING: node a??[2J is down\n").count(), 10, "{text}");
+    assert!(text.contains("docker node rm '$(x)'\n") && text.contains("and 2 more"), "{text}");
+}

@@ -1,0 +1,71 @@
+//! A report for a terminal. Nodes and containers choose parts of it, which must not start a line or control the terminal.
+
+use std::fmt::{Display, Formatter, Result};
+
+use swarm_base::log::shown;
+
+use crate::finding::{Finding, Severity, counted};
+use crate::report::{Report, Summary};
+
+/// The loss of a rack must not push the other findings off the screen.
+const SHOWN_OF_A_KIND_MAX: usize = 10;
+const LINE_CHARS_MAX: usize = 1000;
+
+impl Display for Report {
+    fn fmt(&self, out: &mut Formatter<'_>) -> Result {
+        match self.findings.len() {
+            0 if self.summary.as_ref().is_some_and(|it| it.waiting_tasks > 0) => {
+                writeln!(out, "The swarm is healthy so far, but not all tasks have started.")?
+            }
+            0 => writeln!(out, "The swarm is healthy.")?,
+            count => writeln!(out, "The swarm has {}.", counted(count, "problem"))?,
+        }
+        if let Some(summary) = &self.summary {
+            write_summary(out, summary)?;
+        }
+        for alike in self.findings.chunk_by(|a, b| (a.severity, a.kind) == (b.severity, b.kind)) {
+            for finding in alike.iter().take(SHOWN_OF_A_KIND_MAX) {
+                write_finding(out, finding)?;
+            }
+            if let more @ 1.. = alike.len().saturating_sub(SHOWN_OF_A_KIND_MAX) {
+                writeln!(out, "\n... and {more} more of this kind; \"--format json\" lists all.")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_summary(out: &mut Formatter<'_>, summary: &Summary) -> Result {
+    let Summary { nodes, ready_nodes, reachable_managers, services, .. } = summary;
+    let managers = counted(summary.managers, "manager");
+    let leader = summary.leader.as_deref().unwrap_or("none");
+    line(
+        out,
+        &format!(
+            "Nodes:    {ready_nodes} of {nodes} ready; {reachable_managers} of {managers} reachable, {leader} leads"
+        ),
+    )?;
+    write!(out, "Services: {services}, with {} running", counted(summary.running_tasks, "task"))?;
+    match summary.waiting_tasks {
+        0 => writeln!(out),
+        waiting => writeln!(out, " and {waiting} not started"),
+    }
+}
+
+fn write_finding(out: &mut Formatter<'_>, finding: &Finding) -> Result {
+    let severity = match finding.severity {
+        Severity::Critical => "CRITICAL",
+        Severity::Warning => "WARNING",
+    };
+    writeln!(out)?;
+    line(out, &format!("{severity}: {}", finding.problem))?;
+    line(out, &format!("  why: {}", finding.reason))?;
+    finding
+        .remedies
+        .iter()
+        .try_for_each(|it| line(out, &format!("  {}: {}", it.purpose, it.command)))
+}
+
+fn line(out: &mut Formatter<'_>, text: &str) -> Result {
+    writeln!(out, "{}", shown(text, LINE_CHARS_MAX))
+}
