@@ -86,6 +86,13 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
 fn keep_only(paths: &[&Path], bundle: &Path) -> io::Result<()> {
     // Nothing here may reach the host, but the host's later mounts must still reach the container's slave binds.
     propagation::set(Path::new("/"), MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
+    // A link such as `/etc/mtab` must lead to the container's `/proc/self`, not to this process's.
+    let leads_into_proc = |path: &&Path| {
+        path.canonicalize().is_ok_and(|real| real != *path && real.starts_with("/proc"))
+    };
+    if paths.iter().any(leads_into_proc) {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
     let trees = paths.iter().map(|path| Ok((path.is_dir(), propagation::clone_mounts(path)?)));
     let trees = trees.collect::<io::Result<Vec<_>>>()?;
 
@@ -161,5 +168,8 @@ mod tests {
             stage.map(MountStage::leave).transpose().expect("leave");
             assert!(file.exists());
         }
+        let mtab = directory.path().join("mtab");
+        symlink("/proc/self/mounts", &mtab).expect("a link");
+        assert!(MountStage::enter(&spec(&[&mtab]), &bundle).expect("enter").is_none());
     }
 }
