@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use swarm_testkit::{Cluster, Engine, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, can_run, file, swarm};
+use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, create_idle_service, file, swarm};
 
 /// Enough for several segments of the Raft log.
 const DISK: &str = "size=40m";
@@ -72,6 +72,34 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
     listed.sort();
     kept.sort();
     assert_eq!(listed, kept, "must have exactly the acknowledged configs");
+}
+
+#[test]
+fn a_worker_that_restarts_on_a_full_disk_returns_to_its_swarm() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = swarm(2);
+    let directory = cluster[1].data_root().join("swarm");
+    let shell = |worker: &Daemon, script: &str| {
+        worker.host().run("sh", &["-c", script, text(&directory)]).ok()
+    };
+    cluster[1].stop();
+    shell(
+        &cluster[1],
+        &format!("cd $0 && mount -t tmpfs -o {DISK} tmpfs $0 && tar c . | tar x -C $0"),
+    );
+    cluster[1].restart();
+    create_idle_service(&cluster[0], "web", &["--constraint", "node.role==worker"]);
+    await_running(&cluster[0], "web", 1);
+
+    cluster[1].kill();
+    shell(&cluster[1], "! cat /dev/zero > $0/filler");
+    cluster[1].restart();
+    cluster[0].docker_line("service rm web").ok();
+    wait_until(PATIENCE, "the container to stop", || {
+        cluster[1].docker_line("ps --quiet").ok().is_empty().then_some(())
+    });
 }
 
 #[test]

@@ -132,6 +132,10 @@ impl StateDirectory {
     fn write(&self, saved: &SavedMembership) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
         let text = serde_json::to_vec_pretty(saved)?;
+        // Every start saves the membership, and a node with a full disk must still return to its swarm.
+        if fs::read(self.file()).is_ok_and(|stored| stored == text) {
+            return file::sync_parent(&self.file());
+        }
         file::replace(&self.file(), &text, 0o600, Durability::Synced)
     }
 
@@ -218,6 +222,8 @@ mod tests {
         assert!(directory.load().unwrap_err().to_string().contains("format version 2"));
         fs::create_dir(directory.root().join("state.json.partial"))
             .expect("a directory in the way");
+        directory.save(&saved).expect("nothing to write");
+        saved.managers.clear();
         let refused = directory.save(&saved).unwrap_err().to_string();
         assert!(
             refused.starts_with(&format!("writing {}: ", directory.file().display())),
