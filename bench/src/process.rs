@@ -44,6 +44,11 @@ impl Process {
         Ok(megabytes(self.field("status", "VmRSS:")?))
     }
 
+    /// Returns the resident memory that no file backs: the heap, the stacks and relocated data.
+    pub(crate) fn anonymous_mb(self) -> Result<f64> {
+        Ok(megabytes(self.field("status", "RssAnon:")?))
+    }
+
     /// Returns the most resident memory that the process has had.
     pub(crate) fn peak_mb(self) -> Result<f64> {
         Ok(megabytes(self.field("status", "VmHWM:")?))

@@ -33,7 +33,16 @@ pub(super) fn at_rest(side: &mut Side) -> Result<Vec<Samples>> {
         }
         anyhow::Ok(samples)
     };
-    Ok(vec![measure(0, MANAGER, 30.0)?, measure(1, WORKER, 24.0)?])
+    let anonymous = |index, figure| {
+        let total = side.processes(index)?.iter().map(|it| it.anonymous_mb()).sum::<Result<_>>()?;
+        anyhow::Ok(Samples::new(figure, Goal::UnboundMegabytes, vec![total]))
+    };
+    Ok(vec![
+        measure(0, MANAGER, 30.0)?,
+        anonymous(0, "manager at rest, without pages of files")?,
+        measure(1, WORKER, 24.0)?,
+        anonymous(1, "worker at rest, without pages of files")?,
+    ])
 }
 
 /// Measures the parent processes of the containers on the manager's host.
