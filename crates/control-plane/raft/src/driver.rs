@@ -6,7 +6,6 @@
 
 mod config;
 mod gauges;
-mod group_commit;
 mod inbox;
 mod manual;
 mod node;

@@ -26,10 +26,6 @@ impl Proposals {
         self.queue.push_back((position, waiter));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
     /// The waiter for the entry at `position`, if this leadership proposed it.
     pub(super) fn take(&mut self, position: Position) -> Option<Waiter> {
         let (first, _) = self.queue.front()?;

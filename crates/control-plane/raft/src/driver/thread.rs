@@ -12,7 +12,6 @@ use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot}
 use tokio::sync::watch;
 
 use super::gauges::Gauges;
-use super::group_commit::GroupCommit;
 use super::inbox::Input;
 use super::outstanding::{Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
@@ -108,17 +107,14 @@ impl Driver {
     fn serve(&mut self, inputs: &Receiver<Input>) -> Result<(), RaftError> {
         self.begin()?;
         let mut next_tick = Instant::now() + self.config.tick;
-        let mut group = GroupCommit::default();
         loop {
-            let wakeup = group.deadline().map_or(next_tick, |deadline| deadline.min(next_tick));
-            let wait = wakeup.saturating_duration_since(Instant::now());
+            let wait = next_tick.saturating_duration_since(Instant::now());
             let first = match inputs.recv_timeout(wait) {
                 Ok(input) => Some(input),
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return self.flush(),
             };
-            let arrived = first.into_iter().chain(inputs.try_iter().take(BATCH_MAX));
-            if !self.take_all(group.admit(Instant::now(), arrived).into_iter())? {
+            if !self.take_all(first.into_iter().chain(inputs.try_iter().take(BATCH_MAX)))? {
                 return Ok(());
             }
             if Instant::now() >= next_tick {
@@ -127,10 +123,6 @@ impl Driver {
                 next_tick = Instant::now() + self.config.tick;
             }
             self.settle()?;
-            if let Some(submissions) = group.release(Instant::now(), self.proposals.is_empty()) {
-                self.take_all(submissions.into_iter())?;
-                self.settle()?;
-            }
         }
     }
 
