@@ -11,6 +11,7 @@ check "docker info has no warning about overlay networks" lacks overlay docker i
 
 check "ingress on the machine leads to both nodes" eventually reaches_both "$machine_address"
 check "ingress on the peer leads to both nodes" eventually reaches_both "$peer_address"
+check "nftables accepts the rules for gateways" lacks "be gateways" machine journalctl -u swarm
 
 # answers ENGINE CONTAINER SERVICE: prints the nodes that answer on the service's virtual IP.
 answers() {
