@@ -11,12 +11,15 @@ use swarm_raft::RaftNode;
 use swarm_scheduler::local_volumes;
 use swarm_store::{Change, Delta, Kind, Store};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// Tasks change too often to report, and Docker has no events for them.
 const REPORTED: &[Kind] =
     &[Kind::Node, Kind::Service, Kind::Network, Kind::Secret, Kind::Config, Kind::Resource];
 /// The delay before the leader is asked again for its commit index. Changes in the meantime are missed.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
+/// Enough for an election timeout. More would only pile up while the member is busy.
+const REQUESTS_MAX: usize = 100;
 
 /// Reports changes until the listener is gone. Changes that a follower receives as a snapshot are not reported.
 pub(crate) async fn report(store: Store, raft: RaftNode, listener: mpsc::Sender<Event>) {
@@ -37,8 +40,23 @@ pub(crate) async fn report(store: Store, raft: RaftNode, listener: mpsc::Sender<
 async fn has_caught_up(raft: &RaftNode) -> bool {
     let mut status = raft.watch();
     let leads = status.wait_for(|status| status.leader.is_some()).await.is_ok();
-    let Ok(Ok(index)) = raft.read_index().await else { return false };
+    let Some(index) = commit_index(raft).await else { return false };
     leads && status.wait_for(|status| status.applied >= index).await.is_ok()
+}
+
+/// The result of the first request that ends. A leader drops requests until it has committed an entry of its term, and
+/// a dropped one fails only after an election timeout. So further requests don't wait for that.
+async fn commit_index(raft: &RaftNode) -> Option<u64> {
+    let mut requests = JoinSet::new();
+    loop {
+        if requests.len() < REQUESTS_MAX {
+            let raft = raft.clone();
+            requests.spawn(async move { raft.read_index().await.ok()?.ok() });
+        }
+        if let Ok(ended) = tokio::time::timeout(RETRY_DELAY, requests.join_next()).await {
+            return ended?.ok()?;
+        }
+    }
 }
 
 fn event(change: &Change) -> Option<Event> {
