@@ -13,10 +13,12 @@ mod crowd;
 mod follower;
 mod in_memory;
 mod interrupt;
+mod journal;
 mod machine;
 mod measure;
 mod pool;
 mod process;
+mod publish;
 mod register;
 mod rounding;
 mod run;
@@ -49,6 +51,9 @@ struct Arguments {
     /// Measure the figures of --check, and write them to bench/recorded.json
     #[arg(long, conflicts_with_all = ["only", "ours_only"])]
     record: bool,
+    /// Measure everything, and write the figures to the documents and bench/recorded.json
+    #[arg(long, conflicts_with_all = ["only", "ours_only", "check", "record"])]
+    publish: bool,
     /// Simulate nodes. For internal use: the benchmark starts itself with this flag
     #[arg(long, hide = true)]
     crowd: Option<String>,
@@ -92,9 +97,12 @@ fn main() -> Result<()> {
     }
     interrupt::watch()?;
     let recorded = arguments.check.then(check::recorded).transpose()?;
-    let table = run::measure(&arguments);
+    let table = run::measure(&arguments)?;
     table.print()?;
-    if arguments.record {
+    if arguments.publish {
+        publish::write(&table)?;
+    }
+    if arguments.record || arguments.publish {
         check::record(&table)?;
     }
     recorded.map_or(Ok(()), |recorded| check::compare(&recorded, &table))

@@ -1,15 +1,15 @@
 //! The measurements, in the order in which they run: those that kill workers or fill the store come last.
 
-mod builds;
+pub(crate) mod builds;
 pub(crate) mod containers;
 mod create;
 mod dns;
 pub(crate) mod executable;
-mod failover;
+pub(crate) mod failover;
 mod followers;
 mod health;
 mod images;
-mod leader;
+pub(crate) mod leader;
 mod load;
 mod logs;
 pub(crate) mod memory;
@@ -19,16 +19,17 @@ mod nodes;
 mod partition;
 pub(crate) mod scale;
 pub(crate) mod sharing;
-mod stack;
+pub(crate) mod stack;
 pub(crate) mod throughput;
 mod volume_move;
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 
 use crate::side::{Layout, Side};
 
 /// The unit of a measurement and its goal.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Goal {
     /// At most this many seconds.
     Seconds(f64),

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, anyhow};
 
+use crate::journal::Journal;
 use crate::measure::network::{changes, tcp};
 use crate::measure::{OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, executable, sharing};
 use crate::side::Side;
@@ -10,30 +11,33 @@ use crate::{Arguments, catch_panic, in_memory, pool, register};
 
 struct Run<'a> {
     arguments: &'a Arguments,
+    journal: Option<Journal>,
     table: Table,
 }
 
-pub(crate) fn measure(arguments: &Arguments) -> Table {
-    let mut run = Run { arguments, table: Table::default() };
-    run.alone(executable::NAME, executable::measure);
+/// Returns the results in the order of the published table.
+pub(crate) fn measure(arguments: &Arguments) -> Result<Table> {
+    let journal = arguments.publish.then(Journal::open).transpose()?;
+    let mut run = Run { arguments, journal, table: Table::default() };
+    run.alone(executable::NAME, executable::measure)?;
     for suite in &SUITES {
-        run.suite(suite);
+        run.suite(suite)?;
     }
-    run.step(tcp::NAME, || tcp::measure(!arguments.ours_only));
-    run.alone(changes::NAME, changes::measure);
+    run.step(tcp::NAME, || tcp::measure(!arguments.ours_only))?;
+    run.alone(changes::NAME, changes::measure)?;
     for (name, measure) in OURS_ONLY {
-        run.alone(name, || measure(&mut Side::ours(THREE_HOSTS)?));
+        run.alone(name, || measure(&mut Side::ours(THREE_HOSTS)?))?;
     }
-    run.alone(sharing::FAN_OUT, sharing::from_one_registry);
-    run.alone(in_memory::NAME, in_memory::scheduler);
-    run.alone(pool::NAME, pool::measure);
-    run.alone(register::NAME, register::measure);
-    run.table
+    run.alone(sharing::FAN_OUT, sharing::from_one_registry)?;
+    run.alone(in_memory::NAME, in_memory::scheduler)?;
+    run.alone(pool::NAME, pool::measure)?;
+    run.alone(register::NAME, register::measure)?;
+    Ok(run.table)
 }
 
 impl Run<'_> {
     /// Runs the measurements of a suite, on one swarm per side.
-    fn suite(&mut self, suite: &Suite) {
+    fn suite(&mut self, suite: &Suite) -> Result<()> {
         let has_peer = match suite.peer {
             Peer::Always => true,
             Peer::OnRequest => !self.arguments.only.is_empty(),
@@ -53,19 +57,30 @@ impl Run<'_> {
             self.step(name, || {
                 let (ours, stock) = sides.get_or_insert_with(start);
                 Row::merge(name, run_on(ours), stock.as_mut().map(run_on))
-            });
+            })?;
         }
+        Ok(())
     }
 
     /// Runs a measurement without Docker.
-    fn alone(&mut self, name: &str, measure: impl FnOnce() -> Result<Vec<Samples>>) {
-        self.step(name, || Row::merge(name, catch_panic(measure), None));
+    fn alone(&mut self, name: &str, measure: impl FnOnce() -> Result<Vec<Samples>>) -> Result<()> {
+        self.step(name, || Row::merge(name, catch_panic(measure), None))
     }
 
-    fn step(&mut self, name: &str, measure: impl FnOnce() -> Vec<Row>) {
-        if self.arguments.selects(name) {
-            progress(name);
-            self.table.extend(measure());
+    fn step(&mut self, name: &str, measure: impl FnOnce() -> Vec<Row>) -> Result<()> {
+        if !self.arguments.selects(name) {
+            return Ok(());
         }
+        if let Some(rows) = self.journal.as_ref().and_then(|journal| journal.rows(name)) {
+            self.table.extend(rows);
+            return Ok(());
+        }
+        progress(name);
+        let rows = measure();
+        if let Some(journal) = &mut self.journal {
+            journal.save(name, &rows)?;
+        }
+        self.table.extend(rows);
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
 
 use crate::measure::{Goal, Samples};
 use crate::rounding;
@@ -14,15 +15,16 @@ pub(crate) struct Table {
 }
 
 /// One row of the table.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Row {
+    pub(crate) measurement: String,
     figure: String,
     goal: Option<Goal>,
     ours: Result<Figure, String>,
     stock: Option<Result<Figure, String>>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct Figure {
     median: f64,
     /// The smallest and the largest of several samples.
@@ -58,6 +60,7 @@ impl Row {
             .into_iter()
             .enumerate()
             .map(|(index, (head, goal))| Self {
+                measurement: name.into(),
                 figure: head,
                 goal,
                 ours: figure(&ours, index),
@@ -84,6 +87,14 @@ impl Row {
         });
         let ratio = self.ratio().map_or_else(|| "-".into(), rounding::number);
         format!("{} | {ours} | {stock} | {ratio}", self.figure)
+    }
+
+    /// Our median and Docker's, with their units.
+    pub(crate) fn medians(&self) -> [String; 2] {
+        self.sides(|figure| {
+            let (write, unit) = self.notation(figure.median);
+            write(figure.median) + unit
+        })
     }
 
     fn sides(&self, show: impl Fn(&Figure) -> String) -> [String; 2] {
@@ -197,6 +208,10 @@ impl Table {
     /// Adds rows.
     pub(crate) fn extend(&mut self, rows: Vec<Row>) {
         self.rows.extend(rows);
+    }
+
+    pub(crate) fn rows(&self) -> &[Row] {
+        &self.rows
     }
 
     pub(crate) fn row(&self, figure: &str) -> Option<&Row> {

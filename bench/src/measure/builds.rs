@@ -11,6 +11,7 @@ use super::images::{MEMORY_MEGABYTES_MAX, setting, time_command};
 use super::{Goal, Samples};
 use crate::side::Side;
 
+pub(crate) const SMALL_STEPS: &str = "build 30 small steps";
 const ROUNDS: usize = 3;
 const STEPS: usize = 30;
 const CACHED_ROUNDS: usize = 20;
@@ -52,7 +53,7 @@ pub(super) fn steps(side: &mut Side) -> Result<Vec<Samples>> {
     }
     ensure!(id() == before, "the cache was not used");
     Ok(vec![
-        Samples::new("build 30 small steps", Goal::ShareOfDocker(0.3), fresh),
+        Samples::new(SMALL_STEPS, Goal::ShareOfDocker(0.3), fresh),
         Samples::new("build them from the cache", Goal::ShareOfDocker(0.2), cached),
     ])
 }

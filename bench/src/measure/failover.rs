@@ -10,6 +10,7 @@ use super::{Goal, Samples};
 use crate::service::{Service, spec};
 use crate::side::Side;
 
+pub(crate) const WORKER: &str = "dead worker, its tasks running elsewhere";
 const REPLICAS: u64 = 9;
 
 /// Loses the workers one after the other.
@@ -28,7 +29,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         engine.host().kill_all();
         values.push(service.running(&mut manager, count, &lost, start)?.as_secs_f64());
     }
-    Ok(vec![Samples::new("dead worker, its tasks running elsewhere", Goal::Seconds(5.0), values)])
+    Ok(vec![Samples::new(WORKER, Goal::Seconds(5.0), values)])
 }
 
 /// Loses the leader's machine once.

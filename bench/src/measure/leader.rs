@@ -11,6 +11,7 @@ use super::{Goal, Samples};
 use crate::machine::Machine;
 use crate::side::Side;
 
+pub(crate) const LOST: &str = "leader SIGKILLed to first accepted write";
 /// How long the clients write before the leader goes, and after its successor has accepted a write.
 const CALM: Duration = Duration::from_millis(500);
 /// The number of rounds that the goal refers to. Docker takes seconds for each, so it gets fewer.
@@ -32,10 +33,9 @@ pub(super) fn handover(side: &mut Side) -> Result<Vec<Samples>> {
 
 /// Kills the leader: measures the time until the first accepted write that started afterwards.
 pub(super) fn lost(side: &mut Side) -> Result<Vec<Samples>> {
-    let figure = "leader SIGKILLed to first accepted write";
     let name = |round| format!("kill{round}");
     let values = rounds(side, count(side), 1, name, Machine::kill, to_first)?;
-    Ok(vec![Samples::new(figure, Goal::Seconds(1.0), values)])
+    Ok(vec![Samples::new(LOST, Goal::Seconds(1.0), values)])
 }
 
 /// Kills the leader and another manager at once.

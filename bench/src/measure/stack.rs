@@ -10,6 +10,7 @@ use crate::api::Client;
 use crate::interrupt::wait;
 use crate::side::Side;
 
+pub(crate) const DEPLOY: &str = "deploy a stack of 20 services";
 const SERVICES: usize = 20;
 const ROUNDS: usize = 5;
 /// The pause between rounds, so that the cleanup of one round does not slow down the next.
@@ -36,7 +37,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         std::thread::sleep(PAUSE);
     }
     Ok(vec![
-        Samples::new("deploy a stack of 20 services", Goal::ShareOfDocker(0.2), deploys),
+        Samples::new(DEPLOY, Goal::ShareOfDocker(0.2), deploys),
         Samples::new("remove that stack", Goal::UnboundMilliseconds, removals),
     ])
 }
