@@ -17,8 +17,8 @@ const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/recorded.json");
 /// The figures that are compared, with the measurements that they come from. Those of logs vary too much between runs.
 const WATCHED: [(&str, &str, Kind); 9] = [
     (executable::NAME, executable::SIZE, Kind::Size),
-    ("rest", memory::MANAGER, Kind::Size),
-    ("rest", memory::WORKER, Kind::Size),
+    ("rest", memory::MANAGER, Kind::Resident),
+    ("rest", memory::WORKER, Kind::Resident),
     ("shim", memory::SHIM_PRIVATE, Kind::Size),
     ("container-run", containers::RUN, Kind::Time),
     ("container-exec", containers::EXEC, Kind::Time),
@@ -33,6 +33,8 @@ type Figures = BTreeMap<String, f64>;
 enum Kind {
     /// In megabytes.
     Size,
+    /// In megabytes, including pages of the executable, whose number depends on the page cache.
+    Resident,
     /// Our time divided by Docker's.
     Time,
     /// Our rate divided by Docker's.
@@ -44,7 +46,7 @@ enum Kind {
 impl Kind {
     fn unit(self) -> &'static str {
         match self {
-            Self::Size => "MB",
+            Self::Size | Self::Resident => "MB",
             Self::Time | Self::Rate => "times Docker's",
             Self::Share => "times",
         }
@@ -54,6 +56,7 @@ impl Kind {
     fn is_worse(self, recorded: f64, now: f64) -> bool {
         match self {
             Self::Size => now > recorded * 1.05,
+            Self::Resident => now > recorded * 1.2,
             Self::Time => now > recorded * 1.6,
             Self::Rate | Self::Share => now < recorded / 1.6,
         }
@@ -87,7 +90,7 @@ pub(crate) fn compare(recorded: &Figures, table: &Table) -> Result<()> {
 fn figures(table: &Table) -> Result<Figures> {
     let value = |(_, figure, kind): (&str, &str, Kind)| {
         let value = table.row(figure).and_then(|row| match kind {
-            Kind::Size | Kind::Share => row.our_median(),
+            Kind::Size | Kind::Resident | Kind::Share => row.our_median(),
             Kind::Time | Kind::Rate => row.ratio(),
         });
         let value = value.filter(|value| value.is_finite());
@@ -116,7 +119,8 @@ mod tests {
     #[test]
     fn only_a_clear_change_for_the_worse_is_a_fault() {
         for (figure, fine, worse) in [
-            (memory::WORKER, [1.0, 10.4], 10.6),
+            (executable::SIZE, [1.0, 10.4], 10.6),
+            (memory::WORKER, [1.0, 11.9], 12.1),
             (containers::EXEC, [1.0, 15.0], 17.0),
             (throughput::THREE_MANAGERS_BUSY, [7.0, 99.0], 6.0),
         ] {
