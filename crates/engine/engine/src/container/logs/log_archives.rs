@@ -1,14 +1,19 @@
 //! Reads the compressed files of a log, which are older than its other files. They can only be read from their start.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::fs::File;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::read::GzDecoder;
 
 use super::log_entry::LogEntry;
 use super::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, parse_line};
+
+/// Compression gives a file another inode, so a reader knows it by this many first bytes. They include a line's time.
+const BEGINNING_BYTES: u64 = BLOCK_BYTES;
 
 /// A rotated file. One that could not be compressed may lie between compressed ones.
 pub(super) struct Archive {
@@ -27,6 +32,26 @@ struct Lines(BufReader<Box<dyn Read + Send>>);
 impl Archives {
     pub(super) fn new(newest_first: Vec<Archive>) -> Self {
         Self { current: None, ahead: newest_first.into_iter().rev().collect() }
+    }
+
+    /// The files that are newer than `read`, without those that were opened as `plain` before they were compressed.
+    pub(super) fn after(
+        read: &File,
+        plain: &[File],
+        newest_first: Vec<Archive>,
+    ) -> io::Result<Self> {
+        let read = fingerprint_of_plain(read)?;
+        let mut known: HashSet<_> =
+            plain.iter().map(fingerprint_of_plain).collect::<io::Result<_>>()?;
+        let mut newer = Vec::new();
+        for archive in newest_first {
+            match archive.fingerprint()? {
+                found if found == read => break,
+                found if known.insert(found) => newer.push(archive),
+                _ => {}
+            }
+        }
+        Ok(Self::new(newer))
     }
 
     /// Drops the files that were last written before this time.
@@ -83,7 +108,29 @@ impl Archives {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Fingerprint(u64);
+
+impl Fingerprint {
+    fn of(beginning: &[u8]) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(beginning))
+    }
+}
+
+fn fingerprint_of_plain(file: &File) -> io::Result<Fingerprint> {
+    let mut beginning = vec![0; file.metadata()?.len().min(BEGINNING_BYTES) as usize];
+    file.read_exact_at(&mut beginning, 0)?;
+    Ok(Fingerprint::of(&beginning))
+}
+
 impl Archive {
+    fn fingerprint(&self) -> io::Result<Fingerprint> {
+        let mut beginning = Vec::new();
+        // A damaged file ends early.
+        let _ = self.lines()?.0.take(BEGINNING_BYTES).read_to_end(&mut beginning);
+        Ok(Fingerprint::of(&beginning))
+    }
+
     fn lines(&self) -> io::Result<Lines> {
         let mut file = self.file.try_clone()?;
         file.rewind()?;

@@ -4,7 +4,7 @@
 //! However large a log is, a reader holds one block of it. Meanwhile the shim, another process, writes and rotates the
 //! files.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -112,11 +112,11 @@ impl LogFiles {
 
     /// The entries of the next block; `None` if there is nothing more to read at the moment.
     pub(super) fn next_block(&mut self) -> io::Result<Option<Vec<LogEntry>>> {
-        if let Some(mut entries) = self.archives.next_block()? {
-            entries.retain(|entry| entry.time_nanos >= self.since_nanos);
-            return Ok(Some(entries));
-        }
         loop {
+            if let Some(mut entries) = self.archives.next_block()? {
+                entries.retain(|entry| entry.time_nanos >= self.since_nanos);
+                return Ok(Some(entries));
+            }
             if let Some(entries) = self.read_block()? {
                 return Ok(Some(entries));
             }
@@ -124,11 +124,12 @@ impl LogFiles {
                 Some(next) => next,
                 None if self.left.is_some() => return Ok(None),
                 None => {
-                    let Some(next) = self.successor()? else { return Ok(None) };
+                    let Some((archives, next)) = self.successor()? else { return Ok(None) };
                     // The file may have grown before it was rotated.
                     if let Some(entries) = self.read_block()? {
                         return Ok(Some(entries));
                     }
+                    self.archives = archives;
                     next
                 }
             };
@@ -161,18 +162,26 @@ impl LogFiles {
         Ok(Some(entries))
     }
 
-    /// The file that follows the current one. A reader that fell behind continues with the oldest file that is left.
-    fn successor(&self) -> io::Result<Option<File>> {
-        let Some(file) = &self.file else { return Ok(newest_first(&self.path)?.0.pop()) };
+    /// The next plain file, and the compressed ones before it. A reader that fell behind continues with the oldest file
+    /// that is left.
+    fn successor(&self) -> io::Result<Option<(Archives, File)>> {
+        let Some(file) = &self.file else {
+            return Ok(newest_first(&self.path)?
+                .0
+                .pop()
+                .map(|next| (Archives::new(Vec::new()), next)));
+        };
         let live = std::fs::metadata(&self.path).map(|m| m.ino()).ok();
         if live == Some(file.metadata()?.ino()) {
             return Ok(None);
         }
-        let (mut files, _) = newest_first(&self.path)?;
+        let (mut files, mut archives) = newest_first(&self.path)?;
         if let Some(at) = position(&files, file)? {
             files.truncate(at);
+            archives.clear();
         }
-        Ok(files.pop())
+        let archives = Archives::after(file, &files, archives)?;
+        Ok(files.pop().map(|next| (archives, next)))
     }
 
     /// The number of bytes from the current position to the end of the open files.
@@ -288,6 +297,7 @@ fn start_of_last(
 fn newest_first(path: &Path) -> io::Result<(Vec<File>, Vec<Archive>)> {
     let mut files = Vec::new();
     let mut archives = Vec::new();
+    let mut inodes = HashSet::new();
     let mut is_hole = false;
     for number in 0.. {
         let mut name = path.to_owned().into_os_string();
@@ -302,11 +312,11 @@ fn newest_first(path: &Path) -> io::Result<(Vec<File>, Vec<Archive>)> {
             opened = File::open(name);
         }
         match opened {
+            Ok(file) if !inodes.insert(file.metadata()?.ino()) => {}
             Ok(file) if is_compressed || !archives.is_empty() => {
                 archives.push(Archive { file, is_compressed })
             }
-            Ok(file) if position(&files, &file)?.is_none() => files.push(file),
-            Ok(_) => {}
+            Ok(file) => files.push(file),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Err(_) if is_hole => break,
             Err(_) => {
@@ -469,6 +479,27 @@ mod tests {
         std::fs::write(&path, line(4, "d")).expect("write");
         check("bcd");
         check("");
+    }
+
+    #[test]
+    fn follows_through_files_that_were_compressed_meanwhile() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join("log");
+        std::fs::write(&path, line(2, "b"))?;
+        let mut files = LogFiles::open(path.clone(), true)?;
+        assert_eq!(read(&mut files, &LogOptions::default()), "b");
+        std::fs::remove_file(&path)?;
+        for (time, text) in [(1, "a"), (2, "b"), (3, "c"), (4, "d")] {
+            let mut archive = File::create(path.with_extension(format!("{}.gz", 5 - time)))?;
+            let text = line(time, text);
+            io::copy(
+                &mut flate2::read::GzEncoder::new(text.as_bytes(), Default::default()),
+                &mut archive,
+            )?;
+        }
+        std::fs::write(&path, line(5, "e"))?;
+        assert_eq!(read(&mut files, &LogOptions::default()), "cde");
+        Ok(())
     }
 
     #[test]
