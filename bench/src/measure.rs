@@ -3,6 +3,7 @@
 pub(crate) mod builds;
 pub(crate) mod containers;
 mod create;
+mod dashboard;
 mod dns;
 pub(crate) mod executable;
 pub(crate) mod failover;
@@ -108,7 +109,7 @@ pub(crate) const OURS_ONLY: [(&str, Measure); 5] = [
 pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares: 0 };
 
 /// All suites.
-pub(crate) const SUITES: [Suite; 14] = [
+pub(crate) const SUITES: [Suite; 15] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         peer: Peer::Always,
@@ -196,6 +197,11 @@ pub(crate) const SUITES: [Suite; 14] = [
         layout: Layout { managers: 1, workers: 0, spares: 0 },
         peer: Peer::Never,
         measures: &[("thousand-nodes", nodes::memory)],
+    },
+    Suite {
+        layout: Layout { managers: 1, workers: 0, spares: 0 },
+        peer: Peer::Never,
+        measures: &[("dashboard", dashboard::measure)],
     },
     Suite {
         layout: Layout { managers: 3, workers: 0, spares: 0 },

@@ -12,7 +12,7 @@ use crate::interrupt::{check, wait};
 use crate::service::{Service, spec};
 use crate::side::Side;
 
-const NODES: usize = 1_000;
+pub(super) const NODES: usize = 1_000;
 const TASKS: u64 = 30_000;
 /// The tasks belong to this many services. Each has its own overlay network.
 const SERVICES: u64 = 100;
@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_secs(1);
 /// The interval for counting running tasks, when the time is measured.
 const FAST_POLL: Duration = Duration::from_millis(250);
 /// After this time, temporary memory has been freed.
-const REST: Duration = Duration::from_secs(15);
+pub(super) const REST: Duration = Duration::from_secs(15);
 /// The number of requests per list.
 const LISTS: usize = 10;
 
@@ -122,7 +122,7 @@ fn count_ready(manager: &mut Client) -> Result<usize> {
 }
 
 /// Starts `count` simulated nodes and waits until they are ready.
-fn start_nodes(side: &mut Side, manager: &mut Client, count: usize) -> Result<Crowd> {
+pub(super) fn start_nodes(side: &mut Side, manager: &mut Client, count: usize) -> Result<Crowd> {
     let crowd = Crowd::start(side.managers(), count)?;
     wait_for_nodes(side, manager, count)?;
     Ok(crowd)
@@ -156,7 +156,7 @@ fn prepare_service(manager: &mut Client, image: &str, number: u64) -> Result<Val
 }
 
 /// Creates the services on the simulated nodes, and returns how long it takes until all their tasks run.
-fn start_tasks(side: &mut Side, manager: &mut Client) -> Result<Duration> {
+pub(super) fn start_tasks(side: &mut Side, manager: &mut Client) -> Result<Duration> {
     let specs = (0..SERVICES).map(|number| prepare_service(manager, &side.image, number));
     let specs: Vec<Value> = specs.collect::<Result<_>>()?;
     let start = Instant::now();

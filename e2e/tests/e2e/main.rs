@@ -22,6 +22,7 @@ mod container_changes;
 mod copy;
 mod cron;
 mod daemon_json;
+mod dashboard;
 mod demo;
 mod disk;
 mod docker_paths;

@@ -67,6 +67,7 @@ mod role_manager;
 pub mod roles;
 mod services;
 mod start;
+mod task_cursor;
 mod term;
 mod tunnels;
 
@@ -78,3 +79,4 @@ pub use manager::{Manager, ManagerConfig, ManagerError};
 pub use member_file::MemberFileError;
 pub use metrics::{ManagerMetrics, MetricsView};
 pub use node_ca::{NodeCaService, Rotator, Signer};
+pub use task_cursor::TaskCursor;

@@ -3,7 +3,10 @@
 //! The crate that runs managers and agents implements it. It does not cover the cluster's objects: those are read and
 //! changed through the control service, for which [`Cluster::control`] returns a channel.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
 use swarm_proto::Channel;
 use swarm_proto::v1;
 
@@ -128,6 +131,15 @@ pub struct ClusterStatus {
     pub remote_managers: Vec<RemoteManager>,
 }
 
+/// How the tasks differ from an earlier state.
+#[derive(Debug)]
+pub struct TaskChanges {
+    /// New and changed tasks.
+    pub changed: Vec<Arc<v1::Task>>,
+    /// The IDs of removed tasks.
+    pub removed: Vec<String>,
+}
+
 /// This node's membership in a swarm.
 #[async_trait]
 pub trait Cluster: Send + Sync {
@@ -155,6 +167,11 @@ pub trait Cluster: Send + Sync {
     /// The swarm as this manager has stored it, with or without a leader.
     async fn stored_cluster(&self) -> Option<swarm_proto::v1::Cluster> {
         None
+    }
+
+    /// All tasks that this manager has stored, and then their changes. Ends when the node is no longer a manager.
+    fn task_changes(&self) -> BoxStream<'static, TaskChanges> {
+        Box::pin(stream::empty())
     }
 
     /// What this node knows of its own membership. Cheap, and never blocks.

@@ -53,7 +53,7 @@ mod testing;
 pub use build::backend::{BuildBackend, BuildConnection, BuildOptions, PruneBuildCache};
 pub use cluster::{
     Cluster, ClusterError, ClusterStatus, InitRequest, JoinRequest, LocalState, RemoteManager,
-    RestoreRequest,
+    RestoreRequest, TaskChanges,
 };
 pub use convert::event::cluster_event;
 pub use engine_backend::EngineBackend;

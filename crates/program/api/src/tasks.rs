@@ -1,5 +1,6 @@
 //! The tasks of the swarm's services: `/tasks`.
 
+mod changes;
 mod handlers;
 mod routes;
 

@@ -7,6 +7,7 @@
 
 mod backup;
 mod daemon;
+mod dashboard;
 mod documentation;
 mod image;
 mod network;
@@ -48,6 +49,8 @@ enum Command {
     Daemon(Box<swarm_daemon::Flags>),
     /// Show what is wrong with the swarm, why, and which command helps
     Status(status::Flags),
+    /// Show the swarm in a web browser, until Ctrl-C
+    Dashboard(dashboard::Flags),
     /// Back up the swarm's state to a file; this node must be a manager
     Backup(backup::BackupFlags),
     /// Create a swarm from a backup, with this node as its only manager
@@ -125,6 +128,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Status(flags) => return Ok(status::run(&flags)),
         Command::Takeover(flags) => return swarm_daemon::take_over(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
+        Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Backup(flags) => backup::back_up(&flags),
         Command::Restore(flags) => backup::restore(&flags),
         Command::Demo(flags) => swarm_demo::run(&flags),

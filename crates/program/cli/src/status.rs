@@ -10,7 +10,7 @@ use swarm_status::{Health, Report, Snapshot};
 
 /// The exit status if the swarm could not be examined. A wrong command line has the same.
 const UNKNOWN: u8 = 2;
-const ERROR_CHARS_MAX: usize = 1000;
+pub(crate) const ERROR_CHARS_MAX: usize = 1000;
 
 #[derive(Debug, Args)]
 #[command(

@@ -4,19 +4,26 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::HOST;
-use http::{Request, StatusCode};
-use http_body_util::Empty;
+use futures::TryStreamExt;
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
+use http::request::Builder;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use swarm_http_client::{Sender, read_body, within};
+use serde_json::Value;
+use swarm_http_client::{Sender, Stream, read_body, within};
+use tokio::io::AsyncRead;
 use tokio::process::Child;
+use tokio_util::io::StreamReader;
 
 use crate::transport::{CertificateExpiry, Connection};
 use crate::{Endpoint, Error};
 
-/// A stock manager without a leader answers after 20 s.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// A stock manager without a leader answers after 20 s, and a check of the networks may take 70 s.
+const TIMEOUT: Duration = Duration::from_secs(75);
 /// `ssh` closes its output a moment before it exits.
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A list of 100,000 tasks has about a third of this.
@@ -25,11 +32,14 @@ const BODY_BYTES_MAX: usize = 1 << 30;
 /// A connection to a daemon.
 pub struct Client {
     endpoint: Endpoint,
-    sender: Sender<Empty<Bytes>>,
+    sender: Sender<Full<Bytes>>,
     expiry: CertificateExpiry,
     is_used: bool,
     ssh: Option<Child>,
 }
+
+/// The body of an answer, as it arrives.
+pub type Streaming = Box<dyn AsyncRead + Send + Unpin>;
 
 #[derive(Deserialize)]
 struct Refusal {
@@ -57,27 +67,63 @@ impl Client {
 
     /// Gets a JSON document.
     pub async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Error> {
+        let response = self.send(Request::get(path), path, None).await?;
+        self.parse(path, response).await
+    }
+
+    /// Posts a JSON document, and returns the answer. An empty answer counts as `null`.
+    pub async fn post<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, Error> {
+        let response = self.send(Request::post(path), path, body).await?;
+        self.parse(path, response).await
+    }
+
+    /// Gets an answer that may never end, and so takes the whole connection.
+    pub async fn stream(mut self, path: &str) -> Result<Streaming, Error> {
+        let body = self.send(Request::get(path), path, None).await?.into_body();
+        let chunks = TryStreamExt::map_err(body.into_data_stream(), move |error| {
+            // The stream owns the client, so that `ssh` keeps running.
+            let _client = &self;
+            io::Error::other(error)
+        });
+        Ok(Box::new(StreamReader::new(chunks)))
+    }
+
+    /// Turns the connection into a stream in both directions. The client must outlive the stream.
+    pub async fn hijack(&mut self, path: &str, body: &Value) -> Result<impl Stream + use<>, Error> {
+        let head = Request::post(path).header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
+        let upgraded = hyper::upgrade::on(self.send(head, path, Some(body)).await?).await;
+        upgraded.map(TokioIo::new).map_err(|error| self.invalid(path, io::Error::other(error)))
+    }
+
+    /// Returns the response, unless it is a refusal.
+    async fn send(
+        &mut self,
+        head: Builder,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response<Incoming>, Error> {
         // A proxy may close the connection after each answer.
         if std::mem::replace(&mut self.is_used, true) && self.sender.ready().await.is_err() {
             *self = Self { is_used: true, ..Self::connect(&self.endpoint).await? };
         }
-        let answer = within(TIMEOUT, self.exchange(path)).await;
-        if answer.is_err()
+        let response = within(TIMEOUT, self.exchange(head, body)).await;
+        if response.is_err()
             && let Some(ssh) = &mut self.ssh
             && let Ok(status) = within(SSH_EXIT_TIMEOUT, ssh.wait()).await
         {
             let source = io::Error::other(format!("ssh has ended with {status}"));
             return Err(Error::Connect { host: self.endpoint.url.clone(), source });
         }
-        let invalid = |source| Error::Answer {
-            host: self.endpoint.url.clone(),
-            path: path.to_owned(),
-            source,
-        };
-        let (status, body) = answer.map_err(invalid)?;
-        if status.is_success() {
-            return serde_json::from_slice(&body).map_err(|error| invalid(error.into()));
+        let response = response.map_err(|error| self.invalid(path, error))?;
+        let status = response.status();
+        if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
         }
+        let body = self.read(path, response).await?;
         let message = match serde_json::from_slice(&body) {
             Ok(Refusal { message }) => message,
             Err(_) => String::from_utf8_lossy(&body).trim().to_owned(),
@@ -85,13 +131,42 @@ impl Client {
         Err(Error::Refused { status, message })
     }
 
-    async fn exchange(&mut self, path: &str) -> io::Result<(StatusCode, Bytes)> {
-        let request =
-            Request::get(path).header(HOST, self.endpoint.address.authority()).body(Empty::new());
+    async fn exchange(
+        &mut self,
+        head: Builder,
+        body: Option<&Value>,
+    ) -> io::Result<Response<Incoming>> {
+        let head = head.header(HOST, self.endpoint.address.authority());
+        let request = match body {
+            Some(body) => {
+                head.header(CONTENT_TYPE, "application/json").body(body.to_string().into())
+            }
+            None => head.body(Full::default()),
+        };
         let request = request.map_err(io::Error::other)?;
         self.sender.ready().await.map_err(io::Error::other)?;
-        let (head, body) =
-            self.sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
-        Ok((head.status, read_body(body, BODY_BYTES_MAX).await.map_err(io::Error::other)?))
+        self.sender.send_request(request).await.map_err(io::Error::other)
+    }
+
+    async fn parse<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        response: Response<Incoming>,
+    ) -> Result<T, Error> {
+        let body = self.read(path, response).await?;
+        let text: &[u8] = if body.is_empty() { b"null" } else { &body };
+        serde_json::from_slice(text).map_err(|error| self.invalid(path, error.into()))
+    }
+
+    async fn read(&self, path: &str, response: Response<Incoming>) -> Result<Bytes, Error> {
+        let body = async {
+            read_body(response.into_body(), BODY_BYTES_MAX).await.map_err(io::Error::other)
+        };
+        within(TIMEOUT, body).await.map_err(|error| self.invalid(path, error))
+    }
+
+    fn invalid(&self, path: &str, source: io::Error) -> Error {
+        let path = path.split('?').next().unwrap_or_default().to_owned();
+        Error::Answer { host: self.endpoint.url.clone(), path, source }
     }
 }

@@ -43,6 +43,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// The daemon that listens on this unix socket.
+    pub fn unix(socket: &Path) -> Result<Self, Error> {
+        Self::new(format!("unix://{}", socket.display()), None)
+    }
+
     pub(crate) fn new(url: String, tls: Option<ClientFiles>) -> Result<Self, Error> {
         Ok(Self { address: Address::parse(&url)?, url, tls })
     }

@@ -21,7 +21,7 @@ pub enum Error {
     Certificates(#[from] swarm_ca::ClientFilesError),
     #[error("can't connect to the daemon at {host}")]
     Connect { host: String, source: io::Error },
-    #[error("the daemon at {host} gave no valid answer to GET {path}")]
+    #[error("the daemon at {host} gave no valid answer for {path}")]
     Answer { host: String, path: String, source: io::Error },
     #[error("the daemon answered {status}: {message}")]
     Refused { status: StatusCode, message: String },

@@ -1,16 +1,17 @@
 //! A client of the Docker Engine API that finds its daemon as the `docker` command does.
 //!
 //! `endpoint` chooses the daemon by flags, environment and `context`. `address` parses its URL, `transport` connects to
-//! it, and `client` sends the requests.
+//! it, and `client` sends the requests. [`objects`] are the answers.
 
 mod address;
 mod client;
 mod context;
 mod endpoint;
 mod error;
+pub mod objects;
 mod transport;
 
-pub use client::Client;
+pub use client::{Client, Streaming};
 pub use endpoint::{Endpoint, EndpointFlags};
 pub use error::Error;
 pub use transport::CertificateExpiry;

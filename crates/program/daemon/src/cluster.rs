@@ -1,9 +1,10 @@
 //! Implements the API's [`Cluster`] with a node: converts requests and results between the types of both crates.
 
 use async_trait::async_trait;
+use futures::stream::BoxStream;
 use swarm_api::{
     ApiError, Cluster, ClusterError, ClusterStatus, InitRequest, JoinRequest, LocalState,
-    RemoteManager, RestoreRequest,
+    RemoteManager, RestoreRequest, TaskChanges,
 };
 use swarm_node::{
     InitOptions, JoinOptions, LocalState as NodeState, Node, NodeError, RestoreOptions,
@@ -83,6 +84,10 @@ impl Cluster for NodeCluster {
 
     async fn unlock_key(&self) -> Result<String, ClusterError> {
         self.node.unlock_key().await.map_err(|error| to_api_error(&error))
+    }
+
+    fn task_changes(&self) -> BoxStream<'static, TaskChanges> {
+        Box::pin(crate::task_changes::follow(self.node.clone()))
     }
 
     async fn stored_cluster(&self) -> Option<swarm_proto::v1::Cluster> {

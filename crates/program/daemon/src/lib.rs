@@ -33,6 +33,7 @@ mod runtimes;
 mod shutdown;
 mod systemd;
 mod takeover;
+mod task_changes;
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -125,6 +125,9 @@ async fn start(resources: &mut Resources, flags: &Flags) -> anyhow::Result<()> {
         watch_until_complete(resources).await?;
         return show_answers(&resources.hosts).await;
     }
+    let endpoint = swarm_client::Endpoint::unix(manager.socket())?;
+    let link = swarm_dashboard::start(endpoint, None).await?;
+    terminal::line(&format!("The dashboard is at {link}\n"));
     terminal::line(&next_steps(&resources.hosts));
     watch(manager).await
 }

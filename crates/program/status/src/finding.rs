@@ -1,22 +1,24 @@
 //! One thing that is wrong with a swarm.
 
+#![expect(missing_docs, reason = "the guide describes the fields and kinds")]
+
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Finding {
-    pub(crate) severity: Severity,
-    pub(crate) kind: Kind,
+pub struct Finding {
+    pub severity: Severity,
+    pub kind: Kind,
     /// The name of the node, service or network; empty for the whole swarm.
-    pub(crate) subject: String,
-    pub(crate) problem: String,
-    pub(crate) reason: String,
-    pub(crate) remedies: Vec<Remedy>,
+    pub subject: String,
+    pub problem: String,
+    pub reason: String,
+    pub remedies: Vec<Remedy>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Severity {
+pub enum Severity {
     /// Something is out of service, or data or the quorum is at stake.
     Critical,
     Warning,
@@ -25,7 +27,7 @@ pub(crate) enum Severity {
 /// Causes come before their usual effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
+pub enum Kind {
     Unavailable,
     Quorum,
     ManagerWarning,
@@ -45,9 +47,9 @@ pub(crate) enum Kind {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Remedy {
-    pub(crate) purpose: String,
-    pub(crate) command: String,
+pub struct Remedy {
+    pub purpose: String,
+    pub command: String,
 }
 
 impl Finding {
@@ -81,7 +83,7 @@ impl Finding {
 }
 
 /// A name as one word for a shell, since people paste the commands.
-pub(crate) fn quoted(name: &str) -> String {
+pub fn quoted(name: &str) -> String {
     if name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it)) {
         name.to_owned()
     } else {
@@ -90,6 +92,6 @@ pub(crate) fn quoted(name: &str) -> String {
 }
 
 /// A number with its noun: `1 task`, `2 tasks`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
+pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

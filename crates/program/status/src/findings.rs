@@ -10,8 +10,9 @@ mod updates;
 
 use std::collections::BTreeMap;
 
+use swarm_client::objects::{ServiceId, Task};
+
 use crate::finding::Finding;
-use crate::objects::{ServiceId, Task};
 use crate::snapshot::Snapshot;
 
 /// Everything that is wrong, the worst first.

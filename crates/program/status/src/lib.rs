@@ -1,16 +1,16 @@
 //! What is wrong with a swarm, why, and which command helps.
 //!
-//! `snapshot` reads the API's `objects`, from our daemon or a stock one. All else is pure: `findings` examines a snapshot,
+//! `snapshot` reads the API's objects, from our daemon or a stock one. All else is pure: `findings` examines a snapshot,
 //! `report` adds a summary, and `text` formats the report for a terminal.
 
 mod finding;
 mod findings;
-mod objects;
 mod report;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 mod text;
 
-pub use report::{Health, Report};
-pub use snapshot::{ReadError, Snapshot};
+pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
+pub use report::{Health, Report, Summary};
+pub use snapshot::{Lists, ReadError, Snapshot};

@@ -1,10 +1,10 @@
 //! The findings with a summary of the swarm. Its JSON form is that of `swarm status --format json`.
 
 use serde::Serialize;
+use swarm_client::objects::NodeState;
 
 use crate::finding::{Finding, Severity};
 use crate::findings::findings;
-use crate::objects::NodeState;
 use crate::snapshot::{Lists, Snapshot};
 
 /// How a swarm is doing. `Display` formats it for a terminal.
@@ -13,8 +13,10 @@ use crate::snapshot::{Lists, Snapshot};
 pub struct Report {
     /// The severity of the worst finding.
     pub health: Health,
-    pub(crate) summary: Option<Summary>,
-    pub(crate) findings: Vec<Finding>,
+    /// `None` if the daemon has lost its swarm.
+    pub summary: Option<Summary>,
+    /// The worst first.
+    pub findings: Vec<Finding>,
 }
 
 /// The state of a whole swarm.
@@ -29,17 +31,19 @@ pub enum Health {
     Critical,
 }
 
+/// How many objects a swarm has.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Summary {
-    pub(crate) nodes: usize,
-    pub(crate) ready_nodes: usize,
-    pub(crate) managers: usize,
-    pub(crate) reachable_managers: usize,
-    pub(crate) leader: Option<String>,
-    pub(crate) services: usize,
-    pub(crate) running_tasks: usize,
-    pub(crate) waiting_tasks: usize,
+#[expect(missing_docs, reason = "the names say what is counted")]
+pub struct Summary {
+    pub nodes: usize,
+    pub ready_nodes: usize,
+    pub managers: usize,
+    pub reachable_managers: usize,
+    pub leader: Option<String>,
+    pub services: usize,
+    pub running_tasks: usize,
+    pub waiting_tasks: usize,
 }
 
 impl Report {

@@ -1,24 +1,27 @@
 //! Reads the state of a swarm from one of its managers.
 
+use swarm_client::objects::{Info, Membership, Network, Node, Service, Task};
 use swarm_client::{CertificateExpiry, Client};
-
-use crate::objects::{Info, Membership, Network, Node, Service, Task};
 
 /// What a daemon has said about its swarm.
 #[derive(Debug)]
 pub struct Snapshot {
-    pub(crate) info: Info,
-    pub(crate) expiry: CertificateExpiry,
+    /// The daemon's own state.
+    pub info: Info,
+    /// When the certificates of the connection expire.
+    pub expiry: CertificateExpiry,
     /// `None` if the daemon has lost its swarm. Then `info` says why.
-    pub(crate) lists: Option<Lists>,
+    pub lists: Option<Lists>,
 }
 
+/// The objects of a swarm.
 #[derive(Debug)]
-pub(crate) struct Lists {
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) services: Vec<Service>,
-    pub(crate) tasks: Vec<Task>,
-    pub(crate) networks: Vec<Network>,
+#[expect(missing_docs, reason = "each is the answer of the endpoint of that name")]
+pub struct Lists {
+    pub nodes: Vec<Node>,
+    pub services: Vec<Service>,
+    pub tasks: Vec<Task>,
+    pub networks: Vec<Network>,
 }
 
 /// Why nothing is known about the swarm.
@@ -40,6 +43,15 @@ pub enum ReadError {
 impl Snapshot {
     /// Asks a daemon. It changes nothing.
     pub async fn read(client: &mut Client) -> Result<Self, ReadError> {
+        let mut snapshot = Self::read_without_tasks(client).await?;
+        if let Some(lists) = &mut snapshot.lists {
+            lists.tasks = client.get("/tasks").await?;
+        }
+        Ok(snapshot)
+    }
+
+    /// Leaves out the longest list.
+    pub async fn read_without_tasks(client: &mut Client) -> Result<Self, ReadError> {
         let info: Info = client.get("/info").await?;
         let swarm = &info.swarm;
         let lists = match swarm.local_node_state {
@@ -48,7 +60,7 @@ impl Snapshot {
                 Some(Lists {
                     nodes: client.get("/nodes").await?,
                     services: client.get("/services").await?,
-                    tasks: client.get("/tasks").await?,
+                    tasks: Vec::new(),
                     networks: client.get("/networks").await?,
                 })
             }

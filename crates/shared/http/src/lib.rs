@@ -4,7 +4,8 @@
 //! [`json`] parses bodies as Docker does, within limits. [`body`] receives them, with one limit for each and one for
 //! all. [`connection`] makes the kernel detect clients that are gone. [`origin`] refuses requests from web pages of
 //! other sites. [`percent`] decodes and encodes parts of paths, and [`url`] hides passwords in URLs. [`BodyDrain`]
-//! reads the rest of a body that was refused. [`request_line`] accepts URLs as Go does. This crate knows no endpoints.
+//! reads the rest of a body that was refused. [`request_line`] accepts URLs as Go does. [`websocket`] answers
+//! handshakes. This crate knows no endpoints.
 
 pub mod body;
 mod body_drain;
@@ -14,5 +15,6 @@ pub mod origin;
 pub mod percent;
 pub mod request_line;
 pub mod url;
+pub mod websocket;
 
 pub use body_drain::BodyDrain;

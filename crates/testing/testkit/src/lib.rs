@@ -9,8 +9,10 @@
 
 #![expect(clippy::print_stdout, reason = "tests print why they are skipped")]
 
+mod browser;
 mod cgroup;
 mod cluster;
+mod dashboard;
 mod docker;
 mod host;
 mod image;
@@ -24,8 +26,10 @@ mod stores;
 mod swarm;
 mod wait;
 
+pub use browser::Browser;
 pub use cgroup::Cgroup;
 pub use cluster::Cluster;
+pub use dashboard::Dashboard;
 pub use docker::{BUILDKIT_CLIENT, Engine, Output, docker, require_buildkit_client, words};
 pub use host::Host;
 pub use image::{

@@ -6,6 +6,7 @@
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use futures::{FutureExt, StreamExt};
+use swarm_http::websocket::Handshake;
 
 use crate::engine_backend::{AttachContainer, ReadLogs};
 use crate::error::ApiError;
@@ -14,7 +15,7 @@ use crate::http::hijack::{Streams, connect, encoded};
 use crate::http::logs::{Layout, encode_lines};
 use crate::http::params::Params;
 use crate::http::version::ApiVersion;
-use crate::http::websocket::Handshake;
+use crate::http::websocket;
 use crate::state::ApiState;
 
 pub(super) async fn attach(
@@ -35,14 +36,15 @@ pub(super) async fn attach_websocket(
     version: ApiVersion,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let handshake = Handshake::of(request)?;
+    let handshake = Handshake::of(request).map_err(|error| ApiError::invalid(error.to_string()))?;
     let wanted = if version < ApiVersion(1, 42) {
         AttachContainer { stdin: true, stdout: true, stderr: true }
     } else {
         wanted(&params)
     };
     let (streams, _) = streams(&state, id, &params, wanted, false).await?;
-    Ok(handshake.connect(streams, version < ApiVersion(1, 28)))
+    let as_text = version < ApiVersion(1, 28);
+    Ok(handshake.accept(move |connection| websocket::serve(connection, streams, as_text)))
 }
 
 fn wanted(params: &Params) -> AttachContainer {

@@ -2,15 +2,10 @@
 //!
 //! Messages are plain pieces of input and output. The router has already refused pages of other origins.
 
-use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures::{SinkExt, Stream, StreamExt, stream};
-use http::{StatusCode, header};
-use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio::io::AsyncBufReadExt;
 use tokio::sync::oneshot;
 use tokio_tungstenite::WebSocketStream;
@@ -20,57 +15,12 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_util::io::StreamReader;
 
 use super::hijack::{LINGER, Streams, copy_input};
-use crate::error::ApiError;
 
-/// The protocol's constant, with which a server proves that it has understood the handshake.
-const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// A message is held in memory until it is complete. This is far more than anyone pastes into a terminal.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// A valid request for a websocket.
-pub(crate) struct Handshake {
-    accept: String,
-    upgrade: OnUpgrade,
-}
-
-impl Handshake {
-    pub(crate) fn of(mut request: Request) -> Result<Self, ApiError> {
-        let value = |name| request.headers().get(name).map_or(&[][..], |value| value.as_bytes());
-        let key = value(header::SEC_WEBSOCKET_KEY);
-        if key.is_empty() || !value(header::UPGRADE).eq_ignore_ascii_case(b"websocket") {
-            return Err(ApiError::invalid("not websocket protocol"));
-        }
-        if value(header::SEC_WEBSOCKET_VERSION) != b"13" {
-            return Err(ApiError::invalid(
-                "only version 13 of the websocket protocol is supported",
-            ));
-        }
-        let proof = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key, KEY_SUFFIX].concat());
-        Ok(Self {
-            accept: BASE64_STANDARD.encode(proof),
-            upgrade: hyper::upgrade::on(&mut request),
-        })
-    }
-
-    /// Responds with the streams. The output is sent in text messages if `as_text` is set, otherwise in binary ones.
-    pub(crate) fn connect(self, streams: Streams, as_text: bool) -> Response {
-        let Self { accept, upgrade } = self;
-        tokio::spawn(async move {
-            match upgrade.await {
-                Ok(connection) => serve(connection, streams, as_text).await,
-                Err(error) => tracing::debug!(%error, "a client disconnected while attaching"),
-            }
-        });
-        let headers = [
-            (header::CONNECTION, "Upgrade"),
-            (header::UPGRADE, "websocket"),
-            (header::SEC_WEBSOCKET_ACCEPT, &accept),
-        ];
-        (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
-    }
-}
-
-async fn serve(connection: Upgraded, streams: Streams, as_text: bool) {
+/// The output is sent in text messages if `as_text` is set, otherwise in binary ones.
+pub(crate) async fn serve(connection: Upgraded, streams: Streams, as_text: bool) {
     let config = WebSocketConfig::default()
         .max_message_size(Some(MESSAGE_BYTES_MAX))
         .max_frame_size(Some(MESSAGE_BYTES_MAX))

@@ -11,4 +11,5 @@ pub(crate) fn routes() -> Router<ApiState> {
         .route("/tasks", get(list))
         .route("/tasks/{id}", get(inspect))
         .route("/tasks/{id}/logs", get(logs))
+        .route("/swarm/task-changes", get(super::changes::follow))
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use swarm_base::log::rfc3339;
+use swarm_client::objects::Time;
 
 use crate::finding::{Finding, Kind};
-use crate::objects::Time;
 use crate::snapshot::Snapshot;
 
 const WARNING_BEFORE: Duration = Duration::from_hours(30 * 24);

@@ -1,7 +1,8 @@
 //! The managers: whether they answer, and how many of them the swarm can lose.
 
+use swarm_client::objects::{Info, Membership, Node};
+
 use crate::finding::{Finding, Kind, quoted};
-use crate::objects::{Info, Membership, Node};
 
 /// Docker's words, which our managers use too. A stock manager may only time out.
 const NO_LEADER: [&str; 2] = ["does not have a leader", "context deadline exceeded"];

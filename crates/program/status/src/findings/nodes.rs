@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use swarm_client::objects::{Availability, Node};
+
 use crate::finding::{Finding, Kind, quoted};
-use crate::objects::{Availability, Node};
 
 pub(super) fn troubled(nodes: &[Node]) -> impl Iterator<Item = Finding> {
     let up: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_down()).map(Node::name).collect();

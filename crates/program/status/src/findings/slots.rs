@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::objects::{Service, Task, TaskState, Time};
+use swarm_client::objects::{Service, Task, TaskState, Time};
 
 /// A task that has a node may take this long for its image and its first health check.
 const START_MAX: Duration = Duration::from_mins(2);

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::Ipv4Net;
+use swarm_client::objects::{Network, NetworkId, NodeId, Pool};
 
 use crate::finding::{Finding, Kind, quoted};
-use crate::objects::{Network, NetworkId, NodeId, Pool};
 use crate::snapshot::Lists;
 
 const WARNING_FROM_PERCENT: u64 = 90;

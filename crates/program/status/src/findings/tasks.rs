@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_client::objects::{Service, Task, TaskState, Time};
+
 use super::slots::{self, Trouble};
 use crate::finding::{Finding, Kind, counted, quoted};
-use crate::objects::{Service, Task, TaskState, Time};
 
 /// How long the managers may take to create the tasks of a new service.
 const CREATION_MAX: Duration = Duration::from_secs(10);

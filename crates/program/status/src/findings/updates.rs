@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use swarm_client::objects::{Service, Task, Time, UpdateState};
+
 use crate::finding::{Finding, Kind, quoted};
-use crate::objects::{Service, Task, Time, UpdateState};
 
 /// How long an update may create no task, beyond the update's own delay and monitoring period.
 const STALL_MAX: Duration = Duration::from_mins(5);
@@ -11,7 +12,7 @@ const STALL_MAX: Duration = Duration::from_mins(5);
 pub(super) fn examine(now: Time, service: &Service, tasks: &[&Task]) -> Option<Finding> {
     let status = &service.update_status;
     let (is_rollback, is_paused) = match status.state {
-        UpdateState::Settled => return None,
+        UpdateState::Settled | UpdateState::RollbackCompleted => return None,
         UpdateState::Updating => (false, false),
         UpdateState::Paused => (false, true),
         UpdateState::RollbackStarted => (true, false),

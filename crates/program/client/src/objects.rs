@@ -1,18 +1,25 @@
-//! The fields of the API's objects that findings depend on. All others are skipped, since the lists can be long.
+//! The fields of the API's objects that our commands read. All others are skipped, since the lists can be long.
 
-use std::time::{Duration, SystemTime};
+#![expect(missing_docs, reason = "Docker's API reference describes the fields")]
+
+mod values;
+
+use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
-use swarm_base::calendar::parse_rfc3339;
+
+pub use values::*;
+
+pub type Labels = BTreeMap<String, String>;
 
 /// Declares objects whose fields may be missing.
 macro_rules! objects {
     ($(struct $name:ident { $($key:literal $field:ident: $type:ty,)* })*) => {$(
         #[derive(Debug, Default, Deserialize)]
         #[serde(default)]
-        pub(crate) struct $name {
-            $(#[serde(rename = $key, deserialize_with = "or_default")] pub(crate) $field: $type,)*
+        pub struct $name {
+            $(#[serde(rename = $key, deserialize_with = "or_default")] pub $field: $type,)*
         }
     )*};
 }
@@ -49,18 +56,31 @@ objects! {
     }
     struct NodeSpec {
         "Availability" availability: Availability,
+        "Labels" labels: Labels,
     }
     struct NodeDescription {
         "Hostname" hostname: String,
         "Engine" engine: Engine,
         "DiskNearlyFull" disk_nearly_full: bool,
+        "Resources" resources: Resources,
+        "Platform" platform: Platform,
+    }
+    struct Resources {
+        "NanoCPUs" nano_cpus: i64,
+        "MemoryBytes" memory_bytes: i64,
+    }
+    struct Platform {
+        "OS" os: String,
+        "Architecture" architecture: String,
     }
     struct Engine {
         "EngineVersion" engine_version: String,
+        "Labels" labels: Labels,
     }
     struct NodeStatus {
         "State" state: NodeState,
         "Message" message: String,
+        "Addr" addr: String,
     }
     struct ManagerStatus {
         "Leader" leader: bool,
@@ -69,7 +89,8 @@ objects! {
     struct Service {
         "ID" id: ServiceId,
         "UpdatedAt" updated_at: Time,
-        "Spec" spec: ServiceSpec,
+        "Spec" spec: WithJson<ServiceSpec>,
+        "PreviousSpec" previous_spec: Option<WithJson<IgnoredAny>>,
         "Endpoint" endpoint: Endpoint,
         "UpdateStatus" update_status: UpdateStatus,
         "JobStatus" job_status: Option<JobStatus>,
@@ -79,6 +100,23 @@ objects! {
         "Mode" mode: Mode,
         "UpdateConfig" update_config: UpdateConfig,
         "RollbackConfig" rollback_config: UpdateConfig,
+        "Labels" labels: Labels,
+        "TaskTemplate" task_template: TaskSpec,
+    }
+    struct TaskSpec {
+        "ContainerSpec" container: ContainerSpec,
+        "Resources" resources: Requirements,
+        "Networks" networks: Vec<NetworkTarget>,
+    }
+    struct ContainerSpec {
+        "Image" image: String,
+        "TTY" tty: bool,
+    }
+    struct Requirements {
+        "Reservations" reservations: Resources,
+    }
+    struct NetworkTarget {
+        "Target" target: NetworkId,
     }
     struct Mode {
         "Replicated" replicated: Option<Replicated>,
@@ -106,12 +144,21 @@ objects! {
     }
     struct Endpoint {
         "VirtualIPs" virtual_ips: Vec<VirtualIp>,
+        "Ports" ports: Vec<Port>,
+    }
+    struct Port {
+        "Protocol" protocol: String,
+        "TargetPort" target: u32,
+        "PublishedPort" published: u32,
+        "PublishMode" mode: String,
     }
     struct VirtualIp {
         "NetworkID" network_id: NetworkId,
         "Addr" addr: String,
     }
     struct Task {
+        "ID" id: TaskId,
+        "Spec" spec: TaskSpec,
         "CreatedAt" created_at: Time,
         "ServiceID" service_id: ServiceId,
         "NodeID" node_id: NodeId,
@@ -125,6 +172,11 @@ objects! {
         "Timestamp" timestamp: Time,
         "State" state: TaskState,
         "Err" err: String,
+        "Message" message: String,
+        "ContainerStatus" container: ContainerStatus,
+    }
+    struct ContainerStatus {
+        "ContainerID" id: ContainerId,
     }
     struct Attachment {
         "Network" network: AttachedNetwork,
@@ -138,6 +190,8 @@ objects! {
         "Name" name: String,
         "Ingress" ingress: bool,
         "IPAM" ipam: Ipam,
+        "Scope" scope: String,
+        "Options" options: Labels,
     }
     struct Ipam {
         "Config" config: Vec<Pool>,
@@ -149,142 +203,52 @@ objects! {
     }
 }
 
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(crate) struct NodeId(pub(crate) String);
-
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(crate) struct ServiceId(pub(crate) String);
-
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(crate) struct NetworkId(pub(crate) String);
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Membership {
-    Active,
-    Pending,
-    Error,
-    Locked,
-    #[default]
-    #[serde(other)]
-    Inactive,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Availability {
-    Drain,
-    #[default]
-    #[serde(other)]
-    Other,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum NodeState {
-    Ready,
-    Down,
-    Disconnected,
-    #[default]
-    #[serde(other)]
-    Unknown,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Reachability {
-    Unreachable,
-    #[default]
-    #[serde(other)]
-    Other,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum UpdateState {
-    Updating,
-    Paused,
-    RollbackStarted,
-    RollbackPaused,
-    #[default]
-    #[serde(other)]
-    Settled,
-}
-
-/// In the order of a task's life.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum TaskState {
-    #[default]
-    New,
-    Allocated,
-    Pending,
-    Assigned,
-    Accepted,
-    Preparing,
-    Ready,
-    Starting,
-    Running,
-    Complete,
-    Shutdown,
-    Failed,
-    Rejected,
-    Remove,
-    #[serde(other)]
-    Orphaned,
-}
-
-/// A missing time is earlier than all others.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(from = "String")]
-pub(crate) struct Time(pub(crate) Option<SystemTime>);
-
-impl From<String> for Time {
-    fn from(text: String) -> Self {
-        Self(parse_rfc3339(&text))
-    }
-}
-
-impl Time {
-    /// Zero if `earlier` is later, or a time is missing.
-    pub(crate) fn since(self, earlier: Self) -> Duration {
-        self.0
-            .zip(earlier.0)
-            .and_then(|(now, earlier)| now.duration_since(earlier).ok())
-            .unwrap_or_default()
-    }
-}
-
 impl Node {
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         if self.description.hostname.is_empty() { &self.id.0 } else { &self.description.hostname }
     }
 
-    pub(crate) fn is_down(&self) -> bool {
+    pub fn is_down(&self) -> bool {
         matches!(self.status.state, NodeState::Down | NodeState::Disconnected)
     }
 
-    pub(crate) fn is_unreachable_manager(&self) -> bool {
+    pub fn is_unreachable_manager(&self) -> bool {
         self.manager_status.as_ref().is_some_and(|it| it.reachability == Reachability::Unreachable)
+    }
+}
+
+impl Service {
+    /// The stack that it belongs to.
+    pub fn stack(&self) -> Option<&str> {
+        self.spec
+            .labels
+            .get("com.docker.stack.namespace")
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Whether an update or a rollback runs or has paused.
+    pub fn is_rolling_out(&self) -> bool {
+        !matches!(self.update_status.state, UpdateState::Settled | UpdateState::RollbackCompleted)
     }
 }
 
 impl Task {
     /// Whether it runs or is going to. The desired state of a job's task is `Complete`.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub fn is_wanted(&self) -> bool {
         self.desired_state <= TaskState::Complete && !self.has_ended()
     }
 
     /// A task on a lost node keeps its last state, but is no longer wanted.
-    pub(crate) fn runs(&self) -> bool {
+    pub fn runs(&self) -> bool {
         self.is_wanted() && self.status.state == TaskState::Running
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         self.status.state > TaskState::Running
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         matches!(self.status.state, TaskState::Failed | TaskState::Rejected)
     }
 }

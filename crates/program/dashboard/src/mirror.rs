@@ -1,0 +1,96 @@
+//! The last known state of the swarm. `driver` keeps it current.
+
+mod driver;
+mod streams;
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::OnceLock;
+
+use swarm_client::objects::{Service, ServiceId, Task, TaskId, Time, UpdateState};
+use swarm_status::{Finding, Lists, Report, Snapshot};
+
+pub(crate) use driver::follow;
+pub(crate) use streams::Event;
+use streams::TaskChanges;
+
+/// The guide states this limit.
+const EVENTS_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(crate) struct Mirror {
+    /// The last one that had lists.
+    snapshot: Option<Snapshot>,
+    /// Computed when a page first needs it.
+    report: OnceLock<Report>,
+    pub(crate) outage: Option<Outage>,
+    /// The newest first.
+    pub(crate) events: VecDeque<Event>,
+    rollouts: HashMap<ServiceId, Rollout>,
+}
+
+/// Why the state is not current.
+pub(crate) enum Outage {
+    /// The daemon says that it has lost its swarm.
+    Reported(Vec<Finding>),
+    NoAnswer(String),
+}
+
+/// The tasks that a rollout need not replace, such as those that a failed update has not reached before its rollback.
+struct Rollout {
+    /// An automatic rollback keeps the start time of its update.
+    phase: (Time, UpdateState),
+    read_at: Time,
+    up_to_date: HashSet<TaskId>,
+}
+
+impl Mirror {
+    pub(crate) fn snapshot(&self) -> Option<&Snapshot> {
+        self.snapshot.as_ref()
+    }
+
+    pub(crate) fn lists(&self) -> Option<&Lists> {
+        self.snapshot.as_ref()?.lists.as_ref()
+    }
+
+    pub(crate) fn report(&self) -> Option<&Report> {
+        self.snapshot.as_ref().map(|snapshot| self.report.get_or_init(|| Report::of(snapshot)))
+    }
+
+    /// Whether a rollout has yet to replace the task.
+    pub(crate) fn is_outdated(&self, service: &Service, task: &Task) -> bool {
+        self.rollouts.get(&service.id).is_some_and(|rollout| {
+            task.created_at < rollout.read_at && !rollout.up_to_date.contains(&task.id)
+        })
+    }
+
+    /// Takes a snapshot that was read without tasks. Unless `tasks` has new ones, the known tasks stay.
+    pub(crate) fn replace(&mut self, mut snapshot: Snapshot, tasks: Option<Vec<Task>>) {
+        let Some(lists) = &mut snapshot.lists else {
+            self.outage = Some(Outage::Reported(Report::of(&snapshot).findings));
+            return;
+        };
+        lists.tasks =
+            tasks.or_else(|| Some(self.snapshot.take()?.lists?.tasks)).unwrap_or_default();
+        self.rollouts
+            .retain(|id, _| lists.services.iter().any(|it| it.is_rolling_out() && it.id == *id));
+        self.snapshot = Some(snapshot);
+        self.report.take();
+        self.outage = None;
+    }
+
+    fn apply(&mut self, TaskChanges { changed, removed }: TaskChanges) {
+        let Some(Snapshot { lists: Some(lists), .. }) = &mut self.snapshot else { return };
+        let outdated: HashSet<_> = changed.iter().map(|task| &task.id).chain(&removed).collect();
+        lists.tasks.retain(|task| !outdated.contains(&task.id));
+        lists.tasks.extend(changed);
+        self.report.take();
+    }
+
+    /// After a reconnection, the daemon repeats the events that it remembers.
+    fn record(&mut self, event: Event) {
+        if !self.events.contains(&event) {
+            self.events.push_front(event);
+            self.events.truncate(EVENTS_MAX);
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Renders a page from the mirror and the view. All of it is pure, and every list is bounded, so that a page of a large
+//! swarm is as small as one of a small swarm.
+
+mod activity;
+mod dialog;
+mod findings;
+mod index;
+mod logs;
+mod networks;
+mod node;
+mod overview;
+mod parts;
+mod plots;
+mod service;
+mod services;
+mod settings;
+mod task;
+mod tasks;
+mod terminal;
+#[cfg(test)]
+mod tests;
+
+use maud::{Markup, html};
+use swarm_status::{Health, counted};
+
+use crate::mirror::{Mirror, Outage};
+use crate::route::Route;
+use crate::view::View;
+use index::Swarm;
+use parts::{Tone, badge, time};
+
+const SECTIONS: [(&str, Route); 4] = [
+    ("Overview", Route::Overview),
+    ("Services", Route::Services),
+    ("Networks", Route::Networks),
+    ("Activity", Route::Activity),
+];
+
+/// The content of the document's body.
+pub(crate) fn render(mirror: &Mirror, route: &Route, view: &View) -> Markup {
+    html! {
+        (navigation(mirror, route))
+        main #main tabindex="-1" .stale[mirror.outage.is_some()] {
+            @if let Some(outage) = &mirror.outage { (banner(mirror, outage)) }
+            @if let Some(swarm) = Swarm::of(mirror) {
+                div #content { (content(&swarm, route, view).unwrap_or_else(|| missing(route))) }
+                @if let Some(asked) = &view.dialog { (dialog::render(&swarm, asked)) }
+            }
+        }
+    }
+}
+
+pub(crate) fn signed_out() -> Markup {
+    html! {
+        main #signed-out {
+            h1 { "Not signed in" }
+            p { "Open the link that " code { "swarm dashboard" } " has printed. Each start makes a new link." }
+        }
+    }
+}
+
+/// `None` if the page's object does not exist.
+fn content(swarm: &Swarm, route: &Route, view: &View) -> Option<Markup> {
+    match route {
+        Route::Overview => overview::render(swarm, &view.query),
+        Route::Findings => Some(findings::render(swarm, &view.query)),
+        Route::Services => Some(services::render(swarm, &view.query)),
+        Route::Stack(name, tab) => services::stack(swarm, name, *tab, view),
+        Route::Service(name, tab) => service::render(swarm, name, *tab, view),
+        Route::Node(id) => node::render(swarm, id, view),
+        Route::Task(id, tab) => task::render(swarm, id, *tab, view),
+        Route::Networks => Some(networks::render(swarm, view)),
+        Route::Activity => Some(activity::render(swarm, &view.query)),
+        Route::Unknown => None,
+    }
+}
+
+fn navigation(mirror: &Mirror, route: &Route) -> Markup {
+    let section = match route {
+        Route::Stack(..) | Route::Service(..) | Route::Task(..) => &Route::Services,
+        Route::Node(_) | Route::Findings => &Route::Overview,
+        other => other,
+    };
+    let health = match mirror.report().filter(|_| mirror.outage.is_none()) {
+        None => badge(Tone::Bad, "unavailable"),
+        Some(report) => match report.health {
+            Health::Healthy => badge(Tone::Good, "healthy"),
+            Health::Warning => badge(Tone::Warning, &counted(report.findings.len(), "problem")),
+            Health::Critical => badge(Tone::Bad, &counted(report.findings.len(), "problem")),
+        },
+    };
+    html! {
+        header #top {
+            span.brand {
+                img src="/icon.svg" alt=""; "swarm"
+                @if let Some(snapshot) = mirror.snapshot() { small { "via " (snapshot.info.name) } }
+            }
+            nav aria-label="Sections" {
+                @for (title, route) in &SECTIONS {
+                    a href=(route) aria-current=[(route == section).then_some("page")] { (title) }
+                }
+            }
+            a #health href=(Route::Findings) aria-live="polite" { (health) }
+        }
+    }
+}
+
+fn banner(mirror: &Mirror, outage: &Outage) -> Markup {
+    html! {
+        section #outage role="alert" {
+            h2 {
+                @match mirror.snapshot() {
+                    Some(snapshot) => { "This is the last known state, from " (time(snapshot.info.system_time)) }
+                    None => "The state of the swarm is not known yet",
+                }
+            }
+            @match outage {
+                Outage::Reported(found) => @for finding in found { (findings::card(finding, None)) },
+                Outage::NoAnswer(reason) => p.sentence { (reason) ". The dashboard keeps trying." },
+            }
+        }
+    }
+}
+
+fn missing(route: &Route) -> Markup {
+    let noun = match route {
+        Route::Stack(..) => "stack",
+        Route::Service(..) => "service",
+        Route::Node(_) => "node",
+        Route::Task(..) => "task",
+        _ => "page",
+    };
+    html! {
+        h1 { "No such " (noun) }
+        p { @if *route != Route::Unknown { "It may have been removed. " } a href=(Route::Overview) { "Go to the overview." } }
+    }
+}

@@ -1,0 +1,91 @@
+//! The findings of `swarm status`.
+
+use maud::{Markup, html};
+use swarm_status::{Finding, Kind, Severity};
+
+use super::index::Swarm;
+use super::parts::{ROWS, Tone, badge, command, paged, plain, search};
+use crate::route::{Query, Route, Tab};
+
+/// Other pages show only the worst findings, so that their own content stays in sight.
+const EXCERPT: usize = 4;
+
+pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
+    let found: Vec<_> = swarm
+        .report
+        .findings
+        .iter()
+        .filter(|it| query.matches(&[&it.problem, &it.reason]))
+        .collect();
+    let (shown, footer) = paged(&found, ROWS, query, "problems");
+    html! {
+        div.heading { h1 { "Problems" } (search(query, "Search problems")) }
+        div #findings { @for finding in shown { (card(finding, subject(swarm, finding))) } }
+        (footer)
+    }
+}
+
+/// The worst of the findings whose subject's page `is_wanted` accepts. None of them links to the page `here`.
+pub(super) fn excerpt(
+    swarm: &Swarm,
+    here: &Route,
+    is_wanted: impl Fn(Option<&Route>) -> bool,
+) -> Markup {
+    let all = swarm.report.findings.iter().map(|finding| (finding, subject(swarm, finding)));
+    let mut wanted = all.filter(|(_, subject)| is_wanted(subject.as_ref()));
+    html! {
+        div #findings {
+            @for (finding, subject) in wanted.by_ref().take(EXCERPT) { (card(finding, subject.filter(|it| it != here))) }
+            @if wanted.next().is_some() { a href=(Route::Findings) { "Show all " (swarm.report.findings.len()) " problems" } }
+        }
+    }
+}
+
+pub(super) fn about(swarm: &Swarm, here: &Route) -> Markup {
+    excerpt(swarm, here, |subject| subject == Some(here))
+}
+
+pub(super) fn card(finding: &Finding, subject: Option<Route>) -> Markup {
+    let problem = plain(&finding.problem);
+    html! {
+        article.finding.(tone(finding)) {
+            h3 {
+                (badge(tone(finding), if finding.severity == Severity::Critical { "critical" } else { "warning" }))
+                @if let Some(route) = subject { a href=(route) { (problem) } } @else { span { (problem) } }
+            }
+            p { (plain(&finding.reason)) }
+            dl { @for remedy in &finding.remedies { dt { (plain(&remedy.purpose)) } dd { (command(&remedy.command)) } } }
+        }
+    }
+}
+
+pub(super) fn tone(finding: &Finding) -> Tone {
+    if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Warning }
+}
+
+/// The page of what a finding is about.
+pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
+    // A machine that has joined again has the name of its lost predecessor.
+    let node = |is_down| {
+        let node = swarm
+            .lists
+            .nodes
+            .iter()
+            .find(|node| node.is_down() == is_down && node.name() == finding.subject)?;
+        Some(Route::Node(node.id.clone()))
+    };
+    match finding.kind {
+        Kind::Unavailable | Kind::Quorum | Kind::ManagerWarning | Kind::Certificate => None,
+        Kind::NodeDown => node(true),
+        Kind::DiskFull => node(false),
+        Kind::SubnetFull => Some(Route::Networks),
+        Kind::UpdatePaused
+        | Kind::UpdateStuck
+        | Kind::WaitingForData
+        | Kind::EmptyVolume
+        | Kind::TasksFailing
+        | Kind::TasksWaiting
+        | Kind::TasksNotReady
+        | Kind::NoTasks => Some(Route::Service(finding.subject.clone(), Tab::Summary)),
+    }
+}

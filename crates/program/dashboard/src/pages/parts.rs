@@ -1,0 +1,114 @@
+//! Small elements that many pages have.
+
+use maud::{Markup, Render, html};
+use swarm_base::calendar::format_rfc3339;
+use swarm_base::log::shown;
+use swarm_client::objects::Time;
+
+use super::index::Swarm;
+use crate::action::Action;
+use crate::route::{Query, Route, Tab};
+use crate::view::Message;
+
+/// The rows on one page of a table.
+pub(super) const ROWS: usize = 50;
+/// Nodes and containers choose parts of some texts.
+const TEXT_CHARS_MAX: usize = 1000;
+
+/// The style sheet gives each a colour and a symbol. The worst comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tone {
+    Bad,
+    Warning,
+    Busy,
+    Good,
+    Idle,
+}
+
+impl Render for Tone {
+    fn render_to(&self, buffer: &mut String) {
+        buffer.push_str(match self {
+            Self::Bad => "bad",
+            Self::Warning => "warning",
+            Self::Busy => "busy",
+            Self::Good => "good",
+            Self::Idle => "idle",
+        });
+    }
+}
+
+pub(super) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span.badge.(tone) { (text) } }
+}
+
+/// One line of limited length, without control characters.
+pub(super) fn plain(text: &str) -> String {
+    shown(text, TEXT_CHARS_MAX)
+}
+
+/// The script writes it in the user's time zone.
+pub(super) fn time(at: Time) -> Markup {
+    html! { @if let Some(at) = at.0.and_then(format_rfc3339) { time datetime=(at) {} } }
+}
+
+pub(super) fn command(text: &str) -> Markup {
+    html! { span.command { code { (plain(text)) } button type="button" data-copy { "Copy" } } }
+}
+
+/// An image's name, and the beginning of its digest or build.
+pub(super) fn image(reference: &str) -> Markup {
+    let (name, digest) = reference.split_once("sha256:").unwrap_or((reference, ""));
+    html! {
+        span title=(reference) { (name.trim_end_matches('@')) " " code.quiet { (digest.get(..12).unwrap_or(digest)) } }
+    }
+}
+
+pub(super) fn action(swarm: &Swarm, action: Action) -> Markup {
+    let verb = super::dialog::verb(&action);
+    html! { button data-send=(Message::Ask(action)) disabled[swarm.mirror.outage.is_some()] { (verb) "…" } }
+}
+
+pub(super) fn tabs(all: &[Tab], current: Tab, route: impl Fn(Tab) -> Route) -> Markup {
+    html! {
+        nav #tabs aria-label="Views" {
+            @for &tab in all { a href=(route(tab)) aria-current=[(tab == current).then_some("page")] { (tab.title()) } }
+        }
+    }
+}
+
+pub(super) fn search(query: &Query, label: &str) -> Markup {
+    html! { input #search type="search" value=(query.search) placeholder=(label) aria-label=(label) maxlength="200"; }
+}
+
+/// A table that scrolls sideways on a narrow screen. Without rows, it is nothing.
+pub(super) fn table(columns: &[&str], rows: &Markup) -> Markup {
+    html! {
+        @if !rows.0.is_empty() {
+            div.table { table { thead { tr { @for column in columns { th { (column) } } } } tbody { (rows) } } }
+        }
+    }
+}
+
+/// The items on the query's page, and what goes below them: the links to other pages, or why there are no items.
+pub(super) fn paged<'a, T>(
+    items: &'a [T],
+    size: usize,
+    query: &Query,
+    plural: &str,
+) -> (&'a [T], Markup) {
+    let last = items.len().saturating_sub(1) / size;
+    let page = query.page.min(last);
+    let shown = items.chunks(size).nth(page).unwrap_or_default();
+    let footer = html! {
+        @if items.is_empty() {
+            p.empty { @if query.search.is_empty() { "There are no " (plural) "." } @else { "No " (plural) " match the search." } }
+        } @else if last > 0 {
+            nav #pages aria-label="Pages" {
+                @if page > 0 { a #previous href=(query.at(page - 1)) { "Previous" } }
+                span.quiet { (page * size + 1) " to " (page * size + shown.len()) " of " (items.len()) " " (plural) }
+                @if page < last { a #next href=(query.at(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (shown, footer)
+}

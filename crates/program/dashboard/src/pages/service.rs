@@ -1,0 +1,149 @@
+//! The pages of one service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+use swarm_client::objects::{Service, Task, TaskState, UpdateState};
+use swarm_status::counted;
+
+use super::index::Swarm;
+use super::parts::{Tone, action, badge, image, plain, tabs, time};
+use super::{findings, logs, plots, services, settings, tasks};
+use crate::action::Action;
+use crate::route::{Route, Tab};
+use crate::view::View;
+
+/// A service may publish a range of thousands of ports.
+const PORTS_MAX: usize = 8;
+
+pub(super) fn render(swarm: &Swarm, name: &str, tab: Tab, view: &View) -> Option<Markup> {
+    let service = swarm.lists.services.iter().find(|it| it.spec.name == name)?;
+    let tasks = swarm.tasks(|task| task.service_id == service.id);
+    let route = |tab| Route::Service(name.to_owned(), tab);
+    let button = |kind: fn(_) -> Action| action(swarm, kind(service.id.clone()));
+    Some(html! {
+        p.kind { "Service" @if let Some(stack) = service.stack() { " of the stack " (services::stack_link(stack)) } }
+        div.heading {
+            h1 { (name) }
+            (replicas(swarm, service, &tasks))
+            div.actions {
+                @if service.spec.mode.replicated.is_some() { (button(Action::Scale)) }
+                (button(Action::Restart))
+                @if service.previous_spec.is_some() { (button(Action::RollBack)) }
+            }
+        }
+        (tabs(&[Tab::Summary, Tab::Logs, Tab::Settings], tab, route))
+        @match tab {
+            Tab::Logs => (logs::render(swarm, view)),
+            Tab::Settings => (settings::all(service, view)),
+            _ => {
+                (findings::about(swarm, &route(tab)))
+                div #summary { (facts(swarm, service, &tasks)) (plots::render(&view.usage)) }
+                (settings::last_change(service, view))
+                (tasks::section(swarm, tasks, &view.query))
+            }
+        }
+    })
+}
+
+fn facts(swarm: &Swarm, service: &Service, tasks: &[&Task]) -> Markup {
+    let (mode, update) = (&service.spec.mode, &service.update_status);
+    html! {
+        dl.card {
+            dt { "Mode" }
+            dd {
+                @if mode.global.or(mode.global_job).is_some() { "global" } @else { "replicated" }
+                @if service.job_status.is_some() { " job" }
+            }
+            dt { "Image" } dd { (images(service, tasks)) }
+            dt { "Ports" } dd { (ports(service)) }
+            dt { "Networks" } dd { (networks(swarm, service)) }
+            @if !update.message.is_empty() {
+                dt { "Rollout" }
+                dd { (plain(&update.message)) span.quiet { ", begun " (time(update.started_at)) } (rollout(swarm, service, tasks)) }
+            }
+        }
+    }
+}
+
+/// A global service wants one task on each node that has any.
+fn wanted(service: &Service, tasks: &[&Task]) -> usize {
+    let nodes = || {
+        tasks
+            .iter()
+            .filter(|task| task.is_wanted())
+            .map(|task| &task.node_id)
+            .collect::<BTreeSet<_>>()
+            .len()
+    };
+    service.spec.mode.replicated.as_ref().map_or_else(nodes, |mode| mode.replicas)
+}
+
+pub(super) fn replicas(swarm: &Swarm, service: &Service, tasks: &[&Task]) -> Markup {
+    let running = tasks.iter().filter(|task| task.runs()).count();
+    let wanted = wanted(service, tasks);
+    let worst = swarm.report.findings.iter().find(|finding| {
+        finding.subject == service.spec.name
+            && matches!(findings::subject(swarm, finding), Some(Route::Service(..)))
+    });
+    let tone = match worst {
+        Some(finding) => findings::tone(finding),
+        None if running < wanted => Tone::Busy,
+        None if running == 0 => Tone::Idle,
+        None => Tone::Good,
+    };
+    let Some(job) = &service.job_status else {
+        return badge(tone, &format!("{running} of {wanted} running"));
+    };
+    let of_last_run =
+        tasks.iter().filter(|task| task.job_iteration.index == job.job_iteration.index);
+    let completed = of_last_run.filter(|task| task.status.state == TaskState::Complete).count();
+    badge(tone, &format!("{running} running, {completed} completed"))
+}
+
+pub(super) fn rollout(swarm: &Swarm, service: &Service, tasks: &[&Task]) -> Markup {
+    let state = match service.update_status.state {
+        UpdateState::Settled => return html! {},
+        UpdateState::RollbackCompleted => return html! { div.progress { "rolled back" } },
+        UpdateState::Updating => "updating",
+        UpdateState::Paused => "update paused",
+        UpdateState::RollbackStarted => "rolling back",
+        UpdateState::RollbackPaused => "rollback paused",
+    };
+    let wanted = wanted(service, tasks);
+    let done =
+        tasks.iter().filter(|task| task.runs() && !swarm.mirror.is_outdated(service, task)).count();
+    html! { label.progress { progress value=(done) max=(wanted) {} (state) ": " (done) " of " (wanted) " done" } }
+}
+
+/// The images that run, which differ during a rollout.
+pub(super) fn images(service: &Service, tasks: &[&Task]) -> Markup {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for task in tasks.iter().filter(|task| task.runs()) {
+        *counts.entry(&task.spec.container.image).or_default() += 1;
+    }
+    html! {
+        @if counts.is_empty() { (image(&service.spec.task_template.container.image)) }
+        @for (reference, count) in &counts {
+            div { (image(reference)) @if counts.len() > 1 { " in " (counted(*count, "task")) } }
+        }
+    }
+}
+
+pub(super) fn ports(service: &Service) -> Markup {
+    let ports = &service.endpoint.ports;
+    html! {
+        @for port in ports.iter().take(PORTS_MAX) {
+            div {
+                @if port.published == 0 { "any" } @else { (port.published) }
+                " → " (port.target) "/" (port.protocol)
+                @if port.mode == "host" { span.quiet { " on the task's node" } }
+            }
+        }
+        @if ports.len() > PORTS_MAX { div.quiet { (ports.len() - PORTS_MAX) " more" } }
+    }
+}
+
+pub(super) fn networks(swarm: &Swarm, service: &Service) -> Markup {
+    html! { @for network in &service.spec.task_template.networks { div { (super::networks::link(swarm, &network.target)) } } }
+}

@@ -1,0 +1,96 @@
+//! What must hold for all pages.
+
+use serde_json::{Value, json};
+use swarm_status::{Lists, Snapshot};
+
+use super::*;
+use crate::route::Query;
+
+const MARKUP: &str = "\"><script>";
+const PASSWORD: &str = "hunter2";
+
+fn list<T: serde::de::DeserializeOwned>(count: usize, object: impl Fn(usize) -> Value) -> Vec<T> {
+    (0..count).map(|number| serde_json::from_value(object(number)).expect("an object")).collect()
+}
+
+fn id(number: usize) -> String {
+    format!("{number:025}")
+}
+
+/// Each service has its own network. `text` is in the fields that users and nodes choose.
+fn mirror(nodes: usize, services: usize, tasks: usize, text: &str) -> Mirror {
+    let template = |network| {
+        json!({
+            "ContainerSpec": { "Image": text, "Env": [format!("{text}={PASSWORD}")] },
+            "Networks": [{ "Target": id(network) }],
+        })
+    };
+    let labels = json!({ text: text, "com.docker.stack.namespace": "shop" });
+    let lists = Lists {
+        nodes: list(nodes, |number| {
+            json!({
+                "ID": id(number), "Spec": { "Labels": labels }, "Status": { "State": "ready" },
+                "Description": { "Hostname": format!("{text}{number}") },
+            })
+        }),
+        services: list(services, |number| {
+            json!({
+                "ID": id(number), "PreviousSpec": {},
+                "Spec": { "Name": format!("shop_web{number}"), "Labels": labels, "TaskTemplate": template(number) },
+            })
+        }),
+        tasks: list(tasks, |number| {
+            json!({
+                "ID": id(number), "ServiceID": id(number % services), "NodeID": id(number % nodes), "Slot": number,
+                "DesiredState": "running", "Status": { "State": if number == 0 { "failed" } else { "running" }, "Err": text },
+            })
+        }),
+        networks: list(
+            services,
+            |number| json!({ "Id": id(number), "Name": text, "Scope": "swarm" }),
+        ),
+    };
+    let tasks = Vec::new();
+    let (tasks, lists) = (lists.tasks, Some(Lists { tasks, ..lists }));
+    let mut mirror = Mirror::default();
+    mirror.replace(
+        Snapshot { info: Default::default(), expiry: Default::default(), lists },
+        Some(tasks),
+    );
+    mirror
+}
+
+fn pages(mirror: &Mirror, view: &View) -> Vec<String> {
+    let paths = "/ /findings /services /stacks/shop /services/shop_web0 /services/shop_web0/settings /nodes/ID /tasks/ID /networks /activity";
+    paths
+        .replace("ID", &id(0))
+        .split(' ')
+        .map(|path| render(mirror, &Route::parse(path), view).0)
+        .collect()
+}
+
+#[test]
+fn text_stays_text() {
+    for page in pages(&mirror(2, 2, 4, MARKUP), &View::default()) {
+        assert!(page.contains("&quot;&gt;&lt;script&gt;") && !page.contains("<script"), "{page}");
+    }
+}
+
+#[test]
+fn environment_values_appear_only_on_request() {
+    let mirror = mirror(2, 2, 4, "KEY");
+    let count = |view| pages(&mirror, &view).iter().filter(|page| page.contains(PASSWORD)).count();
+    assert_eq!(count(View::default()), 0);
+    assert_eq!(count(View { shows_environment: true, ..View::default() }), 2);
+}
+
+#[test]
+fn the_pages_of_a_large_swarm_are_small() {
+    let mirror = mirror(1000, 100, 30_000, "name");
+    assert!(pages(&mirror, &View::default()).iter().all(|page| page.len() < 150_000));
+    let beyond_the_end =
+        View { query: Query::parse(&format!("page={}", usize::MAX)), ..View::default() };
+    assert!(
+        render(&mirror, &Route::Overview, &beyond_the_end).0.contains("985 to 1000 of 1000 nodes")
+    );
+}
