@@ -26,7 +26,9 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let dashboard = Dashboard::start(side.lab(), side.engine(0));
     let starts = vec![start.elapsed().as_secs_f64()];
     let browser = &mut Browser::start(&dashboard.host);
-    let (mut screens, mut sizes, mut changes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut screens = Vec::new();
+    let mut sizes = Vec::new();
+    let mut changes = Vec::new();
     for round in 0..ROUNDS {
         check()?;
         browser.open("about:blank");

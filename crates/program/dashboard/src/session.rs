@@ -74,8 +74,10 @@ impl Session {
         let mut mirror = self.context.dashboard.mirror.subscribe();
         let mut view = self.context.view.subscribe();
         self.context.dashboard.refresh.notify_one();
-        let (mut sent, mut next_frame) = (String::new(), Instant::now());
-        let (mut has_changed, mut is_shown) = (true, true);
+        let mut sent = String::new();
+        let mut next_frame = Instant::now();
+        let mut has_changed = true;
+        let mut is_shown = true;
         loop {
             tokio::select! {
                 _ = mirror.changed(), if !has_changed => has_changed = true,
@@ -91,9 +93,11 @@ impl Session {
                         let view = view.borrow_and_update();
                         pages::render(&mirror.borrow_and_update(), route, &view)
                     };
-                    (has_changed, next_frame) = (false, Instant::now() + FRAME);
+                    has_changed = false;
+                    next_frame = Instant::now() + FRAME;
                     if page.0 != sent {
-                        (sent, is_shown) = (page.0, false);
+                        sent = page.0;
+                        is_shown = false;
                         socket.send(sent.as_str().into()).await.ok()?;
                     }
                 }
@@ -163,7 +167,8 @@ impl Session {
             return;
         };
         *request = Request::Sent;
-        let (proposal, Context { dashboard, view, .. }) = (proposal.clone(), self.context.clone());
+        let proposal = proposal.clone();
+        let Context { dashboard, view, .. } = self.context.clone();
         // A confirmed action runs to its end, even if the user leaves the page.
         tokio::spawn(async move {
             let result = proposal.carry_out(&dashboard.endpoint).await;

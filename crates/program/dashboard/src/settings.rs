@@ -42,7 +42,8 @@ pub(crate) fn flatten(spec: &Value) -> Settings {
 }
 
 pub(crate) fn differences(before: &Value, after: &Value) -> Vec<Difference> {
-    let (mut before, mut after) = (flatten(before), flatten(after));
+    let mut before = flatten(before);
+    let mut after = flatten(after);
     let names: BTreeSet<_> = before.keys().chain(after.keys()).cloned().collect();
     let all = names.into_iter().map(|name| Difference {
         before: before.remove(&name),

@@ -47,7 +47,8 @@ fn outlives_the_leader_the_quorum_and_its_own_manager() {
         cluster[number].inspect_object("node", "self", "{{.ManagerStatus.Leader}}") == "true"
     };
     let leader = (0..3).find(is_leader).expect("a leader");
-    let (own, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let own = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     let mut dashboard = Dashboard::start(cluster.lab(), &cluster[own]);
     let browser = &mut dashboard.browse();
     browser.sees("#figures", "3 of 3 tasks running");

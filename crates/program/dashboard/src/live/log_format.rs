@@ -96,8 +96,9 @@ mod tests {
     fn frames_and_lines_give_the_same_text_however_they_arrive() -> io::Result<()> {
         let framed = [&[1, 0, 0, 0, 0, 0, 0, RECORD.len() as u8], RECORD].concat();
         for stream in [framed.repeat(2), RECORD.repeat(2)] {
-            let (mut decoder, mut buffer, mut records) =
-                (LogDecoder::default(), BytesMut::new(), Vec::new());
+            let mut decoder = LogDecoder::default();
+            let mut buffer = BytesMut::new();
+            let mut records = Vec::new();
             for byte in stream {
                 buffer.extend([byte]);
                 records.extend(decoder.decode(&mut buffer)?);

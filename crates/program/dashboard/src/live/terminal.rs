@@ -59,7 +59,8 @@ impl Terminal {
 
     pub(crate) fn send(&mut self, mut input: Input) {
         if let Input::Resize(Size { columns, rows }) = &mut input {
-            (*columns, *rows) = ((*columns).clamp(2, SIZE_MAX), (*rows).clamp(2, SIZE_MAX));
+            *columns = (*columns).clamp(2, SIZE_MAX);
+            *rows = (*rows).clamp(2, SIZE_MAX);
             self.screen.resize(*columns, *rows);
         }
         let _ = self.input.send(input);
@@ -91,7 +92,8 @@ async fn exec(
         lists.tasks.iter().find(|it| it.id == *task).map(|it| encoded(&it.status.container.id.0))
     });
     let container = container.filter(|id| !id.is_empty()).ok_or(ExecError::NoContainer)?;
-    let (mut control, mut attached) = (context.connect().await?, context.connect().await?);
+    let mut control = context.connect().await?;
+    let mut attached = context.connect().await?;
     let words: Vec<_> = program.split_whitespace().collect();
     let request = json!({ "Cmd": words, "Tty": true, "AttachStdin": true, "AttachStdout": true, "AttachStderr": true });
     let created: Value =

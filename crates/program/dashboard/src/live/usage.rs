@@ -49,7 +49,8 @@ struct ContainerName(String);
 type Readings = HashMap<ContainerName, Reading>;
 
 pub(crate) async fn follow(context: Context) {
-    let (mut client, mut before) = (None, Readings::new());
+    let mut client = None;
+    let mut before = Readings::new();
     loop {
         let lists = |lists: &Lists| containers(&context.route, lists);
         let containers = context.dashboard.mirror.borrow().lists().map(lists).unwrap_or_default();
@@ -64,7 +65,8 @@ pub(crate) async fn follow(context: Context) {
         let _ = timeout(ROUND_TIMEOUT, round).await;
         context.view.send_modify(|view| {
             let usage = &mut view.usage;
-            (usage.measured, usage.running) = (now.len(), containers.len());
+            usage.measured = now.len();
+            usage.running = containers.len();
             usage.samples.extend(sample(&before, &now, Instant::now()));
             usage.samples.retain(|sample| sample.at.elapsed() <= HISTORY);
         });

@@ -47,7 +47,8 @@ pub(super) fn render(swarm: &Swarm, name: &str, tab: Tab, view: &View) -> Option
 }
 
 fn facts(swarm: &Swarm, service: &Service, tasks: &[&Task]) -> Markup {
-    let (mode, update) = (&service.spec.mode, &service.update_status);
+    let mode = &service.spec.mode;
+    let update = &service.update_status;
     html! {
         dl.card {
             dt { "Mode" }

@@ -45,7 +45,8 @@ pub(super) fn render(task: &Task, terminal: Option<&Terminal>) -> Markup {
 }
 
 fn rows(terminal: &avt::Terminal, is_running: bool) -> Markup {
-    let (screen, cursor) = (terminal.screen(), terminal.cursor());
+    let screen = terminal.screen();
+    let cursor = terminal.cursor();
     let cursor_row = screen.all_rows().count() - screen.visible_rows().len() + cursor.row;
     html! {
         @for (number, row) in screen.all_rows().enumerate() {
