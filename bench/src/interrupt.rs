@@ -1,21 +1,30 @@
-//! Ctrl-C ends the run in an orderly way, so that hosts, mounts and processes are removed.
+//! Ctrl-C or SIGTERM ends the run in an orderly way, so that hosts, mounts and processes are removed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use tokio::signal::unix::{SignalKind, signal};
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// Starts a thread that handles SIGINT.
+/// Starts a thread that handles these signals.
 pub(crate) fn watch() -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let context = runtime.enter();
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    drop(context);
     std::thread::Builder::new()
         .name("interrupt".into())
         .spawn(move || {
-            if runtime.block_on(tokio::signal::ctrl_c()).is_ok() {
-                INTERRUPTED.store(true, Ordering::Relaxed);
-            }
+            runtime.block_on(async {
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                }
+            });
+            INTERRUPTED.store(true, Ordering::Relaxed);
         })
         .context("start the signal thread")?;
     Ok(())
