@@ -104,6 +104,9 @@ struct Part {
 /// Runs such a process until its standard input is closed. Then prints the arrivals of its followers' frames.
 pub(crate) fn run(part: &str) -> Result<()> {
     let part: Part = serde_json::from_str(part)?;
+    // `RUST_LOG=swarm_agent=info` shows why sessions end.
+    let filter = tracing_subscriber::EnvFilter::from_default_env();
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     // In memory, because real nodes have a disk each.
     let directory = tempfile::tempdir_in("/dev/shm")?;
     netns::run_in(part.network.clone(), || {
