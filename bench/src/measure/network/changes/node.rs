@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::{Context, Result, ensure};
@@ -22,12 +23,15 @@ use crate::measure::network::names::resolve;
 const ROUNDS: u32 = 30;
 /// The tracked UDP flows that the removal of a backend must look through.
 const FLOWS: u32 = 1000;
+/// The other nodes don't exist. Within this time the node suspends their backends, which removes flows and takes time.
+const SETTLING: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(directory: &Path) -> Result<Report> {
     let container = Place { netns: directory.join("container"), address: CONTAINER };
     let (overlays, dns) = start(directory, &container).await?;
     let apply = async |frame| cost(dns, async { Ok(overlays.apply(frame).await?) }).await;
     let load = apply(frames::snapshot(SERVICES, |_| 0..TASKS)).await?;
+    tokio::time::sleep(SETTLING).await;
     let mut additions = Vec::new();
     let mut removals = Vec::new();
     let client = container.enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?))?;
