@@ -1,7 +1,5 @@
 //! Runs the [`Publisher`] with a clock and the store's commits, and wakes the streams that it names.
 
-use std::time::Duration;
-
 use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use swarm_proto::id::NodeId;
@@ -9,28 +7,28 @@ use swarm_store::{Store, Tables, Watch};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::endpoints::{Cursor, EncodedFrame, HeldTasks, Publisher, Wakeups};
+use crate::endpoints::{Cursor, EncodedFrame, HeldTasks, Pace, Publisher, Wakeups};
 use crate::hub::Hub;
-
-/// After a round, commits are collected for this long for each node that got a frame. That limits the leader to 5,000
-/// frames a second. The first commit after a pause is published at once.
-const PAUSE_PER_FRAME: Duration = Duration::from_micros(200);
-
-/// The longest of these pauses. It adds to the time that a task drains.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The publisher of one term.
 pub(crate) struct Publishing {
     store: Store,
     publisher: Mutex<Publisher>,
+    pace: Mutex<Pace>,
     deadline_moved: Notify,
 }
 
 impl Publishing {
     pub(crate) fn begin(store: Store, tables: &Tables) -> Self {
-        let publisher = Publisher::new(Instant::now().into_std(), tables);
+        let now = Instant::now().into_std();
+        let publisher = Publisher::new(now, tables);
         store.note_followed(publisher.applied_version());
-        Self { store, publisher: Mutex::new(publisher), deadline_moved: Notify::new() }
+        Self {
+            store,
+            publisher: Mutex::new(publisher),
+            pace: Mutex::new(Pace::begin(now)),
+            deadline_moved: Notify::new(),
+        }
     }
 
     /// Serves the term until the future is dropped. `watch` continues from the tables of [`Publishing::begin`].
@@ -39,7 +37,9 @@ impl Publishing {
     }
 
     pub(crate) fn next_frame(&self, cursor: &mut Cursor) -> Option<EncodedFrame> {
-        self.publisher().next_frame(cursor)
+        let frame = self.publisher().next_frame(cursor)?;
+        self.pace.lock().record_frame(Instant::now().into_std());
+        Some(frame)
     }
 
     /// The next frame, if there is one, and a snapshot of the same round.
@@ -79,12 +79,14 @@ impl Publishing {
                 while let Some(commit) = watch.next().now_or_never() {
                     publisher.observe(&commit);
                 }
-                publisher.publish(Instant::now().into_std())
+                let wakeups = publisher.publish(Instant::now().into_std());
+                *self.pace.lock() = Pace::begin(Instant::now().into_std());
+                wakeups
             });
             self.deadline_moved.notify_one();
-            let frames = u32::try_from(frames).unwrap_or(u32::MAX);
-            if frames > 0 {
-                tokio::time::sleep(PAUSE_PER_FRAME.saturating_mul(frames).min(PAUSE_MAX)).await;
+            let next_round = || Instant::from_std(self.pace.lock().next_round(frames));
+            while Instant::now() < next_round() {
+                tokio::time::sleep_until(next_round()).await;
             }
         }
     }
