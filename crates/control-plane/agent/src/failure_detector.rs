@@ -63,13 +63,19 @@ struct GrpcHeartbeats {
     /// When the heartbeat that still waits for its answer was sent.
     asked_at: Option<Instant>,
     answered_at: Instant,
+    /// How long the last answer took.
+    round_trip: Duration,
 }
 
 impl Heartbeats {
     /// The registration counts as the first answer.
     pub(crate) fn new(datagrams: Option<watch::Receiver<Pulse>>) -> Self {
-        let grpc =
-            GrpcHeartbeats { period: Duration::ZERO, asked_at: None, answered_at: Instant::now() };
+        let grpc = GrpcHeartbeats {
+            period: Duration::ZERO,
+            round_trip: Duration::ZERO,
+            asked_at: None,
+            answered_at: Instant::now(),
+        };
         Self { datagrams, grpc: Mutex::new(grpc) }
     }
 
@@ -78,7 +84,9 @@ impl Heartbeats {
     }
 
     pub(crate) fn answered(&self, period: Duration) {
-        *self.grpc() = GrpcHeartbeats { period, asked_at: None, answered_at: Instant::now() };
+        let mut grpc = self.grpc();
+        let round_trip = grpc.asked_at.map(|at| at.elapsed()).unwrap_or_default();
+        *grpc = GrpcHeartbeats { period, round_trip, asked_at: None, answered_at: Instant::now() };
     }
 
     /// The period that the manager last assigned.
@@ -145,10 +153,16 @@ impl Snapshot {
         Action::Healthy
     }
 
-    /// Whether the session's own connection is silent.
+    /// Whether the session's own connection is silent. A manager that was slow before gets more time, since new
+    /// connections would slow it further.
     fn is_stuck(&self) -> bool {
+        self.is_slower_than(self.grpc.round_trip)
+    }
+
+    /// Whether the session's own connection has been silent for much longer than another call took.
+    fn is_slower_than(&self, round_trip: Duration) -> bool {
         let waits = self.grpc.asked_at.map(|at| self.now.saturating_duration_since(at));
-        waits.is_some_and(|waits| waits > self.scaled(STUCK_AFTER))
+        waits.is_some_and(|waits| waits > self.scaled(STUCK_AFTER) + round_trip * 2)
     }
 
     /// Scales a delay to this manager's heartbeat period.
@@ -205,14 +219,17 @@ impl FailureDetector<'_> {
                     }
                 }
             }
-            let next_check = tokio::time::sleep(CHECK_INTERVAL);
+            let next_check = tokio::time::sleep(snapshot.scaled(CHECK_INTERVAL));
             tokio::select! {
                 () = next_check => {}
-                Some((address, answer)) = queries.next() => {
+                Some(Reply { address, answer, round_trip }) = queries.next() => {
                     if answer.is_ok() {
                         confirmed_at = Some(Instant::now());
                     }
-                    if let Some(status) = verdict(answer, self.snapshot(confirmed_at).is_stuck()) {
+                    // If the new connection was slow too, the manager is busy, and a new session would not help.
+                    let snapshot = self.snapshot(confirmed_at);
+                    let is_stuck = snapshot.is_stuck() && snapshot.is_slower_than(round_trip);
+                    if let Some(status) = verdict(answer, is_stuck) {
                         return Failure { status, next_manager: Some(address) };
                     }
                 }
@@ -233,9 +250,19 @@ impl FailureDetector<'_> {
         connections
     }
 
-    async fn ask(&self, connection: Connection) -> (String, Result<(), Status>) {
-        (connection.address.clone(), ask(connection, self.session_id, ANSWER_MAX).await)
+    async fn ask(&self, connection: Connection) -> Reply {
+        let address = connection.address.clone();
+        let start = Instant::now();
+        let answer = ask(connection, self.session_id, ANSWER_MAX).await;
+        Reply { address, answer, round_trip: start.elapsed() }
     }
+}
+
+/// The outcome of a query on a new connection.
+struct Reply {
+    address: String,
+    answer: Result<(), Status>,
+    round_trip: Duration,
 }
 
 /// Why this answer ends the session, if it does.
@@ -292,6 +319,7 @@ mod tests {
                     period: Duration::from_secs_f64(period),
                     asked_at: asked.map(ago),
                     answered_at: ago(answered),
+                    round_trip: Duration::ZERO,
                 },
                 datagrams: Pulse {
                     answered_at: datagrams.map(|at| ago(at).into_std()),
@@ -300,6 +328,23 @@ mod tests {
                 confirmed_at: confirmed.map(ago),
             };
             assert_eq!(snapshot.evaluate(), expect, "{snapshot:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_manager_is_not_taken_for_a_stuck_connection() {
+        let heartbeats = Heartbeats::new(None);
+        for (seconds, is_stuck) in [(1, false), (3, false), (0, false), (3, true)] {
+            heartbeats.grpc().asked_at = Some(Instant::now() - Duration::from_secs(seconds));
+            let grpc = *heartbeats.grpc();
+            let snapshot = Snapshot {
+                now: grpc.asked_at.expect("asked") + Duration::from_secs(seconds),
+                grpc,
+                datagrams: Pulse::default(),
+                confirmed_at: None,
+            };
+            assert_eq!(snapshot.is_stuck(), is_stuck, "{snapshot:?}");
+            heartbeats.answered(PERIOD_USUAL);
         }
     }
 

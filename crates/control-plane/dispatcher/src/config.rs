@@ -31,6 +31,8 @@ pub struct Timing {
     pub isolation_silence: Duration,
     /// The extra time that silent nodes then get. With the normal timeout, that makes SwarmKit's 15 s.
     pub isolation_grace: Duration,
+    /// The time that a busy leader gets for each node whose datagrams arrive while its calls do not.
+    pub reconnect_grace: Duration,
     /// If a deadline is noticed later than this, the manager itself was stalled.
     pub stall_max: Duration,
     /// A node may register [`Timing::rate_limit_attempts`] times within this period.
@@ -50,11 +52,12 @@ impl Default for Timing {
             suspect_grace: Duration::from_secs(3),
             restart_grace: Duration::from_secs(25),
             swift_heartbeats_per_grace: 6,
-            swift_heartbeats_per_second: 4000,
+            swift_heartbeats_per_second: 1000,
             heartbeat_period_default: Duration::from_secs(5),
             registration_gap: Duration::from_secs(1),
             isolation_silence: Duration::from_millis(1500),
             isolation_grace: Duration::from_secs(12),
+            reconnect_grace: Duration::from_millis(100),
             stall_max: Duration::from_secs(1),
             rate_limit_period: Duration::from_secs(8),
             rate_limit_attempts: 3,
@@ -91,10 +94,17 @@ impl Timing {
         self.suspect_grace.mul_f64(scale)
     }
 
-    /// How long datagrams count for a node whose connection is silent. Our agents use the connection at least once in
-    /// three timeouts. With the timeout that follows, that makes SwarmKit's 15 s.
-    pub(crate) fn connection_silence_max(&self) -> Duration {
-        self.grace(true) * 4
+    /// Our agents use their connection at least this often.
+    pub(crate) fn call_interval_max(&self) -> Duration {
+        self.grace(true) * 3
+    }
+
+    /// How long datagrams count for a node whose connection is silent, if the calls of so many nodes are `overdue`. For
+    /// one node, and with the timeout that follows, that makes SwarmKit's 15 s. With many, the likely cause is an
+    /// overloaded leader, and replacing their tasks would add to its load.
+    pub(crate) fn connection_silence_max(&self, overdue: usize) -> Duration {
+        let others = u32::try_from(overdue.saturating_sub(1)).unwrap_or(u32::MAX);
+        self.call_interval_max() + self.grace(true) + self.reconnect_grace * others
     }
 
     /// The timeout after an announced restart. It is never shorter than that of a stock agent.

@@ -66,7 +66,7 @@ pub enum Event {
         /// Its session.
         session_id: SessionId,
     },
-    /// A node that has not registered in this term yet is alive.
+    /// A node is alive, but has no session in this term, or has not learned of its session yet.
     SignOfLife(NodeId),
     /// A session stream broke, or the peer closed it.
     StreamEnded {
@@ -203,6 +203,8 @@ pub struct Core {
     earliest: Option<Instant>,
     /// Whether any node's timeout was extended. Usually none was, and then a heartbeat concerns only its own node.
     has_extended: bool,
+    /// The largest number of our agents whose calls were overdue at once, since the last tick without any.
+    overdue_calls: usize,
     jitter: StdRng,
 }
 
@@ -220,6 +222,7 @@ impl Core {
             down: BTreeMap::new(),
             earliest: None,
             has_extended: false,
+            overdue_calls: 0,
             jitter: StdRng::seed_from_u64(seed),
         }
     }
@@ -245,7 +248,7 @@ impl Core {
                 vec![self.datagram(now, &node_id, &session_id)]
             }
             Event::SignOfLife(node_id) => {
-                self.record_sign_of_life(now, &node_id);
+                self.uninvited_datagram(now, &node_id);
                 Vec::new()
             }
             Event::StreamEnded { node_id, stream } => {
@@ -503,6 +506,7 @@ impl Core {
             self.down.remove(&node_id);
             commands.push(Command::OrphanTasks { node_id });
         }
+        self.count_overdue_calls(now);
         if self.was_stalled(now) {
             return commands;
         }

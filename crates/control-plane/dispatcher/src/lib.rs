@@ -16,11 +16,12 @@
 //!
 //! - Our own agents identify themselves (metadata [`AGENT`](swarm_base::header::AGENT) on `Session`). They send a heartbeat every half
 //!   second, and are dead after 3 s of silence. Their heartbeats use UDP (crate `heartbeat`), and a silent node is
-//!   probed before it is declared dead. Beyond 2,000 nodes the period grows, up to half of the timeout, to limit the
+//!   probed before it is declared dead. Beyond 500 nodes the period grows, up to half of the timeout, to limit the
 //!   load on the manager. If the cluster's period is longer than the default of 5 s, period and timeout grow with it.
 //!   If three of the cluster's periods are shorter than 3 s, the timeout is shorter too. Stock engines use the
 //!   cluster's period, spread by half a second, and are dead after three of them.
-//! - Datagrams alone keep a node alive for 15 s. Without a connection it would be ready, but get no tasks.
+//! - Datagrams alone keep a node alive for 15 s. Without a connection it would be ready, but get no tasks. Each
+//!   further node in that state adds 0.1 s for all of them, since the leader itself may be too busy to read their calls.
 //! - When a session stream ends, the node becomes *suspect*, whichever agent it runs: the kernel closes the connections
 //!   of a killed daemon at once. The node is dead after 3 s without a new session or a heartbeat. A daemon that
 //!   restarts within that time keeps all its tasks. So does one that only lost its connection, since agents reconnect

@@ -115,7 +115,7 @@ impl Dispatcher {
         }
     }
 
-    /// Records that a node that has not registered in this term is alive.
+    /// Records that a node is alive, although it has no session or has not learned of it yet.
     pub(crate) fn record_sign_of_life(&self, node_id: NodeId) {
         if let Ok(leadership) = self.leadership() {
             leadership.step(Event::SignOfLife(node_id));

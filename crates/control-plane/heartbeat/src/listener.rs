@@ -25,7 +25,7 @@ pub trait HeartbeatHandler: Send + Sync {
     /// A node in this session is alive. Returns the time until its next heartbeat; `None` if the session has ended.
     fn heartbeat(&self, node_id: &str, session_id: &str) -> Option<Duration>;
 
-    /// A node without an invitation from this term is alive.
+    /// A node is alive, but has no valid invitation, or has not received it yet.
     fn unregistered(&self, node_id: &str);
 }
 

@@ -27,7 +27,7 @@ pub struct Sessions {
 struct State {
     /// The secret from which the nodes' keys are derived; `None` while this manager is not the leader.
     secret: Option<Vec<u8>>,
-    /// The invitation and number of the latest heartbeat of each node that this manager did not invite.
+    /// The invitation and number of the latest heartbeat of each node that uses no valid invitation.
     uninvited: HashMap<String, (u64, u64)>,
     by_id: HashMap<u64, Session>,
     by_node: HashMap<String, u64>,
@@ -47,20 +47,22 @@ struct Session {
 }
 
 impl State {
-    /// Whether a heartbeat without an invitation from this term comes from the node that it names, and is not a
+    /// Whether a heartbeat without a valid invitation comes from the node that it names, and is not a
     /// repetition. `None` outside a term.
     fn accept_uninvited(&mut self, heartbeat: &Datagram, bytes: &[u8]) -> Option<bool> {
         let secret = self.secret.as_ref()?;
         let node_id = heartbeat.node.as_str();
-        // An earlier invitation of a node that has a newer one proves nothing.
-        if self.by_node.contains_key(node_id) || !is_signed(bytes, &Key::derive(secret, node_id)) {
+        // A busy manager's new invitation may take seconds to arrive. Once the node uses it, earlier ones prove nothing.
+        let newest = self.by_node.get(node_id).and_then(|id| self.by_id.get(id));
+        let uses_newest = newest.is_some_and(|session| session.heard > 0);
+        if uses_newest || !is_signed(bytes, &Key::derive(secret, node_id)) {
             return Some(false);
         }
-        let newest = (heartbeat.invitation, heartbeat.number);
         let known = self.uninvited.get(node_id);
-        let is_new = known.is_none_or(|(id, number)| *id != newest.0 || *number < newest.1);
+        let is_new = known
+            .is_none_or(|(id, number)| *id != heartbeat.invitation || *number < heartbeat.number);
         if is_new {
-            self.uninvited.insert(node_id.to_owned(), newest);
+            self.uninvited.insert(node_id.to_owned(), (heartbeat.invitation, heartbeat.number));
         }
         Some(is_new)
     }
@@ -262,9 +264,23 @@ mod tests {
         assert_eq!(heard(), 1);
         next.take(now, &schedule.next_heartbeat(now), here(), &uninvited);
         assert_eq!(heard(), 2);
-        invited(&next, "s2", now);
-        next.take(now, &schedule.next_heartbeat(now), here(), &uninvited);
-        assert_eq!(heard(), 2, "it has an invitation by now");
+    }
+
+    #[test]
+    fn a_revoked_invitation_shows_life_until_the_node_uses_the_new_one() {
+        let now = Instant::now();
+        let sessions = new_term();
+        let uninvited = Uninvited::default();
+        let signs_after = |schedule: &mut Schedule| {
+            sessions.take(now, &schedule.next_heartbeat(now), here(), &uninvited);
+            uninvited.0.lock().len()
+        };
+        let mut old = invited(&sessions, "s1", now);
+        assert_eq!(signs_after(&mut old), 0);
+        let mut new = invited(&sessions, "s1", now);
+        assert_eq!(signs_after(&mut old), 1);
+        assert_eq!(signs_after(&mut new), 1);
+        assert_eq!(signs_after(&mut old), 1);
     }
 
     fn here() -> SocketAddr {
@@ -289,7 +305,7 @@ mod tests {
         assert_eq!(sessions.take(now, &forged, here(), &OneSession), None, "an invalid signature");
 
         let mut next = invited(&sessions, "s2", now);
-        for schedule in [&mut schedule, &mut next] {
+        for schedule in [&mut next, &mut schedule] {
             let heartbeat = schedule.next_heartbeat(now);
             let answer = sessions.take(now, &heartbeat, here(), &OneSession).expect("an answer");
             assert_eq!(schedule.take(now, &answer), Heard::Unknown);

@@ -56,6 +56,9 @@ const CONNECTION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Pings detect dead peers. Every gRPC client answers them.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// So many calls on a member's connection may be cancelled before the server has seen them; one more closes the
+/// connection. A manager forwards the calls of thousands of nodes on one, and they cancel many if the leader is slow.
+const CANCELLED_CALLS_MAX: usize = 4096;
 /// The delay after a failed accept, for example because of too many open files.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -117,13 +120,17 @@ pub async fn serve(
 }
 
 fn member_server() -> Server {
+    server().http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
+}
+
+fn server() -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
 }
 
 fn anonymous_server() -> Server {
-    member_server()
+    server()
         .timeout(ANONYMOUS_REQUEST_TIMEOUT)
         .max_concurrent_streams(ANONYMOUS_STREAMS_MAX)
         .initial_stream_window_size(ANONYMOUS_WINDOW_BYTES)

@@ -15,6 +15,14 @@ impl Core {
         }
     }
 
+    /// Keeps the peak, or the nodes that reconnect first would take away the time of the last.
+    pub(super) fn count_overdue_calls(&mut self, now: Instant) {
+        let interval = self.timing.call_interval_max();
+        let sessions = self.alive.values().filter_map(|node| node.session.as_ref());
+        let overdue = sessions.filter(|it| it.is_swift && it.called_at + interval < now).count();
+        self.overdue_calls = if overdue == 0 { 0 } else { self.overdue_calls.max(overdue) };
+    }
+
     /// Counts a datagram as a heartbeat. Once the connection has been silent for too long, the first datagram is the last
     /// that counts. The node then has its usual timeout, in which a stalled manager reads the calls that have waited.
     pub(super) fn datagram(
@@ -23,7 +31,7 @@ impl Core {
         node_id: &NodeId,
         session_id: &SessionId,
     ) -> Command {
-        let silence_max = self.timing.connection_silence_max();
+        let silence_max = self.timing.connection_silence_max(self.overdue_calls);
         if let Some(session) = self.session_mut(node_id, session_id)
             && now.saturating_duration_since(session.called_at) > silence_max
             && std::mem::replace(&mut session.is_cut_off, true)
@@ -32,6 +40,16 @@ impl Core {
             return Command::NextHeartbeat(self.timing.period(true, self.alive.len()));
         }
         self.heartbeat(now, node_id, session_id)
+    }
+
+    /// A node that has registered may still wait for the answer of a busy leader. If it were declared down meanwhile, its
+    /// tasks would be replaced and it would register again, which makes the leader busier still.
+    pub(super) fn uninvited_datagram(&mut self, now: Instant, node_id: &NodeId) {
+        let session = self.alive.get(node_id).and_then(|node| node.session.as_ref());
+        match session.map(|session| session.id.clone()) {
+            Some(session_id) => drop(self.datagram(now, node_id, &session_id)),
+            None => self.record_sign_of_life(now, node_id),
+        }
     }
 
     fn session_mut(&mut self, node_id: &NodeId, session_id: &SessionId) -> Option<&mut Session> {

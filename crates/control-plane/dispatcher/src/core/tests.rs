@@ -130,10 +130,10 @@ fn agents_of_large_clusters_send_heartbeats_less_often() {
     let patient = Timing { heartbeat_period: Duration::from_secs(10), ..usual.clone() };
     for (timing, nodes, swift_ms, stock_ms) in [
         (&usual, 1, 500, 5000),
-        (&usual, 2000, 500, 5000),
-        (&usual, 5000, 1250, 5000),
+        (&usual, 500, 500, 5000),
+        (&usual, 1250, 1250, 5000),
         (&usual, 100_000, 1500, 5000),
-        (&patient, 2000, 1000, 10_000),
+        (&patient, 1000, 1000, 10_000),
         (&patient, 100_000, 3000, 10_000),
     ] {
         let periods = [timing.period(true, nodes), timing.period(false, nodes)];
@@ -490,7 +490,7 @@ fn a_new_leader_waits_while_nodes_are_still_registering() {
             "4.4 c Down: heartbeat failure for node in \"unknown\" state",
         ],
     );
-    for (nodes, grace_ms) in [(3, 3000), (2000, 3000), (5000, 5250), (100_000, 6000)] {
+    for (nodes, grace_ms) in [(3, 3000), (500, 3000), (1250, 5250), (100_000, 6000)] {
         let grace = Timing::default().unknown_grace(true, nodes);
         assert_eq!(grace, Duration::from_millis(grace_ms), "{nodes} nodes");
     }
@@ -676,6 +676,31 @@ fn datagrams_keep_a_node_alive_only_while_its_connection_works() {
     assert_eq!(states(&[]), [down]);
     assert_eq!(states(&[9, 18, 27]), [""; 0]);
     assert_eq!(states(&[15]), [""; 0], "a late call is in time");
+}
+
+#[test]
+fn a_node_stays_up_while_the_answer_to_its_registration_is_late() {
+    let seconds = (1..30).map(|second| format!("{second} sign n\n{second} tick\n"));
+    let down =
+        "16 n Down: heartbeats arrive over UDP, but the node has no TCP connection to a manager";
+    assert_eq!(downs(&format!("0 swift n\n{}", seconds.collect::<String>())), [down]);
+}
+
+#[test]
+fn an_overloaded_leader_gets_time_for_each_silent_connection() {
+    let nodes = 1..=101;
+    let mut script: Vec<String> = nodes.clone().map(|node| format!("0 swift n{node}")).collect();
+    for second in 1..30 {
+        for node in nodes.clone() {
+            // All but the first node get through in the end.
+            let kind = if node > 1 && second == 20 { "heartbeat" } else { "datagram" };
+            script.push(format!("{second} {kind} n{node} s{node}"));
+        }
+        script.push(format!("{second} tick"));
+    }
+    let down =
+        "26 n1 Down: heartbeats arrive over UDP, but the node has no TCP connection to a manager";
+    assert_eq!(downs(&script.join("\n")), [down]);
 }
 
 #[test]
