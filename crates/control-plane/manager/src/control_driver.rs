@@ -4,29 +4,19 @@
 //! decisions.
 
 use swarm_store::{ControlLoop, Error, LoopDriver, Rest, Store};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tracing::{debug, error};
 
-/// Runs long work without blocking this thread's other tasks. A single-threaded runtime cannot do that.
-fn busy<R>(work: impl FnOnce() -> R) -> R {
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
-        _ => work(),
-    }
-}
-
-/// Runs `loops` until this manager loses leadership.
+/// Runs `loops` until this manager loses leadership. This blocks its thread for up to seconds at a time.
 pub(crate) async fn run(store: Store, mut loops: Vec<Box<dyn ControlLoop>>) {
     store.attach_feed();
     let mut driver = LoopDriver::default();
     let mut followed = store.followed();
     loop {
         if let Some(start) = driver.start(&store) {
-            busy(|| driver.catch_up(&mut loops, start));
+            driver.catch_up(&mut loops, start);
         }
         let version = *followed.borrow_and_update();
         loops.iter_mut().for_each(|control_loop| control_loop.observe_followers(version));
-        // A cycle is too short to be worth moving the thread's other tasks.
         let cycle = store
             .propose_in_turn(|transaction| {
                 let rest = driver.cycle(&mut loops, transaction);

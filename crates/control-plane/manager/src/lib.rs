@@ -12,7 +12,7 @@
 //!
 //! | modules | what they do |
 //! |---|---|
-//! | `start`, `term` | start a manager in stages, and run the leader's duties |
+//! | `start`, `term`, `task_thread` | start a manager in stages, and run the leader's duties on threads of their own |
 //! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
 //! | `control` | the Control service: validates, reads and changes the cluster's objects |
 //! | `control_driver` | runs the control loops, which nothing else does |
@@ -68,6 +68,7 @@ pub mod roles;
 mod services;
 mod start;
 mod task_cursor;
+mod task_thread;
 mod term;
 mod tunnels;
 

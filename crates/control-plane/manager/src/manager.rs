@@ -15,7 +15,7 @@ use swarm_store::{Kind, Store};
 use swarm_transport::Renewer;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tonic::Status;
 use tracing::info;
 
@@ -25,6 +25,7 @@ use crate::group::{Group, RaftRuntime, joining};
 use crate::member_file::MemberFileError;
 use crate::metrics::MetricsView;
 use crate::services::Server;
+use crate::task_thread::TaskThread;
 
 /// The settings of a manager.
 pub struct ManagerConfig {
@@ -77,7 +78,7 @@ pub enum ManagerError {
     #[error("could not prepare the keys of the manager's log: {0}")]
     Keys(#[from] CaError),
     /// The system could not create a thread.
-    #[error("could not start a thread for the messages of the managers: {0}")]
+    #[error("could not start a thread of the manager: {0}")]
     Thread(#[source] io::Error),
     /// No manager admitted this one.
     #[error("{}", swarm_ca::rpc_error_text(.0))]
@@ -101,7 +102,7 @@ pub struct Manager {
     pub(crate) local: Channel,
     pub(crate) server: Server,
     pub(crate) tasks: JoinSet<()>,
-    pub(crate) duties: JoinHandle<()>,
+    pub(crate) duties: TaskThread,
     pub(crate) reformed: watch::Receiver<bool>,
     pub(crate) conflict: watch::Receiver<String>,
     /// None if heartbeats only arrive through gRPC.
@@ -221,11 +222,10 @@ impl Manager {
         if self.group.transfer_leadership().await {
             info!(node.id = self.identity.node_id, "leadership handed over");
         }
-        self.duties.abort();
+        self.duties.cancel();
         drop(self.heartbeats.take());
         self.server.stop().await;
-        // The task was cancelled or has ended. Either way it no longer runs.
-        let _ = (&mut self.duties).await;
+        self.duties.ended().await;
         self.tasks.shutdown().await;
         self.group.transport.close();
         let raft = self.raft.clone();

@@ -41,6 +41,7 @@ use crate::member_file::{MemberFile, MemberFileError};
 use crate::presence::{announce, is_specified, watch_members};
 use crate::removal;
 use crate::services::{Server, Services};
+use crate::task_thread::TaskThread;
 use crate::term::Duties;
 
 /// Raft's tick. SwarmKit uses a second, but here a lost leader must be replaced within one second.
@@ -248,7 +249,8 @@ impl Admitted {
             group: group.clone(),
             cluster_id: identity.organization.clone(),
         };
-        let duties = tokio::spawn(duties.run(raft.clone()));
+        let duties = TaskThread::spawn("leader-duties", duties.run(raft.clone()));
+        let duties = duties.map_err(ManagerError::Thread)?;
         Ok(Manager {
             store,
             raft,

@@ -15,7 +15,6 @@ use swarm_proto::id::new_id;
 use swarm_raft::{RaftNode, Status};
 use swarm_store::{ControlLoop, Error, Store};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tracing::{error, info};
 
 use crate::bootstrap::{Bootstrap, create_initial_objects};
@@ -25,6 +24,7 @@ use crate::images::Images;
 use crate::log_broker::LogBroker;
 use crate::node_ca::{Rotator, Signer};
 use crate::reform::reform;
+use crate::task_thread::TaskThread;
 use crate::{ingress, metrics, network_keys, role_manager};
 
 /// The delay before duties that ended unexpectedly are restarted.
@@ -71,23 +71,29 @@ impl Duties {
                 () = self.term(&mut loops) => {}
                 () = leadership_lost(&mut until) => info!(node.id = &*self.node_id, "leadership lost"),
             }
-            if let Some(loops) = loops {
+            if let Some(mut loops) = loops {
                 // Unfinished work belongs to this term, so the next one must wait for it.
-                loops.end().await;
+                loops.cancel();
+                loops.ended().await;
             }
             leadership_lost(&mut status).await;
         }
     }
 
-    /// Runs the control loops during the term. They end on their own when a write fails.
-    async fn run_loops(&self, loops: &mut Option<Loops>) {
+    /// Runs the control loops during the term. They end on their own when a write fails. They have a thread of their
+    /// own, since their cycles take long and must not delay the other duties.
+    async fn run_loops(&self, loops: &mut Option<TaskThread>) {
         loop {
-            loops.insert(Loops::start(self.store.clone(), self.reports.clone())).ended().await;
+            let task = control_driver::run(self.store.clone(), control_loops(self.reports.clone()));
+            match TaskThread::spawn("control-loops", task) {
+                Ok(thread) => loops.insert(thread).ended().await,
+                Err(error) => error!(%error, "failed to start the control loops"),
+            }
             tokio::time::sleep(RESTART_DELAY).await;
         }
     }
 
-    async fn term(&self, loops: &mut Option<Loops>) {
+    async fn term(&self, loops: &mut Option<TaskThread>) {
         if let Some(bootstrap) = &self.bootstrap {
             let created = self
                 .store
@@ -120,35 +126,6 @@ impl Duties {
             network_keys::run(self.store.clone()),
             metrics::record_delays(self.store.clone()),
         );
-    }
-}
-
-/// Runs the control loops in a separate task, since their cycles take long and must not delay the other duties.
-struct Loops(JoinHandle<()>);
-
-impl Loops {
-    fn start(store: Store, reports: Reports) -> Self {
-        Self(tokio::spawn(control_driver::run(store, control_loops(reports))))
-    }
-
-    /// Waits until the loops have ended, whether or not they were asked to.
-    async fn ended(&mut self) {
-        // A finished task must not be awaited again.
-        if !self.0.is_finished() {
-            // A panic was already reported, and the loops have ended either way.
-            let _ = (&mut self.0).await;
-        }
-    }
-
-    async fn end(mut self) {
-        self.0.abort();
-        self.ended().await;
-    }
-}
-
-impl Drop for Loops {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 
