@@ -53,6 +53,10 @@ objects! {
         "Description" description: NodeDescription,
         "Status" status: NodeStatus,
         "ManagerStatus" manager_status: Option<ManagerStatus>,
+        "CertificateRenewal" certificate_renewal: Option<CertificateRenewal>,
+    }
+    struct CertificateRenewal {
+        "Err" err: String,
     }
     struct NodeSpec {
         "Availability" availability: Availability,

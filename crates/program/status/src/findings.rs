@@ -22,6 +22,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     findings.extend(managers::warnings(&snapshot.info));
     if let Some(lists) = &snapshot.lists {
         findings.extend(managers::quorum(&lists.nodes));
+        findings.extend(certificates::not_renewed(&lists.nodes));
         findings.extend(nodes::troubled(&lists.nodes));
         findings.extend(subnets::nearly_full(lists));
         let mut by_service = BTreeMap::<&ServiceId, Vec<&Task>>::new();

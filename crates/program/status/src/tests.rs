@@ -101,6 +101,17 @@ fn a_rejected_task_is_given_up_only_once_it_is_shut_down() {
 }
 
 #[test]
+fn the_way_back_to_the_data_names_its_node_if_that_is_safe() {
+    for (host, expected) in
+        [("node2", "node2"), ("node2; not ready: 503", "node2"), ("$(x)", "NODE"), ("-f", "NODE")]
+    {
+        let history = format!("running 1 starts on an empty volume data: its data is on {host}");
+        let text = Report::of(&snapshot(&slot(&service(), &history))).to_string();
+        assert!(text.contains(&format!("--availability active {expected}\n")), "{text}");
+    }
+}
+
+#[test]
 fn a_service_without_a_sound_task_is_critical() {
     for history in ["running 9 not ready: 503", "running 1, failed 2, failed 8"] {
         assert_eq!(Report::of(&snapshot(&slot(&service(), history))).health, Health::Critical);
@@ -145,6 +156,17 @@ fn a_certificate_is_named_a_month_before_its_end() {
         snapshot.expiry.server = Some(UNIX_EPOCH + Duration::from_secs(NOW + days * 86_400));
         assert_eq!(Report::of(&snapshot).health, expected);
     }
+}
+
+#[test]
+fn nodes_that_get_no_new_certificate_share_a_finding() {
+    let node = |state: &str, error: &str| json!({ "Status": { "State": state }, "CertificateRenewal": { "Err": error } });
+    let nodes = [node("ready", ""), node("ready", "policy violation"), node("unknown", "")];
+    assert_eq!(kinds(&json!({ "nodes": [nodes[0]] })), [], "a request is under way");
+    let findings = Report::of(&snapshot(&json!({ "nodes": nodes }))).findings;
+    let [finding] = &findings[..] else { panic!("{findings:?}") };
+    assert!(finding.problem.starts_with("2 nodes can't get a new certificate"), "{finding:?}");
+    assert_eq!(finding.reason, "policy violation");
 }
 
 #[test]

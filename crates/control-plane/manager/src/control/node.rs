@@ -6,9 +6,10 @@ use swarm_ca::{DEFAULT_NODE_CERTIFICATE_EXPIRY, GRACE_MAX, certificate_expiry};
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{
-    BlacklistedCertificate, Cluster, GetNodeRequest, GetNodeResponse, ListNodesRequest,
-    ListNodesResponse, Node, NodeRole, NodeSpec, RemoveNodeRequest, RemoveNodeResponse, Task,
-    TaskState, TaskStatus, UpdateNodeRequest, UpdateNodeResponse, list_nodes_request::Filters,
+    BlacklistedCertificate, Certificate, Cluster, GetNodeRequest, GetNodeResponse,
+    ListNodesRequest, ListNodesResponse, Node, NodeRole, NodeSpec, RemoveNodeRequest,
+    RemoveNodeResponse, Task, TaskState, TaskStatus, UpdateNodeRequest, UpdateNodeResponse,
+    issuance_status, list_nodes_request::Filters,
 };
 use swarm_store::{Tables, Transaction};
 use tonic::Status;
@@ -54,8 +55,11 @@ pub(super) fn list(
     Ok(ListNodesResponse { nodes: nodes.collect() })
 }
 
-/// A copy of a node without its certificate, which is larger than everything else.
+/// A copy of a node without its certificate, which is larger than everything else. Only the status of an unanswered
+/// or refused request remains.
 fn without_certificate(node: &Node) -> Node {
+    let status = node.certificate.as_ref().and_then(|certificate| certificate.status.as_ref());
+    let unissued = status.filter(|status| status.state() != issuance_status::State::Issued);
     Node {
         id: node.id.clone(),
         meta: node.meta,
@@ -63,7 +67,8 @@ fn without_certificate(node: &Node) -> Node {
         description: node.description.clone(),
         status: node.status.clone(),
         manager_status: node.manager_status.clone(),
-        certificate: None,
+        certificate: unissued
+            .map(|status| Certificate { status: Some(status.clone()), ..Certificate::default() }),
         role: node.role,
         attachments: node.attachments.clone(),
         number: node.number,

@@ -84,8 +84,10 @@ impl Signer {
                 continue;
             };
             match self.sign(&authority, &certificate).await {
-                Some(done) => signed.push((node_id, certificate.csr, done)),
-                None => {
+                Ok(done) => signed.push((node_id, certificate.csr, done)),
+                Err(error) => {
+                    let noted = postponed(&certificate, &error);
+                    signed.extend(noted.map(|noted| (node_id.clone(), certificate.csr, noted)));
                     // If signing fails for one node, it would fail for the others too, and each attempt might wait for
                     // an external CA.
                     waiting.insert(node_id);
@@ -101,10 +103,14 @@ impl Signer {
         outcome
     }
 
-    /// The signed certificate, or one marked as failed. None if a later attempt may succeed.
-    async fn sign(&self, authority: &Authority, pending: &Certificate) -> Option<Certificate> {
+    /// The signed certificate, or one marked as failed. An error if a later attempt may succeed.
+    async fn sign(
+        &self,
+        authority: &Authority,
+        pending: &Certificate,
+    ) -> Result<Certificate, CaError> {
         let Some(role) = Role::from_proto(pending.role) else {
-            return Some(failed(pending, "failed to parse role".to_owned()));
+            return Ok(failed(pending, "failed to parse role".to_owned()));
         };
         let identity =
             Identity { node_id: pending.cn.clone(), role, organization: self.cluster_id.clone() };
@@ -112,15 +118,15 @@ impl Signer {
             Ok(chain) => {
                 debug!(node.id = pending.cn, node.role = %role, "certificate issued");
                 let status = IssuanceStatus { state: State::Issued.into(), ..Default::default() };
-                Some(Certificate { certificate: chain, status: Some(status), ..pending.clone() })
+                Ok(Certificate { certificate: chain, status: Some(status), ..pending.clone() })
             }
             Err(error @ (CaError::NoSigner | CaError::ExternalUnreachable(_))) => {
                 warn!(node.id = pending.cn, %error, "failed to sign a certificate, retrying");
-                None
+                Err(error)
             }
             Err(error) => {
                 warn!(node.id = pending.cn, %error, "failed to sign a certificate");
-                Some(failed(pending, error.to_string()))
+                Ok(failed(pending, error.to_string()))
             }
         }
     }
@@ -201,6 +207,14 @@ async fn record(store: &Store, signed: &[(String, Vec<u8>, Certificate)]) -> Res
 fn failed(pending: &Certificate, why: String) -> Certificate {
     let status = IssuanceStatus { state: State::Failed.into(), err: why };
     Certificate { status: Some(status), ..pending.clone() }
+}
+
+/// The request with the reason why it waits, for `swarm status`. Only the first reason is stored, since each write causes
+/// another attempt.
+fn postponed(pending: &Certificate, why: &CaError) -> Option<Certificate> {
+    let status = pending.status.as_ref().filter(|status| status.err.is_empty())?;
+    let status = IssuanceStatus { state: status.state, err: why.to_string() };
+    Some(Certificate { status: Some(status), ..pending.clone() })
 }
 
 /// Adds the nodes that may need a certificate since this commit.

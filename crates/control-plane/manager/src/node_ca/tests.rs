@@ -152,6 +152,39 @@ async fn a_renewal_follows_the_role() {
 }
 
 #[tokio::test]
+async fn a_renewal_that_waits_for_its_authority_says_why() {
+    let world = World::new().await;
+    let joined = world.join(world.tokens().worker, Availability::Active).await.expect("joined");
+    let set_key = async |key: &[u8]| {
+        let mut cluster = Cluster::clone(world.store.view().cluster().expect("a cluster"));
+        cluster.root_ca.as_mut().expect("a root").ca_key = key.to_vec();
+        world.store.update(|tx| tx.update(cluster)).await.expect("updated");
+    };
+    let status = || {
+        let node = Node::clone(world.store.view().get::<Node>(&joined.node_id)?);
+        node.certificate?.status
+    };
+    set_key(b"").await;
+    let mut commits = world.store.watch(&[swarm_store::Kind::Node]);
+    let repair = async {
+        while status().is_none_or(|status| status.err.is_empty()) {
+            commits.next().await;
+        }
+        let waiting = status().expect("a status");
+        assert_eq!(
+            (waiting.state(), &*waiting.err),
+            (issuance_status::State::Renew, "no valid signer found")
+        );
+        set_key(world.root.key_pem().expect("a key")).await;
+    };
+    let request = CertificateRequest::default();
+    let renewal = request_certificate(world.channel(Some(joined.clone())), &world.root, &request);
+    let (renewed, ()) = tokio::join!(renewal, repair);
+    renewed.expect("renewed");
+    assert_eq!(status().expect("a status").err, "");
+}
+
+#[tokio::test]
 async fn removed_nodes_count_as_anonymous() {
     let world = World::new().await;
     let joined = world.join(world.tokens().worker, Availability::Active).await.expect("joined");

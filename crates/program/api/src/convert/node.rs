@@ -58,7 +58,18 @@ pub(crate) fn node_json(node: v1::Node) -> wire::Node {
             reachability: manager.reachability().as_str_name().to_lowercase(),
             addr: manager.addr,
         }),
+        certificate_renewal: node.certificate.and_then(|it| it.status).and_then(renewal_json),
     }
+}
+
+/// `None` unless the node has asked for a new certificate and has not got it.
+fn renewal_json(status: v1::IssuanceStatus) -> Option<wire::CertificateRenewal> {
+    let state = match status.state() {
+        v1::issuance_status::State::Renew => "pending",
+        v1::issuance_status::State::Failed => "failed",
+        _ => return None,
+    };
+    Some(wire::CertificateRenewal { state: state.to_owned(), err: status.err })
 }
 
 fn status_json(status: v1::NodeStatus) -> wire::NodeStatus {

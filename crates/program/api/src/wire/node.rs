@@ -45,6 +45,7 @@ wire! {
         "Reachability" "omit" reachability: String,
         "Addr" "omit" addr: String,
     }
+    struct CertificateRenewal { "State" "keep" state: String, "Err" "omit" err: String, }
     struct Node {
         "ID" "keep" id: String,
         "Version" "keep" version: Version,
@@ -54,5 +55,6 @@ wire! {
         "Description" "keep" description: NodeDescription,
         "Status" "keep" status: NodeStatus,
         "ManagerStatus" "omit" manager_status: Option<ManagerStatus>,
+        "CertificateRenewal" "omit" certificate_renewal: Option<CertificateRenewal>,
     }
 }

@@ -1,11 +1,12 @@
-//! Certificates that nothing renews: the swarm's root, and those of the connection to the API.
+//! Certificates that nothing renews: the swarm's root, those of the connection to the API, and those of nodes whose
+//! requests the authority doesn't sign.
 
 use std::time::Duration;
 
 use swarm_base::log::rfc3339;
-use swarm_client::objects::Time;
+use swarm_client::objects::{Node, NodeState, Time};
 
-use crate::finding::{Finding, Kind};
+use crate::finding::{Finding, Kind, counted};
 use crate::snapshot::Snapshot;
 
 const WARNING_BEFORE: Duration = Duration::from_hours(30 * 24);
@@ -37,4 +38,26 @@ pub(super) fn expiring(snapshot: &Snapshot) -> Vec<Finding> {
     let client = examine("your client certificate", snapshot.expiry.client)
         .map(|finding| finding.because("the daemon will refuse you until its CA signs a new one"));
     [root, server, client].into_iter().flatten().collect()
+}
+
+/// One finding for all nodes, since they have one authority. A request without an error is merely under way, unless it
+/// waits behind one that has an error.
+pub(super) fn not_renewed(nodes: &[Node]) -> Option<Finding> {
+    let renewals = nodes.iter().filter_map(|node| node.certificate_renewal.as_ref());
+    let error = renewals.map(|renewal| &renewal.err).find(|error| !error.is_empty())?;
+    let ready = nodes.iter().filter(|node| node.status.state == NodeState::Ready);
+    let waiting: Vec<&Node> = ready.filter(|node| node.certificate_renewal.is_some()).collect();
+    let subject = match waiting[..] {
+        [] => return None,
+        [node] => format!("node {}", node.name()),
+        _ => counted(waiting.len(), "node"),
+    };
+    let problem = format!(
+        "{subject} can't get a new certificate, and will drop out when the old one expires"
+    );
+    let finding = Finding::new(Kind::Certificate, "", problem).because(error).remedy(
+        "to see which external authority needs repair",
+        "docker info --format '{{json .Swarm.Cluster.Spec.CAConfig}}'",
+    );
+    Some(finding)
 }

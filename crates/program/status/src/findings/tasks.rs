@@ -95,20 +95,33 @@ fn with_remedies(finding: Finding, trouble: Trouble, task: &Task, service: &str)
         Trouble::WaitsForData => {
             finding.remedy("to see which node to start or activate", "docker node ls")
         }
-        Trouble::EmptyVolume if error.contains("its data is on") => finding
-            .critical()
-            .remedy("if that node is drained", "docker node update --availability active NODE")
-            .remedy(
-                "once it is ready and active, to run all tasks there",
-                update("--constraint-add node.hostname==NODE"),
-            ),
-        Trouble::EmptyVolume => finding.critical(),
+        Trouble::EmptyVolume => match node_with_data(error) {
+            Some(node) => finding
+                .critical()
+                .remedy(
+                    "if that node is drained",
+                    format!("docker node update --availability active {node}"),
+                )
+                .remedy(
+                    "once it is ready and active, to run all tasks there",
+                    update(&format!("--constraint-add node.hostname=={node}")),
+                ),
+            None => finding.critical(),
+        },
         Trouble::Waits if task.status.state == TaskState::Pending => finding.remedy(
             "to see what it asks of a node",
             format!("docker service inspect --pretty {service}"),
         ),
         _ => finding,
     }
+}
+
+/// The node that a notice names, for a command. A node chooses its host name, so an odd one is left for the user to fill in.
+fn node_with_data(notice: &str) -> Option<&str> {
+    let (_, rest) = notice.split_once("its data is on ")?;
+    let name = rest.split(';').next()?;
+    let is_plain = name.starts_with(|it: char| it.is_ascii_alphanumeric()) && quoted(name) == name;
+    Some(if is_plain { name } else { "NODE" })
 }
 
 fn has_run(task: &Task) -> bool {
@@ -145,7 +158,8 @@ fn without_tasks(service: &Service) -> Finding {
     let name = quoted(name);
     if service.spec.mode.global.is_some() {
         finding
-            .because("no active node meets its constraints")
+            .because("every node is drained, paused or down, or excluded by its constraints")
+            .remedy("to see whether nodes are drained or paused", "docker node ls")
             .remedy("to see the constraints", format!("docker service inspect --pretty {name}"))
     } else {
         finding

@@ -67,3 +67,20 @@ async fn enforces_the_rules_for_node_changes() {
     };
     assert_eq!((states.len(), states.iter().all(is_orphaned)), (3, true));
 }
+
+#[tokio::test]
+async fn a_list_without_certificates_keeps_the_status_of_a_refused_renewal() {
+    use swarm_proto::v1::{Certificate, IssuanceStatus, ListNodesRequest, issuance_status::State};
+    let (store, mut client) = cluster().await;
+    for (state, is_kept) in [(State::Issued, false), (State::Renew, true), (State::Failed, true)] {
+        let status = Some(IssuanceStatus { state: state.into(), err: "why".into() });
+        let bare = Certificate { status, ..Certificate::default() };
+        let mut worker = Node::clone(store.view().get::<Node>("worker").expect("there"));
+        worker.certificate = Some(Certificate { csr: b"request".to_vec(), ..bare.clone() });
+        store.update(|tx| tx.update(worker)).await.expect("written");
+        let request = ListNodesRequest { filters: None, without_certificates: true };
+        let nodes = client.list_nodes(request).await.expect("listed").into_inner().nodes;
+        let worker = nodes.into_iter().find(|node| node.id == "worker").expect("listed");
+        assert_eq!(worker.certificate, is_kept.then_some(bare));
+    }
+}
