@@ -161,6 +161,13 @@ fn check_text(config: &ContainerConfig) -> Result<()> {
         if variable.is_empty() || variable.starts_with('=') {
             return Err(Error::invalid(format!("invalid environment variable: {variable}")));
         }
+        // The runtime's own error would show the value, which may be a password.
+        if variable.contains('\0') {
+            let name = variable.split_once('=').map_or(&**variable, |(name, _)| name);
+            return Err(Error::invalid(format!(
+                "invalid environment variable {name:?}: contains nul byte"
+            )));
+        }
     }
     if let Some(signal) = config.stop_signal.as_deref().filter(|s| !s.is_empty()) {
         signal::parse(signal)?;
@@ -435,6 +442,10 @@ mod tests {
         );
         for (config, expect) in [
             (json!({ "Env": ["=x"] }), "invalid environment variable: =x"),
+            (
+                json!({ "Env": ["PW=a\0b"] }),
+                "invalid environment variable \"PW\": contains nul byte",
+            ),
             (
                 json!({ "WorkingDir": "tmp" }),
                 "the working directory 'tmp' is invalid, it needs to be an absolute path",
