@@ -21,6 +21,10 @@ pub enum Error {
     Certificates(#[from] swarm_ca::ClientFilesError),
     #[error("can't connect to the daemon at {host}")]
     Connect { host: String, source: io::Error },
+    #[error(
+        "permission denied for the daemon at {host}; use sudo, or join the group that owns the socket"
+    )]
+    Denied { host: String },
     #[error("the daemon at {host} gave no valid answer for {path}")]
     Answer { host: String, path: String, source: io::Error },
     #[error("the daemon answered {status}: {message}")]

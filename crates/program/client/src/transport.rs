@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use swarm_ca::certificate_expiry;
 use swarm_http_client::{Stream, dial, secure, within};
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::process::{Child, Command};
 
 use crate::address::{Address, Ssh};
@@ -39,14 +39,15 @@ impl Connection {
             (Address::Unix(path), _) => UnixStream::connect(path).await.map(Self::over),
             (Address::Ssh(target), _) => Self::over_ssh(target),
             (Address::Tcp { host, port }, None) => {
-                within(CONNECT_TIMEOUT, dial((&**host, port.unwrap_or(PLAIN_PORT))))
+                within(CONNECT_TIMEOUT, dial_with_keepalive(host, port.unwrap_or(PLAIN_PORT)))
                     .await
                     .map(Self::over)
             }
             (Address::Tcp { host, port }, Some(files)) => {
                 let config = Arc::new(files.config()?);
                 let secured = async {
-                    secure(dial((&**host, port.unwrap_or(TLS_PORT))).await?, config, host).await
+                    secure(dial_with_keepalive(host, port.unwrap_or(TLS_PORT)).await?, config, host)
+                        .await
                 };
                 within(CONNECT_TIMEOUT, secured).await.map(|stream| {
                     let theirs = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -62,7 +63,11 @@ impl Connection {
                 })
             }
         };
-        opened.map_err(|source| Error::Connect { host: endpoint.url.clone(), source })
+        let host = endpoint.url.clone();
+        opened.map_err(|source| match (&endpoint.address, source.kind()) {
+            (Address::Unix(_), io::ErrorKind::PermissionDenied) => Error::Denied { host },
+            _ => Error::Connect { host, source },
+        })
     }
 
     fn over(stream: impl Stream) -> Self {
@@ -73,6 +78,7 @@ impl Connection {
     fn over_ssh(Ssh { user, host, port, socket }: &Ssh) -> io::Result<Self> {
         let mut ssh = Command::new("ssh")
             .args(["-T", "-o", &format!("ConnectTimeout={}", CONNECT_TIMEOUT.as_secs())])
+            .args(["-o", "ServerAliveInterval=15"])
             .args(user.iter().flat_map(|user| ["-l", user.as_str()]))
             .args(port.map(|port| format!("-p{port}")))
             .args(["--", host.as_str(), "docker"])
@@ -86,4 +92,9 @@ impl Connection {
         let (output, input) = ssh.stdout.take().zip(ssh.stdin.take()).expect("both are pipes");
         Ok(Self { ssh: Some(ssh), ..Self::over(tokio::io::join(output, input)) })
     }
+}
+
+/// A quiet stream of logs or a terminal would otherwise never notice that the daemon has dropped the connection.
+async fn dial_with_keepalive(host: &str, port: u16) -> io::Result<TcpStream> {
+    dial((host, port)).await.inspect(swarm_http::connection::prepare)
 }
