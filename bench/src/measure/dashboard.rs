@@ -47,7 +47,7 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     }
     for page in ["", "services", "services/many0", "networks", "activity"] {
         browser.open(&format!("{}/{page}", dashboard.origin));
-        browser.sees("#pages", "Next");
+        browser.sees("#next", "");
         browser.screenshot(&format!("huge-{}", page.replace('/', "-")));
     }
     Ok(vec![

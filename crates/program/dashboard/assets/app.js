@@ -1,6 +1,6 @@
 // Connects the page to its session, which sends HTML, and passes on what the user does.
 
-import { patch } from "./patch.js";
+import { isScrolledUp, patch } from "./patch.js";
 import { connectTerminal } from "./terminal.js";
 
 const page = document.getElementById("page");
@@ -64,12 +64,31 @@ async function copy(button) {
   setTimeout(() => (button.textContent = "Copy"), 1500);
 }
 
+// Lines must not move while the user reads or selects them.
+function pauseLogsIfRead() {
+  const logs = page.querySelector("#logs");
+  if (!logs || page.querySelector("[data-resume]")) return;
+  const selection = getSelection();
+  if (isScrolledUp(logs) || (!selection.isCollapsed && logs.contains(selection.anchorNode))) send("pause");
+}
+
+function returnToEndOfLogs() {
+  const logs = page.querySelector("#logs");
+  logs?.scrollTo(0, logs.scrollHeight);
+  getSelection().removeAllRanges();
+}
+
+// The event does not bubble.
+page.addEventListener("scroll", pauseLogsIfRead, true);
+document.addEventListener("selectionchange", pauseLogsIfRead);
+
 page.addEventListener("click", (event) => {
   const target = event.target.closest("a, button");
   if (target?.matches("a") && !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey)) {
     event.preventDefault();
     follow(target);
   } else if (target?.matches("[data-send]")) {
+    if (target.matches("[data-resume]")) returnToEndOfLogs();
     send(JSON.parse(target.dataset.send));
   } else if (target?.matches("[data-copy]")) {
     copy(target);

@@ -12,7 +12,7 @@ const MOVES_MAX = 60;
 export function patch(root, html) {
   const all = (selector) => [...root.querySelectorAll(selector)];
   const places = new Map(all(".tile").map((tile) => [tile, placeOf(tile)]));
-  const scrolledUp = all("[data-follow]").filter((it) => it.scrollHeight - it.scrollTop > it.clientHeight + 8);
+  const scrolledUp = all("[data-follow]").filter(isScrolledUp);
   const focused = all("[autofocus]");
 
   patchChildren(root, parse(html));
@@ -24,6 +24,10 @@ export function patch(root, html) {
   field?.focus({ preventScroll: true });
   field?.select?.();
   if (places.size && !matchMedia("(prefers-reduced-motion)").matches) moveTiles(all(".tile"), places);
+}
+
+export function isScrolledUp(pane) {
+  return pane.scrollHeight - pane.scrollTop > pane.clientHeight + 8;
 }
 
 function parse(html) {

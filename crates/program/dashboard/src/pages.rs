@@ -3,6 +3,7 @@
 
 mod activity;
 mod dialog;
+mod drain;
 mod findings;
 mod index;
 mod logs;
@@ -20,7 +21,8 @@ mod terminal;
 #[cfg(test)]
 mod tests;
 
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
+use swarm_base::log::shown;
 use swarm_status::{Health, counted};
 
 use crate::mirror::{Mirror, Outage};
@@ -36,8 +38,12 @@ const SECTIONS: [(&str, Route); 4] = [
     ("Activity", Route::Activity),
 ];
 
-/// The content of the document's body.
+/// The content of the document's body. No name can disguise itself with control characters or a change of direction.
 pub(crate) fn render(mirror: &Mirror, route: &Route, view: &View) -> Markup {
+    PreEscaped(shown(&body(mirror, route, view).0, usize::MAX))
+}
+
+fn body(mirror: &Mirror, route: &Route, view: &View) -> Markup {
     html! {
         (navigation(mirror, route))
         main #main tabindex="-1" .stale[mirror.outage.is_some()] {

@@ -111,9 +111,8 @@ impl Session {
             Message::Shown => {}
             Message::Query(text) => view.query = Query::parse(&text),
             Message::ToggleEnvironment => view.shows_environment = !view.shows_environment,
-            Message::TogglePause => {
-                view.paused_logs = view.paused_logs.is_none().then(|| view.logs.clone())
-            }
+            Message::Pause => _ = view.paused_logs.get_or_insert_with(|| view.logs.clone()),
+            Message::Resume => view.paused_logs = None,
             Message::CheckNetworks if matches!(view.check, Request::Sent) => {}
             Message::CheckNetworks => {
                 view.check = Request::Sent;

@@ -14,8 +14,12 @@ fn follows_a_drain_that_moves_a_volume() {
     let manager = &cluster[0];
     manager.docker_line("node update --availability pause node1").ok();
     manager.docker_line("node update --label-add rack=<b>7</b> node2").ok();
-    let flags =
-        ["--label=swarm.volumes=move", "--mount=source=data,target=/data", "--reserve-memory=64M"];
+    let flags = [
+        "--constraint=node.platform.os==linux",
+        "--label=swarm.volumes=move",
+        "--mount=source=data,target=/data",
+        "--reserve-memory=64M",
+    ];
     create_replicas(manager, "db", 1, &flags);
     let dashboard = Dashboard::start(cluster.lab(), manager);
     let browser = &mut dashboard.browse();
@@ -24,6 +28,11 @@ fn follows_a_drain_that_moves_a_volume() {
         browser.sees("#summary", text);
     }
 
+    browser.choose("button", "Drain");
+    browser.sees("dialog", "db: the tasks wait unless another node meets their constraints.");
+    look(browser, "dialog-drain");
+    browser.choose("dialog button", "Cancel");
+    browser.sees_no("dialog", "");
     act(browser, "Drain", "docker node update --availability drain node2");
     browser.sees("#departures", "1 task still here");
     browser.sees("#departures", "no suitable node");

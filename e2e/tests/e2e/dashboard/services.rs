@@ -30,6 +30,35 @@ fn shows_and_changes_a_stock_swarm() {
     tour(&lab, &manager, "can't check networks");
 }
 
+#[test]
+fn holds_logs_that_are_read_and_explains_an_automatic_rollback() {
+    if !can_browse() {
+        return;
+    }
+    let cluster = swarm(1);
+    let manager = &cluster[0];
+    let create = format!(
+        "service create --detach --name count --stop-grace-period 0s --update-failure-action rollback {IMAGE} sh -c"
+    );
+    manager.docker_line_with(&create, &["seq 300; while sleep 0.2; do echo more; done"]).ok();
+    let dashboard = Dashboard::start(cluster.lab(), manager);
+    let browser = &mut dashboard.browse();
+    browser.open(&format!("{}/services/count/logs", dashboard.origin));
+    browser.sees("#pages", "Older");
+    for reading in ["logs.scrollTo(0, 0)", "getSelection().selectAllChildren(logs.lastChild)"] {
+        browser.sees("#pause", "Pause");
+        browser.evaluate(reading);
+        browser.choose("button", "Resume");
+    }
+    browser.sees("#pause", "Pause");
+
+    manager.docker_line("service update --detach --entrypoint /missing count").ok();
+    browser.choose("#tabs a", "Summary");
+    browser.sees("#summary", "rollback completed");
+    browser.sees("#summary", "count.1 failed in the update: ");
+    look(browser, "service-rolled-back");
+}
+
 fn tour(lab: &Lab, manager: &impl Engine, check_result: &str) {
     let dashboard = Dashboard::start(lab, manager);
     let browser = &mut dashboard.browse();
@@ -117,6 +146,7 @@ fn roll_back(browser: &mut Browser, manager: &impl Engine) {
     // Somebody else changes the service while the dialog is open.
     browser.choose("button", "Roll back");
     browser.sees("dialog", "Mode.Replicated.Replicas");
+    browser.sees("dialog", "This stops 1 of 3 running tasks.");
     manager
         .docker_line("service update --detach --update-delay 1h --env-add KEY=hunter2 shop_web")
         .ok();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::StreamExt;
@@ -9,6 +10,7 @@ use swarm_base::log::causes;
 use swarm_client::objects::{Service, TaskId};
 use swarm_http::percent::encoded;
 use swarm_status::Lists;
+use tokio::sync::Semaphore;
 use tokio_util::codec::FramedRead;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,6 +21,8 @@ use crate::route::{Route, Tab};
 /// The guide states these limits. Each service needs a connection.
 const LINES_MAX: usize = 5000;
 pub(crate) const SERVICES_MAX: usize = 50;
+/// By default, sshd begins to refuse connections when ten have not yet authenticated.
+const CONNECTING_MAX: usize = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Default, Clone)]
@@ -42,7 +46,14 @@ impl Logs {
 pub(crate) async fn follow(context: Context) {
     let mut mirror = context.dashboard.mirror.subscribe();
     let mut readers = HashMap::new();
+    let connecting = Arc::new(Semaphore::new(CONNECTING_MAX));
+    let mut had_outage = false;
     loop {
+        // A connection from before an outage may be dead without a sign.
+        let has_outage = mirror.borrow().outage.is_some();
+        if std::mem::replace(&mut had_outage, has_outage) && !has_outage {
+            readers.clear();
+        }
         let sources = mirror
             .borrow_and_update()
             .lists()
@@ -59,6 +70,7 @@ pub(crate) async fn follow(context: Context) {
                     context.clone(),
                     path.clone(),
                     tail,
+                    connecting.clone(),
                 )))
             };
             readers.entry(path.clone()).or_insert_with(start);
@@ -88,9 +100,9 @@ fn sources(route: &Route, lists: &Lists) -> HashMap<String, usize> {
     }
 }
 
-async fn keep_reading(context: Context, path: String, tail: usize) {
+async fn keep_reading(context: Context, path: String, tail: usize, connecting: Arc<Semaphore>) {
     loop {
-        if let Err(error) = read(&context, &path, tail).await {
+        if let Err(error) = read(&context, &path, tail, &connecting).await {
             context
                 .view
                 .send_modify(|view| _ = view.logs.notices.insert(path.clone(), causes(&error)));
@@ -99,12 +111,19 @@ async fn keep_reading(context: Context, path: String, tail: usize) {
     }
 }
 
-async fn read(context: &Context, path: &str, tail: usize) -> io::Result<()> {
+async fn read(
+    context: &Context,
+    path: &str,
+    tail: usize,
+    connecting: &Semaphore,
+) -> io::Result<()> {
     let request =
         format!("{path}/logs?follow=1&stdout=1&stderr=1&timestamps=1&details=1&tail={tail}");
+    let permit = connecting.acquire().await;
     let body = async { context.connect().await?.stream(&request).await }
         .await
         .map_err(io::Error::other)?;
+    drop(permit);
     context.view.send_modify(|view| _ = view.logs.notices.remove(path));
     // A new connection repeats lines. Each task has its own mark, since the nodes' clocks differ.
     let newest: HashMap<TaskId, SystemTime> = context

@@ -74,6 +74,12 @@ pub(crate) async fn run(
     input: mpsc::UnboundedReceiver<Input>,
 ) {
     let end = match exec(&context, &task, &program, input).await {
+        // Stock engines report a missing program with either status.
+        Ok(Some(status @ (126 | 127))) => {
+            format!(
+                "The program has ended with status {status}. The image may not have it; some have no shell."
+            )
+        }
         Ok(Some(status)) => format!("The program has ended with status {status}."),
         Ok(None) => "The connection has ended. The program may still run.".to_owned(),
         Err(error) => format!("Error: {}", causes(&error)),

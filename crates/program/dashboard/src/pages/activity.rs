@@ -8,7 +8,7 @@ use swarm_base::calendar::format_rfc3339;
 use swarm_client::objects::{Labels, NodeId, Task, Time};
 
 use super::index::Swarm;
-use super::parts::{ROWS, paged, plain, search, table, time};
+use super::parts::{ROWS, paged_newest_first, plain, search, table, time};
 use crate::mirror::Event;
 use crate::route::{Query, Route, Tab};
 
@@ -34,7 +34,7 @@ pub(super) fn render(swarm: &Swarm, query: &Query) -> Markup {
         .filter(|it| query.matches(&[&it.event, &it.name, &it.details]))
         .collect();
     entries.sort_by_key(|entry| Reverse(entry.at));
-    let (shown, footer) = paged(&entries, ROWS, query, "events");
+    let (shown, footer) = paged_newest_first(&entries, ROWS, query, "events");
     let rows = html! {
         @for entry in shown {
             tr data-key=[entry.at.0.and_then(format_rfc3339)] {

@@ -1,12 +1,12 @@
 //! The question before an action: what it interrupts, and the command that does the same.
 
 use maud::{Markup, html};
-use swarm_client::objects::{Availability, NodeId, ServiceId};
+use swarm_client::objects::ServiceId;
 use swarm_status::counted;
 
 use super::index::Swarm;
 use super::parts::{command, plain};
-use super::settings;
+use super::{drain, settings};
 use crate::action::{Action, Proposal};
 use crate::settings::differences;
 use crate::view::{Dialog, Message, Request};
@@ -24,13 +24,18 @@ pub(super) fn verb(action: &Action) -> &'static str {
 pub(super) fn render(swarm: &Swarm, Dialog { proposal, request }: &Dialog) -> Markup {
     let verb = verb(&proposal.action);
     let is_sent = matches!(request, Request::Sent);
+    let close = html! { div.actions { button #close type="button" data-send=(Message::Cancel) autofocus { "Close" } } };
     html! {
         dialog #dialog aria-labelledby="question" {
             form data-send=(Message::Confirm) {
                 @if let Request::Answered(warnings) = request {
                     h2 #question { "Done, with a warning" }
                     @for warning in warnings { p.notice.warning { (plain(warning)) } }
-                    div.actions { button #close type="button" data-send=(Message::Cancel) autofocus { "Close" } }
+                    (close)
+                } @else if !has_subject(swarm, &proposal.action) {
+                    h2 #question { (proposal.name) " has been removed" }
+                    p { "If another one has that name now, close this and ask again." }
+                    (close)
                 } @else {
                     h2 #question { (verb) " " (proposal.name) "?" }
                     div #effect { (effect(swarm, proposal)) }
@@ -46,15 +51,24 @@ pub(super) fn render(swarm: &Swarm, Dialog { proposal, request }: &Dialog) -> Ma
     }
 }
 
+fn has_subject(swarm: &Swarm, action: &Action) -> bool {
+    match action {
+        Action::Scale(id) | Action::Restart(id) | Action::RollBack(id) => {
+            swarm.services.contains_key(id)
+        }
+        Action::Drain(id) | Action::Activate(id) => swarm.nodes.contains_key(id),
+    }
+}
+
 fn effect(swarm: &Swarm, proposal: &Proposal) -> Markup {
     let running = |id: &ServiceId| swarm.tasks(|task| task.runs() && task.service_id == *id).len();
     html! {
         @match &proposal.action {
             Action::Scale(id) => {
                 label { "Replicas " input #replicas type="number" min="0" value=[proposal.replicas] required autofocus; }
-                @match proposal.replicas.map_or(0, |replicas| running(id).saturating_sub(replicas)) {
-                    0 => p { "The running tasks keep running." },
-                    stopped => p.notice.warning { "This stops " (stopped) " of " (counted(running(id), "running task")) "." },
+                @match stopped_tasks(running(id), proposal.replicas) {
+                    Some(warning) => (warning),
+                    None => p { "The running tasks keep running." },
                 }
             }
             Action::Restart(id) => p {
@@ -65,26 +79,22 @@ fn effect(swarm: &Swarm, proposal: &Proposal) -> Markup {
             },
             Action::RollBack(id) => {
                 p { "This returns to the previous version, and replaces the tasks that differ from it." }
+                @let replicas = proposal.previous_spec["Mode"]["Replicated"]["Replicas"].as_u64();
+                @if let Some(warning) = stopped_tasks(running(id), replicas.and_then(|it| it.try_into().ok())) { (warning) }
                 @if let Some(service) = swarm.services.get(id) {
                     (settings::changes(&differences(&service.spec.json(), &proposal.previous_spec), false))
                 }
             }
-            Action::Drain(id) => (drain(swarm, id)),
+            Action::Drain(id) => (drain::effect(swarm, id)),
             Action::Activate(_) => p { "The node gets tasks again. Running tasks move here only if their service rebalances." },
         }
     }
 }
 
-fn drain(swarm: &Swarm, id: &NodeId) -> Markup {
-    let running = swarm.tasks(|task| task.runs() && task.node_id == *id).len();
-    let mut others = swarm.lists.nodes.iter().filter(|node| node.id != *id && !node.is_down());
-    html! {
-        p {
-            "This stops " (counted(running, "task")) " here. Replicated services start new ones on other nodes. "
-            "Local volumes stay behind, unless their service has the label " code { "swarm.volumes=move" } "."
-        }
-        @if !others.any(|node| node.spec.availability == Availability::Active) {
-            p.notice.bad { "No other node is active and ready, so the tasks have nowhere to go." }
-        }
-    }
+/// A warning if the service runs more tasks than these replicas.
+fn stopped_tasks(running: usize, replicas: Option<usize>) -> Option<Markup> {
+    let stopped = running.checked_sub(replicas?).filter(|stopped| *stopped > 0)?;
+    Some(
+        html! { p.notice.warning { "This stops " (stopped) " of " (counted(running, "running task")) "." } },
+    )
 }

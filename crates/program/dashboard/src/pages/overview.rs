@@ -105,7 +105,8 @@ fn tiles(swarm: &Swarm, mut tasks: Vec<&Task>, more: &Route) -> Markup {
         div.tiles {
             @for task in tasks.iter().take(TILES_PER_NODE) {
                 @let (tone, state) = tasks::state(swarm, task);
-                a.tile.(tone) href=(Route::Task(task.id.clone(), Tab::Summary)) title=(state) tabindex="-1" { (swarm.task_name(task)) }
+                @let name = swarm.task_name(task);
+                a.tile.(tone) href=(Route::Task(task.id.clone(), Tab::Summary)) title={ (name) ": " (state) } tabindex="-1" { (name) }
             }
             @if hidden > 0 { a href=(more) { (hidden) " more" } }
         }

@@ -51,8 +51,14 @@ pub(super) fn time(at: Time) -> Markup {
     html! { @if let Some(at) = at.0.and_then(format_rfc3339) { time datetime=(at) {} } }
 }
 
+/// Lines break between words, not at the dashes of a flag.
 pub(super) fn command(text: &str) -> Markup {
-    html! { span.command { code { (plain(text)) } button type="button" data-copy { "Copy" } } }
+    html! {
+        span.command {
+            code { @for (number, word) in plain(text).split(' ').enumerate() { @if number > 0 { " " } span { (word) } } }
+            button type="button" data-copy { "Copy" }
+        }
+    }
 }
 
 /// An image's name, and the beginning of its digest or build.
@@ -96,6 +102,26 @@ pub(super) fn paged<'a, T>(
     query: &Query,
     plural: &str,
 ) -> (&'a [T], Markup) {
+    paged_with_links(items, size, query, plural, ["Previous", "Next"])
+}
+
+/// Like [`paged`], for items that begin with the newest.
+pub(super) fn paged_newest_first<'a, T>(
+    items: &'a [T],
+    size: usize,
+    query: &Query,
+    plural: &str,
+) -> (&'a [T], Markup) {
+    paged_with_links(items, size, query, plural, ["Newer", "Older"])
+}
+
+fn paged_with_links<'a, T>(
+    items: &'a [T],
+    size: usize,
+    query: &Query,
+    plural: &str,
+    [previous, next]: [&str; 2],
+) -> (&'a [T], Markup) {
     let last = items.len().saturating_sub(1) / size;
     let page = query.page.min(last);
     let shown = items.chunks(size).nth(page).unwrap_or_default();
@@ -104,9 +130,9 @@ pub(super) fn paged<'a, T>(
             p.empty { @if query.search.is_empty() { "There are no " (plural) "." } @else { "No " (plural) " match the search." } }
         } @else if last > 0 {
             nav #pages aria-label="Pages" {
-                @if page > 0 { a #previous href=(query.at(page - 1)) { "Previous" } }
+                @if page > 0 { a #previous href=(query.at(page - 1)) { (previous) } }
                 span.quiet { (page * size + 1) " to " (page * size + shown.len()) " of " (items.len()) " " (plural) }
-                @if page < last { a #next href=(query.at(page + 1)) { "Next" } }
+                @if page < last { a #next href=(query.at(page + 1)) { (next) } }
             }
         }
     };

@@ -21,7 +21,7 @@ pub(super) fn render(usage: &Usage) -> Markup {
             (plot(usage, "Memory", |sample| sample.bytes, BYTES_MIN, |bytes| format_size(bytes as i64)))
             p.quiet {
                 @if usage.measured < usage.running {
-                    "Only " (usage.measured) " of " (counted(usage.running, "task")) " measured. "
+                    "Measured: " (usage.measured) " of " (counted(usage.running, "task")) ". "
                 } @else if usage.running > 1 {
                     "The sum of " (usage.running) " tasks. "
                 }
@@ -58,7 +58,7 @@ fn plot(
                     polyline points=(points) {}
                 }
             }
-            small.quiet { @if let Some((first, last)) = ends { "peak in " ((last.at - first.at).as_secs()) " s: " (show(peak)) } }
+            small.quiet { @if let Some((first, last)) = ends.filter(|_| usage.samples.len() > 1) { "peak in " ((last.at - first.at).as_secs()) " s: " (show(peak)) } }
         }
     }
 }

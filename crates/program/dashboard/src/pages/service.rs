@@ -63,8 +63,32 @@ fn facts(swarm: &Swarm, service: &Service, tasks: &[&Task]) -> Markup {
                 dt { "Rollout" }
                 dd { (plain(&update.message)) span.quiet { ", begun " (time(update.started_at)) } (rollout(swarm, service, tasks)) }
             }
+            @if let Some(task) = cause_of_rollback(service, tasks) {
+                dt { "Cause" } dd { (swarm.task_link(task)) " failed in the update: " (plain(&task.status.err)) }
+            }
         }
     }
+}
+
+/// The task that first failed in an update which the managers have rolled back. Unlike a user's rollback, theirs leaves
+/// no previous version.
+fn cause_of_rollback<'a>(service: &Service, tasks: &[&'a Task]) -> Option<&'a Task> {
+    let update = &service.update_status;
+    let is_rollback = matches!(
+        update.state,
+        UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted
+    );
+    if !is_rollback || service.previous_spec.is_some() {
+        return None;
+    }
+    // The history may have lost that task. One that failed after the rollback is not the cause.
+    let has_completed = update.state == UpdateState::RollbackCompleted;
+    let is_of_update = |task: &Task| {
+        task.created_at >= update.started_at
+            && (!has_completed || task.status.timestamp <= update.completed_at)
+    };
+    let failed = tasks.iter().copied().filter(|task| task.has_failed() && is_of_update(task));
+    failed.min_by_key(|task| task.status.timestamp)
 }
 
 /// A global service wants one task on each node that has any.

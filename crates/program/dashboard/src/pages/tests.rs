@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use swarm_status::{Lists, Snapshot};
 
 use super::*;
+use crate::action::{Action, Proposal};
 use crate::route::Query;
+use crate::view::{Dialog, Request};
 
 const MARKUP: &str = "\"><script>";
 const PASSWORD: &str = "hunter2";
@@ -73,6 +75,32 @@ fn pages(mirror: &Mirror, view: &View) -> Vec<String> {
 fn text_stays_text() {
     for page in pages(&mirror(2, 2, 4, MARKUP), &View::default()) {
         assert!(page.contains("&quot;&gt;&lt;script&gt;") && !page.contains("<script"), "{page}");
+    }
+}
+
+#[test]
+fn names_lose_their_control_characters() {
+    for page in pages(&mirror(2, 2, 4, "a\u{1b}\u{202e}z"), &View::default()) {
+        assert!(page.contains("a??z") && !page.contains(['\u{1b}', '\u{202e}']), "{page}");
+    }
+}
+
+#[test]
+fn a_dialog_says_when_its_subject_is_gone() {
+    let before = mirror(2, 2, 4, "name");
+    let after = mirror(1, 1, 4, "name");
+    let lists = before.lists().expect("a swarm");
+    for action in
+        [Action::Restart(lists.services[1].id.clone()), Action::Drain(lists.nodes[1].id.clone())]
+    {
+        let proposal = Proposal::new(action, lists).expect("a subject");
+        let view = View {
+            dialog: Some(Dialog { proposal, request: Request::NotSent }),
+            ..View::default()
+        };
+        let says_so =
+            |mirror| render(mirror, &Route::Overview, &view).0.contains("has been removed");
+        assert!(!says_so(&before) && says_so(&after));
     }
 }
 
