@@ -145,17 +145,15 @@ impl Router {
         Ok(ours.map(|(name, index)| (name.to_owned(), index)).collect())
     }
 
-    /// Plans some parts again. Returns the old and the new entries of those that have changed.
+    /// Plans some parts again. Returns the old and the new entries that differ.
     fn replan(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> (Entries, Entries) {
         let mut old = Vec::new();
         let mut new = Vec::new();
         for part in parts {
             let before = self.entries.remove(part).unwrap_or_default();
             let entries = plan.entries(part);
-            if entries != before {
-                old.extend(before);
-                new.extend(entries.iter().cloned());
-            }
+            old.extend(changed(&before, &entries).cloned());
+            new.extend(changed(&entries, &before).cloned());
             if !entries.is_empty() {
                 self.entries.insert(part.clone(), entries);
             }
@@ -241,6 +239,16 @@ impl Router {
     fn in_all_families(&self, addresses: impl Iterator<Item = Ipv4Addr>) -> BTreeSet<IpAddr> {
         addresses.flat_map(|address| self.definition.addresses(address)).collect()
     }
+}
+
+/// The entries that the other list does not have at the same position. A new backend of a large service usually leaves
+/// most of the service's entries in place.
+fn changed<'a>(
+    entries: &'a [PlanEntry],
+    other: &'a [PlanEntry],
+) -> impl Iterator<Item = &'a PlanEntry> {
+    let entries = entries.iter().enumerate();
+    entries.filter(|(index, entry)| other.get(*index) != Some(entry)).map(|(_, entry)| entry)
 }
 
 /// The elements among some entries.

@@ -18,10 +18,12 @@ impl Holders {
         for part in parts {
             match part {
                 Part::Endpoint(address) => addresses.extend([*address]),
-                // A node's silence outdates only the services that it has tasks of.
-                Part::Service(id) => addresses.extend(
-                    plan.network.endpoints_of(id).map(|record| Ipv4Addr::from(record.address)),
-                ),
+                // Another node's silence outdates only the services that it has tasks of.
+                Part::Service(id) => {
+                    let records = plan.network.endpoints_of(id);
+                    let remote = records.filter(|record| NodeNumber::of(record.node) != plan.own);
+                    addresses.extend(remote.map(|record| Ipv4Addr::from(record.address)));
+                }
                 Part::Peer(_) => {}
             }
         }
