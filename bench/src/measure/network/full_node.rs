@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::Overlay;
+use crate::api::Client;
 use crate::interrupt;
 use crate::measure::{Goal, Samples};
 use crate::service::Service;
@@ -17,6 +18,7 @@ const WORKER: usize = 1;
 const STARTS: u64 = 15;
 /// The pause before each, in which the node finishes what the previous start has caused.
 const PAUSE: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const REST: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -26,18 +28,20 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
     let spec = |replicas| overlay.spec("full", WORKER, replicas, json!({}));
     let service = Service::create(&mut manager, &spec(0))?;
-    let mut scale = |replicas: u64, poll_milliseconds| -> Result<f64> {
-        std::thread::sleep(PAUSE);
-        let start = Instant::now();
-        service.update(&mut manager, &spec(replicas))?;
-        interrupt::wait("the tasks", TIMEOUT, Duration::from_millis(poll_milliseconds), || {
-            Ok((service.count_running(&mut manager)? == replicas).then_some(()))
-        })?;
-        Ok(start.elapsed().as_secs_f64() * 1000.0)
-    };
     let mut starts_up_to = |last: u64| -> Result<Vec<f64>> {
-        scale(last - STARTS, 100)?;
-        (last - STARTS + 1..=last).map(|replicas| scale(replicas, 2)).collect()
+        let before = last - STARTS;
+        service.update(&mut manager, &spec(before))?;
+        interrupt::wait("the tasks", TIMEOUT, Duration::from_millis(100), || {
+            Ok((service.count_running(&mut manager)? == before).then_some(()))
+        })?;
+        let start_task = |slot| {
+            std::thread::sleep(PAUSE);
+            let start = Instant::now();
+            service.update(&mut manager, &spec(slot))?;
+            wait_for_slot(&mut manager, slot)?;
+            Ok(start.elapsed().as_secs_f64() * 1000.0)
+        };
+        (before + 1..=last).map(start_task).collect()
     };
     let early = starts_up_to(50)?;
     let late = starts_up_to(500)?;
@@ -63,4 +67,17 @@ pub(crate) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
             vec![busy],
         ),
     ])
+}
+
+/// Waits until the task of a slot runs. Asks for that task alone, since counting all tasks again and again would itself
+/// be work that grows with their number.
+fn wait_for_slot(manager: &mut Client, slot: u64) -> Result<()> {
+    // The filter is `{"name":["full.SLOT."]}`.
+    let list = format!("/tasks?filters=%7B%22name%22:%5B%22full.{slot}.%22%5D%7D");
+    let task = interrupt::wait("the new task", TIMEOUT, POLL_INTERVAL, || {
+        Ok(manager.get(&list)?[0]["ID"].as_str().map(|id| format!("/tasks/{id}")))
+    })?;
+    interrupt::wait("the task to run", TIMEOUT, POLL_INTERVAL, || {
+        Ok((manager.get(&task)?["Status"]["State"] == "running").then_some(()))
+    })
 }
