@@ -33,8 +33,9 @@ use crate::worker::Worker;
 
 /// How long a manager may take to register the node. The limit grows if it expires.
 const REGISTRATION_MAX: Duration = Duration::from_secs(5);
-/// How long a manager may take to answer a heartbeat, whatever the other managers say.
-const HEARTBEAT_ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long a manager may take to answer a heartbeat, whatever the other managers say. The failure detector
+/// notices a lost manager much sooner, so this limit only has to be long enough for a busy leader.
+const HEARTBEAT_ANSWER_MAX: Duration = Duration::from_secs(30);
 /// A period of zero would cause a busy loop.
 const PERIOD_MIN: Duration = Duration::from_millis(50);
 /// While datagram heartbeats are answered, gRPC heartbeats only check the connection and are sent this much less often.

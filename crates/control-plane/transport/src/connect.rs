@@ -32,14 +32,13 @@ use tower::{Service, ServiceExt};
 use swarm_ca::CA_NAME;
 use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, clock, tls};
 
+use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
+
 /// The time for TCP's handshake. After that the manager counts as unreachable. Its kernel answers, so a slow machine
 /// needs little more than a fast one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for the TLS handshake, which takes seconds on a slow machine. Our servers allow as much.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pings while calls are open detect a peer that has vanished. Stock servers tolerate this rate.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Part of the error on a node whose swarm has a different root CA. Such a node cannot rejoin by itself.
 pub const OTHER_ROOT: &str = "certificate of another root CA than this node's";
@@ -168,8 +167,8 @@ fn channel(
         return Err(CaError::InvalidAddress(addr.to_owned()));
     }
     let endpoint = Endpoint::from(uri)
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(if express.is_some() { PING_TIMEOUT_SHORT } else { PING_TIMEOUT });
     let target = addr.to_owned();
     let peer = addr.to_owned();
     let own = credentials.clone();
@@ -179,6 +178,7 @@ fn channel(
         let express = express.clone();
         async move {
             let (stream, peer) = dial(&target, &credentials, express.as_ref()).await?;
+            require_acknowledgements(stream.get_ref().0)?;
             if let Some(answering) = express {
                 answering.note(peer);
             }

@@ -8,6 +8,7 @@ mod anonymous_peers;
 mod authorize;
 mod certificate_client;
 mod connect;
+mod keepalive;
 mod liveness;
 mod peer;
 mod renew;

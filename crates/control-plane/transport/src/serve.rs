@@ -28,6 +28,7 @@ use tonic::transport::server::Connected;
 use tracing::debug;
 
 use crate::anonymous_peers::{AnonymousPeers, PeerSlot};
+use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
 use crate::liveness::Watched;
 use crate::peer::PeerSink;
 use swarm_ca::tls::{PEER_PROTOCOL, RAFT_PROTOCOL};
@@ -53,9 +54,6 @@ const ANONYMOUS_HEADER_BYTES_MAX: u32 = 4 << 10;
 /// The longest lifetime of a connection, whatever its certificate allows. The timer supports no more than about two
 /// years.
 const CONNECTION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Pings detect dead peers. Every gRPC client answers them.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// So many calls on a member's connection may be cancelled before the server has seen them; one more closes the
 /// connection. A manager forwards the calls of thousands of nodes on one, and they cancel many if the leader is slow.
 const CANCELLED_CALLS_MAX: usize = 4096;
@@ -94,7 +92,8 @@ pub async fn serve(
     let (stop, stopped) = watch::channel(());
     let express = lanes.express.map(|runtime| {
         let (queue, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
-        let serving = serve_all(member_server(), routes.clone(), connections, stopped.clone());
+        let server = member_server(PING_TIMEOUT_SHORT);
+        let serving = serve_all(server, routes.clone(), connections, stopped.clone());
         let task = AbortOnDropHandle::new(runtime.spawn(serving));
         (Express { runtime, queue }, task)
     });
@@ -110,7 +109,7 @@ pub async fn serve(
     };
     let anonymous =
         serve_all(anonymous_server(), routes.clone(), anonymous_connections, stopped.clone());
-    let members = serve_all(member_server(), routes, member_connections, stopped);
+    let members = serve_all(member_server(PING_TIMEOUT), routes, member_connections, stopped);
     let ((), anonymous, result) = tokio::join!(accepting, anonymous, members);
     anonymous?;
     if let Some(Ok(result)) = futures::future::OptionFuture::from(express_task).await {
@@ -119,18 +118,18 @@ pub async fn serve(
     result
 }
 
-fn member_server() -> Server {
-    server().http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
+fn member_server(ping_timeout: Duration) -> Server {
+    server(ping_timeout).http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
 }
 
-fn server() -> Server {
+fn server(ping_timeout: Duration) -> Server {
     Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(ping_timeout))
 }
 
 fn anonymous_server() -> Server {
-    server()
+    server(PING_TIMEOUT_SHORT)
         .timeout(ANONYMOUS_REQUEST_TIMEOUT)
         .max_concurrent_streams(ANONYMOUS_STREAMS_MAX)
         .initial_stream_window_size(ANONYMOUS_WINDOW_BYTES)
@@ -178,6 +177,9 @@ impl Queues {
                 }
             }
             return;
+        }
+        if let Err(error) = require_acknowledgements(connection.stream.get_ref().0) {
+            return debug!(%error, "a connection could not be watched");
         }
         let express = self.express.as_ref().filter(|_| connection.is_express());
         let queue = match express {

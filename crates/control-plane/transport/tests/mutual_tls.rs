@@ -389,3 +389,25 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
     }
     express.shutdown_background();
 }
+
+#[test]
+#[ignore = "long: the manager is busy for 17 s"]
+fn a_call_waits_for_a_manager_that_is_too_busy_to_answer_pings() {
+    let runtime =
+        || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let server = runtime().unwrap();
+    let (_, materials, addr) = server.block_on(manager());
+    runtime().unwrap().block_on(async {
+        let channel = connect(&addr.to_string(), Credentials::Member(materials)).unwrap();
+        let mut client = CaClient::new(channel);
+        client.get_unlock_key(GetUnlockKeyRequest {}).await.unwrap();
+
+        let (started, is_busy) = tokio::sync::oneshot::channel();
+        server.spawn(async {
+            started.send(()).unwrap();
+            std::thread::sleep(Duration::from_secs(17));
+        });
+        is_busy.await.unwrap();
+        client.get_unlock_key(GetUnlockKeyRequest {}).await.unwrap();
+    });
+}
