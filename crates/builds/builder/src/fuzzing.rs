@@ -20,5 +20,5 @@ fn cache_listing(data: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

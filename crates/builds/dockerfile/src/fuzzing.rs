@@ -64,5 +64,5 @@ pub(crate) fn plan(data: &[u8], options: &Options, config: &ImageConfig) -> Resu
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

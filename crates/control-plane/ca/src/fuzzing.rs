@@ -86,5 +86,5 @@ fn key_file(text: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

@@ -60,5 +60,5 @@ fn annotations(data: &[u8]) -> Option<Annotations> {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

@@ -42,5 +42,5 @@ fn check_complete(recovered: &Recovered) {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

@@ -54,5 +54,5 @@ fn candidate((number, text): (u16, &str)) -> Candidate {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

@@ -75,5 +75,5 @@ fn filters(data: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "../../../../fuzz/replay.rs"]
+#[path = "../../../../tests/fuzz/replay.rs"]
 mod replay;

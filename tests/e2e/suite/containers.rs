@@ -1,0 +1,10 @@
+//! The containers of one engine.
+
+mod basics;
+mod changes;
+pub(crate) mod completion;
+mod copy;
+mod exec;
+mod listing;
+mod log_drivers;
+mod lost_shim;

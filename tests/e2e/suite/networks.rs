@@ -1,0 +1,13 @@
+//! Bridge networks, overlay networks and published ports.
+
+mod bridge_modes;
+pub(crate) mod bridges;
+mod cluster_store;
+mod firewalls;
+mod macvlan;
+mod network_check;
+mod overlay;
+mod overlay_faults;
+mod overlay_objects;
+mod published_ports;
+pub(crate) mod traefik;

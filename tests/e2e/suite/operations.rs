@@ -1,0 +1,26 @@
+//! Running a swarm: its nodes and managers, their failures, and the tools that show them.
+
+mod address_changes;
+mod api_socket;
+mod cut_off_nodes;
+mod daemon_restarts;
+mod dashboard;
+mod events;
+mod failure_detection;
+mod full_disks;
+mod locking_and_rotation;
+mod lost_managers;
+pub(crate) mod managers;
+mod membership;
+mod metrics;
+pub(crate) mod recovery;
+mod rejected_nodes;
+mod released_data;
+pub(crate) mod remote_access;
+mod shutdown;
+mod slow_machines;
+mod split_swarms;
+mod status;
+mod stock_engines;
+mod suspended_managers;
+mod worker_connections;

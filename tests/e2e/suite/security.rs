@@ -1,0 +1,6 @@
+//! What containers, images, plugins, clients and other users must not be able to do.
+
+mod confinement;
+mod guards;
+mod other_users;
+mod request_bodies;

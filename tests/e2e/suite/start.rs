@@ -1,0 +1,10 @@
+//! Trying the product, and moving to it.
+
+mod demo;
+mod docker_paths;
+mod examples;
+mod first_cluster;
+mod host_setups;
+mod public_reports;
+mod real_software;
+mod takeover;
