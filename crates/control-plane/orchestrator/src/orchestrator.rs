@@ -144,18 +144,22 @@ impl ControlLoop for Orchestrator {
         self.remove_deleted(&mut plan);
         self.restore_tasks(&mut plan);
         self.tasks.extend(self.held.expire(now));
+        // `restart_tasks` skips the tasks of a handover, so those tasks need another check when their handover is over.
         self.tasks.extend(self.handovers.step(&mut plan, &mut self.restarts, &self.updates));
         self.restart_tasks(&mut plan);
         for original in self.back.expire(now) {
             duplicates::settle(&mut plan, &mut self.restarts, &original);
         }
         let mut updating = std::mem::take(&mut self.updating);
+        // An update's worker waits while its task is delayed, and checks only a task that has changed. So the end of a
+        // delay counts as a change.
         for (service, task) in self.restarts.expire(&mut plan) {
             updating.entry(service).or_default().insert(task);
         }
         self.services.extend(self.deferred.expire(now));
         self.reconcile(&mut plan);
         self.moves.step(&mut plan, &mut self.restarts, &self.updates);
+        // An update whose timer has expired, or whose last plan was full, needs a step even if no task has changed.
         for service in self.updates.due(now) {
             updating.entry(service).or_default();
         }

@@ -134,6 +134,8 @@ impl Restarts {
         let is_outdated = is_outdated(service, task);
         let before = if is_outdated { 0 } else { backoff::failures_before(task) };
         let (delay, failures) = match self.delays.get_mut(&task.id) {
+            // `finish` replaces this task when its delay is over. Otherwise a task that fails while it is being
+            // prepared would be replaced in a tight loop.
             Some(delay) if !lost => {
                 delay.failed = true;
                 return;
@@ -147,10 +149,12 @@ impl Restarts {
             None => backoff::after(service, task).unwrap_or((restart_delay(task), 0)),
         };
         self.remove(&task.id);
+        // This precedes the policy's decision, because a task that is still wanted would be handled again and again.
         plan.desire(&task.id, TaskState::Shutdown);
         if !policy::should_restart(&plan.tables, service, task) {
             return;
         }
+        // The backoff is stored in the task, so that a new leader continues with the same count and the same delay.
         let replacement = Task {
             restart_backoff: backoff::next_backoff(task, failures, plan.now + delay),
             ..self.successor(plan, service, task)
@@ -233,6 +237,8 @@ impl Restarts {
             plan.desire(id, running_state(&task));
         }
         self.remove(id);
+        // The delay must be removed first, or `restart` would only mark it as failed again. A task that was shut down
+        // during the delay needs no replacement.
         if failed
             && let Some(service) = plan.tables.get::<Service>(&task.service_id).cloned()
             && let Some(task) = plan.tables.get::<Task>(id).cloned()

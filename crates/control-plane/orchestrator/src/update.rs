@@ -108,6 +108,7 @@ impl Updates {
         let superseded = self.running.remove(&service.id);
         let state = service.update_status.as_ref().map(UpdateStatus::state);
         if matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
+            // The pause may have caught slots with both an old and a new task, and no worker is left to finish them.
             return leftovers::give_up(plan, restarts, service, UpdatePhase::Paused);
         }
         let is_in_progress =
@@ -117,11 +118,14 @@ impl Updates {
             // The update completed in spite of failures: tasks that have not started yet are handled when they do.
             dirty.retain(|slot| !is_coming_up(plan, service, slot));
         }
+        // Slots that are already in progress count against the parallelism, and their new tasks are still monitored.
+        // After a change of leader, only the status and the tasks show that progress.
         let inherited = match superseded {
             Some(superseded) => resume::superseded(plan, service, &superseded),
             None if is_in_progress => resume::after_leader_change(plan, service),
             None => Inherited { unplaced: count_unplaced(plan, &dirty), ..Inherited::default() },
         };
+        // An update without outdated slots is not complete while its last tasks are starting or may still fail.
         if dirty.is_empty() && inherited.created.is_empty() && inherited.in_flight.is_empty() {
             if is_in_progress {
                 status::complete(plan, &service.id, "");
@@ -133,6 +137,7 @@ impl Updates {
         }
         leftovers::give_up(plan, restarts, service, UpdatePhase::Updating);
         self.running.insert(service.id.clone(), Rollout::new(service, dirty, inherited));
+        // Later steps follow from changed tasks and from timers, but nothing would trigger the first one.
         self.step(plan, restarts, &service.id, Changed::Everything);
     }
 

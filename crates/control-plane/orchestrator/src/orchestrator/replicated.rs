@@ -31,8 +31,11 @@ pub(crate) fn reconcile(
     service: &Service,
     replicas: u64,
 ) -> FreeSlots {
+    // A slot that has ended for good counts as running. Filling that slot again would override the restart policy.
     let (running, dead) = slots(plan, service);
     let missing = replicas.saturating_sub(running.len() as u64);
+    // With `swarm.volumes`, data belongs to a slot's number. So the slots that the service had when it got the label
+    // are filled before the lowest free numbers, which may have no data.
     let seniors = senior_slots(&plan.tables, service);
     let mut fresh = FreeSlots::new(running.keys().copied().collect(), missing)
         .preferring(seniors.as_deref().unwrap_or_default());
@@ -44,6 +47,8 @@ pub(crate) fn reconcile(
         remove(plan, tasks);
     }
     if let Some(wanted) = usize::try_from(replicas).ok().filter(|wanted| *wanted < running.len()) {
+        // The template is never stored, so it needs no ID. Its placement preferences help to rank the slots, so that
+        // the remaining tasks stay evenly spread.
         let template =
             new_task(String::new(), plan.now, None, service, &SlotKey::numbered(service, 0));
         let mut order = match seniors {

@@ -149,10 +149,12 @@ impl Rollout {
         if !slot.node_id.is_empty() && !takes_tasks(&plan.tables, &slot.node_id) {
             return Worker::Idle;
         }
+        // A drain or an earlier update may have given the slot a successor, which can serve as this update's new task.
         if let Some(Handover { new, .. }) = Handover::among(&plan.tables, &tasks) {
             // A failure from before this update says nothing about it.
             if is_dead(&new) || is_task_dirty(&plan.tables, service, &new) {
                 handover::cancel(plan, &new);
+                // The cancelled successor is no longer updatable, so the second call finds the old task without it.
                 return self.begin(plan, restarts, service, slot);
             }
             self.failures.watch(new.id.clone());
@@ -173,6 +175,7 @@ impl Rollout {
         {
             return self.adopt(plan, restarts, slot, &tasks, &existing);
         }
+        // With desired state READY, the task gets a node and its image, but does not start before the order allows.
         let new = Task {
             desired_state: TaskState::Ready as i32,
             ..restarts.new_task(plan, service, &slot)
@@ -180,8 +183,10 @@ impl Rollout {
         let id = new.id.clone();
         self.failures.watch(id.clone());
         plan.create_task(new);
+        // Start-first needs a running task to keep. A slot without one has nothing to lose, and stops first.
         let order = if self.is_start_first() && keep_one(plan, &tasks) {
             if may_conflict(service) {
+                // The old task may hold what the new one needs. Only the scheduler's answer shows whether both fit.
                 return Worker::Placing { slot, task: id, refused_at: None };
             }
             UpdateOrder::StartFirst
@@ -191,6 +196,7 @@ impl Rollout {
             shut_down(plan, &tasks);
             UpdateOrder::StopFirst
         };
+        // The restart delay is for failures, so this start waits only for the tasks that must stop first.
         restarts.delay_start(plan, &id, order, Duration::ZERO);
         Worker::Starting { slot, task: id }
     }
@@ -227,6 +233,7 @@ impl Rollout {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
             return (self.delay_next(plan.now), false);
         };
+        // The wait for a node only decides whether the old task must stop first, so the wait ends with the old task.
         let is_alone = !keeps_running(&plan.tables, &slot, &task);
         if observed(&new) >= TaskState::Assigned as i32 || !is_runnable(&new) || is_alone {
             if new.desired_state < TaskState::Running as i32 {
@@ -237,6 +244,7 @@ impl Rollout {
         let mut others = slot.tasks(&plan.tables);
         others.retain(|other| other.id != task);
         let conflict = capacity::held_by_others(&plan.tables, service, &new, &others);
+        // Stopping the old task interrupts the slot, so the old task stays while other tasks may still make room.
         let Some(conflict) = conflict.filter(|_| !is_freeing) else {
             return (Worker::Placing { slot, task, refused_at: None }, true);
         };
@@ -245,6 +253,7 @@ impl Rollout {
             return (Worker::Placing { slot, task, refused_at: Some(at) }, true);
         }
         self.stopped_first.insert(slot.clone(), conflict);
+        // A handover holds back only a task with desired state READY. An adopted task may already be allowed to run.
         let is_ready = new.desired_state == TaskState::Ready as i32;
         if !is_ready || !hand_over(plan, restarts, &others, &task) {
             shut_down(plan, &others);
