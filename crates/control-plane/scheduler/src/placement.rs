@@ -100,6 +100,8 @@ impl Scheduler {
         tables: &Tables,
         writes: &mut Vec<Write>,
     ) {
+        // Retries go first, because only they are sorted by their claims to host ports. An untried group could take a
+        // port that another service has released only to replace a task.
         while writes.len() < PORTION
             && let Some((claim, demand)) = self.retryable.pop_first()
         {
@@ -114,6 +116,7 @@ impl Scheduler {
             }
             checks += self.place(now, tables, &demand, writes).checks;
         }
+        // These tasks have the same demand as tasks that fit nowhere, so no node has to be checked.
         for (demand, reason) in self.waiting.joined() {
             if writes.len() >= PORTION {
                 return;
@@ -138,6 +141,7 @@ impl Scheduler {
             && self.probes.ask(now, tables, (task, demand), self.nodes.values(), writes)
         {
             self.explain(now, tables, demand, writes);
+            // Trying again is useless until a probe is answered or times out, and `plan` queues the group then.
             return PlaceResult { is_complete: true, checks: self.nodes.len() };
         }
         let affinity = self.neighbours.resolve(tables, &self.nodes, demand);
@@ -157,6 +161,7 @@ impl Scheduler {
                         continue;
                     };
                     let assigned = Box::new(assign(now, task, demand, info, volumes, ASSIGNED));
+                    // The tables lack the assignment until the plan ends, and no other task may get this capacity.
                     self.uses.add(&assigned);
                     self.nodes.count_at(index, counted(task, &assigned));
                     spread.put_back(index, &self.nodes);
@@ -166,6 +171,7 @@ impl Scheduler {
             self.waiting.remove(&id);
             if affinity.is_first {
                 // This task has chosen the node for the others.
+                // The affinity must be resolved again, since it does not require that node yet.
                 let checks = spread.checks();
                 let rest = self.place(now, tables, demand, writes);
                 return PlaceResult { checks: checks + rest.checks, ..rest };

@@ -97,12 +97,15 @@ impl ControlLoop for Scheduler {
     }
 
     fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write> {
+        // Waiting tasks are grouped by demands that depend on `has_stock_manager`, so all groups must be built again.
         if std::mem::take(&mut self.has_new_managers)
             && self.has_stock_manager != has_stock_manager(tables)
         {
             self.resync(now, tables);
         }
         let mut writes = Vec::new();
+        // A probe's answer, a new rule or a changed volume can make an unchanged node suitable. Tasks with a
+        // preassigned node belong to no group, so each of these cases has their nodes checked as well.
         if self.probes.step(now, tables, &mut self.nodes, &mut writes) {
             self.unchecked.extend(self.preassigned.keys().cloned());
             let retryable = self.waiting.retryable(|demand| demand.local_image.is_some());
@@ -122,6 +125,8 @@ impl ControlLoop for Scheduler {
         }
         self.end_unwanted(now, tables, &mut writes);
         self.confirm_preassigned(now, tables, &touched, &mut writes);
+        // Apart from those cases, only a changed node can take a stuck group, since all others have refused it. If the
+        // changed node refuses too, the group's reason may still be different.
         if !touched.is_empty() {
             let nodes: Vec<&NodeInfo> =
                 touched.iter().filter_map(|id| self.nodes.get(id)).collect();
@@ -182,15 +187,18 @@ impl Scheduler {
 
     fn observe_task(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Task>) {
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
+        // A probe only asks a node for an image. It takes no capacity, and its rejection is not a failure of a service.
         if is_probe(task) {
             return self.probes.observe_probe(now, tables, &mut self.nodes, task);
         }
+        // The reason that this loop has written comes back as a change. Queueing the task again would make it untried.
         if is_reason_update(delta) && self.waiting.contains(&task.id) {
             return;
         }
         self.recount(delta);
         self.observe_successor(tables, delta);
         self.has_new_volumes |= self.uses.observe(delta);
+        // Any other change may alter the task's demand, and so its group, or end its wait.
         self.dequeue(delta);
         if let Some(new) = &delta.new {
             self.enqueue(tables, new);
@@ -210,6 +218,7 @@ impl Scheduler {
                 self.neighbours.is_dependency(tables, &old.service_id, &self.waiting)
                     && self.nodes.with_service(&old.service_id).next().is_none();
         }
+        // A node can also become suitable by gaining a task, if a waiting task must run beside that one.
         if let Some(new) = delta.new.as_ref().filter(|new| is_neighbour(new))
             && !delta.old.as_ref().is_some_and(|old| is_neighbour(old))
             && self.neighbours.is_dependency(tables, &new.service_id, &self.waiting)

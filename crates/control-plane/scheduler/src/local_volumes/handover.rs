@@ -38,9 +38,11 @@ impl Slot<'_, '_> {
 
     /// Makes the receiver's copy the current one when it is complete, or ends a handover that can't succeed.
     pub(super) fn end_handover(&self, receiver_id: &str) -> Option<Events> {
+        // A lost receiver counts as a failure, so that a move that keeps failing is tried less and less often.
         let Some(receiver) = self.wanted().find(|task| task.id == receiver_id) else {
             return self.cancel_handover(true);
         };
+        // Companions move together or not at all, and the handover covers only those with which it began.
         let is_same_group =
             self.companions.iter().map(|it| &it.slot).eq(&self.data.companion_slots)
                 && self.companions.iter().all(|other| other.epoch == self.data.epoch);
@@ -48,6 +50,8 @@ impl Slot<'_, '_> {
             return self.cancel_handover(false);
         }
         let Some(names) = completed(receiver, receiver_id) else {
+            // The handover waits for the copy, unless a user has given the source up or its machine has become a new
+            // node. Either event is discarded here, and applies once the handover is cancelled.
             self.give_up().or_else(|| self.rejoin())?;
             return self.cancel_handover(false);
         };
@@ -55,6 +59,7 @@ impl Slot<'_, '_> {
             return self.cancel_handover(true);
         }
         let site = self.site(&receiver.node_id);
+        // The events of all companions go into one log entry, so their records never disagree about a shared volume.
         let mut events = Vec::new();
         for (index, other) in self.companions.iter().enumerate() {
             let arrived = Event::Arrived {

@@ -62,6 +62,8 @@ impl<'a> Scene<'a> {
         let Some(service) = self.service(slot) else { return Vec::new() };
         let all = self.tables.tasks_by_slot(&service.id, record::split_slot_name(slot).1);
         let mut tasks: Vec<&Task> = all.map(|task| &**task).collect();
+        // A task that should stop stays in the list, since it can write to the volumes until it has ended. The tasks of
+        // jobs have slot numbers too, but are never tied to data.
         tasks.retain(|it| observed(it) <= TaskState::Running as i32 && it.job_iteration.is_none());
         tasks.sort_by_key(|task| {
             let created_at = task.meta().and_then(|meta| meta.created_at);
@@ -75,7 +77,10 @@ impl<'a, 't> Slot<'a, 't> {
     pub(super) fn new(scene: &'a Scene<'t>, ledger: &'a Ledger, data: &'a SlotData) -> Self {
         let tasks = scene.tasks(&data.slot);
         let mut companions = Vec::new();
+        // The data of an untied slot never moves, so it does not matter which slots share its volumes.
         if SlotState::of(data) != SlotState::Untied {
+            // A task may mount a volume that the record does not name yet. The slots that have that volume are
+            // companions too.
             let wanted = tasks.iter().filter(|task| is_active(task));
             let names: Vec<_> = wanted.flat_map(|task| names::mounted(task)).collect();
             companions = ledger.companions(data, &names);
