@@ -84,6 +84,7 @@ impl Agent {
     /// Runs sessions until the node has announced its end. Dropping the future ends the session but leaves the containers running.
     pub async fn run(&self) {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
+        // The ID outlives its session. With the ID, the node can resume the session, and shows that it is not a clone.
         let mut session_id = String::new();
         let mut patience = Patience::new();
         while !self.announcer.is_final() {
@@ -95,6 +96,8 @@ impl Agent {
                     reconnect_window(period).mul_f64(rand::random())
                 }
                 None => {
+                    // The search succeeds at once if the leader answers, even a leader that then refuses the node.
+                    // Without a growing pause, the node would register in a tight loop.
                     backoff.grow();
                     backoff.delay().mul_f64(rand::random_range(0.5..=1.0))
                 }
@@ -125,14 +128,19 @@ impl Agent {
         let End { period, status, next_manager } = session.run(session_id).await;
         self.announcer.session_ended();
         let was_established = period.is_some();
+        // An established session also ends with this code when its manager is lost. Only a registration that timed out
+        // calls for longer limits.
         patience.record(!was_established && status.code() == Code::DeadlineExceeded);
         info!(manager.addr = address, error = %status, was_established, "session with a manager ended");
+        // The end of an established session is not recorded as an error. An error would make a pending announcement
+        // give up, although the next session can deliver it.
         if was_established {
             self.config.connector.session_ended();
         } else {
             self.last_error.refused(&address, &status);
         }
         self.config.connector.observe(&address, was_established && is_from_leader(status.code()));
+        // This comes last, because the latest answer ranks first, and may be from the manager of this very session.
         if let Some(next_manager) = next_manager {
             self.config.connector.observe(&next_manager, true);
         }

@@ -314,11 +314,13 @@ impl Core {
         let mut commands = Vec::new();
         for KnownNode { node_id, is_down, is_swift, is_restarting, addr } in nodes {
             if is_down {
+                // A new leader does not know how long the node has been down, so the wait begins again.
                 self.down.insert(node_id, now + self.timing.orphan_after);
                 continue;
             }
             let mut grace = self.timing.unknown_grace(is_swift, count);
             if is_restarting {
+                // The node announced its restart to an earlier leader, and can't look for this one until it is back.
                 grace = grace.max(self.timing.restart_grace());
             }
             let deadline = now + grace;
@@ -332,6 +334,7 @@ impl Core {
     }
 
     fn register(&mut self, now: Instant, registration: Registration) -> Vec<Command> {
+        // This comes first, because a clone's request must not count as a sign of the node's life.
         if let Some(refusal) = self.refuse_clone(now, &registration) {
             return refusal;
         }
@@ -343,6 +346,7 @@ impl Core {
         let mut replaced = None;
         let mut holder = Holder::default();
         self.heard(now, &node_id);
+        // Only an unknown node that registers shows that other unknown nodes may still be on their way.
         if self.alive.get(&node_id).is_some_and(|node| node.session.is_none()) {
             self.registered_at_last = Some(now);
         }
@@ -352,6 +356,7 @@ impl Core {
             if session.id == session_id {
                 *deadline = now + grace;
                 *known_addr = addr;
+                // The previous stream may end later, and that must not make the resumed session suspect.
                 session.stream = stream;
                 session.called_at = now;
                 session.is_cut_off = false;
@@ -370,10 +375,12 @@ impl Core {
                 *deadline = (*deadline).max(now + suspect_grace);
                 return vec![Command::Refuse(SessionError::RateLimited { node_id })];
             }
+            // Each accepted attempt replaces the session, so the limit needs the count to carry over.
             attempts = session.attempts;
             replaced = Some(session.id.clone());
             holder = session.holder.successor(&session.id, session.is_suspect);
         }
+        // The tasks of a node that has returned must not be orphaned.
         self.down.remove(&node_id);
         let id = fresh_session_id;
         let session = Session {
@@ -455,11 +462,14 @@ impl Core {
             self.timing.heartbeat_epsilon.min(base / 2)
         };
         let period = base - spread + self.jitter.random_range(Duration::ZERO..=spread * 2);
+        // Only a new stream ends a suspicion, so a suspect node keeps the short timeout. A stock agent waits for the
+        // period in this answer, so its timeout follows that period, including the jitter.
         let grace = match (session.is_suspect, session.is_swift) {
             (true, _) => self.timing.suspect_grace(),
             (false, true) => self.timing.grace(true),
             (false, false) => self.timing.grace_of(period),
         };
+        // A heartbeat that follows the announcement would cut the time for the restart back to the usual timeout.
         if !session.is_restarting {
             *deadline = now + grace;
             self.note_deadline(now + grace);
@@ -475,6 +485,8 @@ impl Core {
         if session.stream != stream {
             return;
         }
+        // The kernel closes the connections of a killed daemon at once, and a live agent reconnects in milliseconds. So
+        // even a stock agent gets only the short timeout.
         session.is_suspect = true;
         if !session.is_restarting {
             let at = now + self.timing.suspect_grace();
@@ -507,6 +519,7 @@ impl Core {
             commands.push(Command::OrphanTasks { node_id });
         }
         self.count_overdue_calls(now);
+        // A stall shows in how late the earliest deadline is, so this check precedes the steps that move deadlines.
         if self.was_stalled(now) {
             return commands;
         }
