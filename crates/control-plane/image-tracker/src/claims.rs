@@ -89,6 +89,8 @@ impl Claims {
         is_up: impl Fn(&str) -> bool,
         now: Instant,
     ) -> Vec<(Ticket, Source)> {
+        // A request stays open until its node ends it. A node that is down, or that already reports the image, must not
+        // keep others waiting until then.
         let mut running =
             self.running(|node_id| is_up(node_id) && !holders.contains_key(node_id), now);
         let pulls_max = 2_usize.saturating_pow(self.ended_pulls);
@@ -97,6 +99,8 @@ impl Claims {
         let waiting = self.all.iter_mut().filter(|(_, it)| matches!(it.state, ClaimState::Waiting));
         for (ticket, claim) in waiting {
             let suits = |id: &String| *id != claim.node_id && !claim.excluded_node_ids.contains(id);
+            // A holder that has done its share leaves the work to the readers, which are about to become holders.
+            // Without readers, no new holder is in sight, so the limit does not apply.
             let is_rested =
                 |holder: &Holder| running.readers.is_empty() || sent(sends, holder) < SENDS_MAX;
             let choice = free.iter().position(|holder| suits(&holder.node_id) && is_rested(holder));
@@ -105,6 +109,7 @@ impl Claims {
                 let readers = running.readers.entry(holder.node_id.clone()).or_default();
                 *readers += 1;
                 if *readers < READERS_MAX {
+                    // The holder goes to the back, so that the other holders get a reader before this one gets another.
                     free.push(holder);
                 }
                 claim.state = ClaimState::Reading { holder: holder.clone(), since: now };
@@ -112,6 +117,8 @@ impl Claims {
                     .push((*ticket, Source { holder: Some(holder.clone()), ..Source::default() }));
                 continue;
             }
+            // A busy holder will be free again, and a reader will become a holder. Waiting for either spares the
+            // registry a pull, and keeps a node without a registry from giving up too early.
             if holders.keys().any(suits) || !running.readers.is_empty() {
                 continue;
             }
@@ -120,10 +127,12 @@ impl Claims {
                 running.pulls.push(now);
                 claim.state = ClaimState::Pulling { since: now };
             } else if !claim.may_use_registry && blocking_pulls == 0 && claim.hopes_until <= now {
+                // The node gives up only when no other node's pull can still produce a holder.
                 claim.state = ClaimState::Failed;
             } else {
                 continue;
             }
+            // Both cases get an answer without a holder. The node knows whether it may ask the registry.
             let source = Source {
                 holder: None,
                 last_digest: claim.last_digest.clone(),
@@ -139,11 +148,13 @@ impl Claims {
         let mut running = Running::default();
         for claim in self.all.values() {
             match &claim.state {
+                // A transfer goes on after its turn, but no longer counts, so that slow readers can't block a holder.
                 ClaimState::Reading { holder, since }
                     if now < *since + TURN && is_fetching(&claim.node_id) =>
                 {
                     *running.readers.entry(holder.node_id.clone()).or_default() += 1;
                 }
+                // The turn of a pull depends on the number of pulls, so `blocking_pulls` applies that limit.
                 ClaimState::Pulling { since } if is_fetching(&claim.node_id) => {
                     running.pulls.push(*since)
                 }

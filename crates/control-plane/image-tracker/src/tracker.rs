@@ -83,11 +83,15 @@ impl Tracker {
         open.insert(ticket, wanted.clone());
         request.excluded_node_ids.truncate(EXCLUDED_MAX);
         let is_local = matches!(wanted, Wanted::Local(_));
+        // A local image has no other source, so its holder gets time to appear. After a holder or the registry has
+        // failed, a node waits only until a new leader knows the inventories.
         let hopes_until = if is_local && request.excluded_node_ids.is_empty() {
             now + LOCAL_WAIT
         } else {
             self.leads_since.map_or(now, |since| since + GATHERING)
         };
+        // Without the registry, nobody can resolve the tag. If no manager has the tag either, the node can still ask
+        // for the digest that its service last had.
         let is_bare_tag = request.is_registry_excluded && request.digest.is_empty();
         let last_digest = is_bare_tag.then(|| last_digest(tables, &request)).flatten();
         let claim = Claim {
