@@ -156,12 +156,15 @@ impl Rules {
         published: &[(PortMapping<A>, A)],
     ) {
         let bridge = &self.bridge;
+        // These rules come first, since the next ones accept replies and translated connections from any network.
         if self.internal {
             script.rule("forward", &format!("iifname \"{bridge}\" oifname != \"{bridge}\" drop"));
             script.rule("forward", &format!("iifname != \"{bridge}\" oifname \"{bridge}\" drop"));
         }
         script
             .rule("forward", &format!("oifname \"{bridge}\" ct state established,related accept"));
+        // This precedes the rules that separate containers, so that they too can reach a published port through the
+        // host's address.
         script.rule("forward", &format!("oifname \"{bridge}\" ct status dnat accept"));
         let inside = if self.icc { "accept" } else { "drop" };
         script.rule("forward", &format!("iifname \"{bridge}\" oifname \"{bridge}\" {inside}"));
@@ -188,6 +191,7 @@ impl Rules {
             }
             (_, DirectAccess::Nobody) => {}
         }
+        // The chain's policy can't do this, since the chain sees every packet that the host forwards.
         script.rule("forward", &format!("oifname \"{bridge}\" drop"));
     }
 

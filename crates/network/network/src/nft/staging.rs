@@ -54,11 +54,14 @@ struct Staged {
 pub(crate) fn replace_tables(script: &str) -> Result<()> {
     let copied = copy(script, |staged| {
         let mut batch = Vec::new();
+        // The table may not exist yet, so it is created before its rules are deleted. Deleting the table itself would
+        // unregister its hooks.
         for table in &staged.tables {
             batch.extend([table.create(TABLES, 0), table.delete(RULES, &[TABLE])]);
         }
         batch.extend(staged.chains.iter().map(|chain| chain.create(CHAINS, 0)));
         for (set, id) in staged.sets.iter().zip(1u32..) {
+            // The kernel refuses a request to create a set unless the request has an ID.
             let payload = [set.select(SETS.1), attribute(SET_ID, &id.to_be_bytes())].concat();
             batch.extend([
                 request(SETS.0, NLM_F_CREATE, &payload),
@@ -66,9 +69,12 @@ pub(crate) fn replace_tables(script: &str) -> Result<()> {
             ]);
         }
         batch.extend(staged.elements.iter().map(|list| list.create(ELEMENTS, 0)));
+        // Rules go last, since they refer to chains and sets. Without the flag, each rule would go to the beginning of
+        // its chain, which would reverse their order.
         batch.extend(staged.rules.iter().map(|rule| rule.create(RULES, NLM_F_APPEND)));
         batch
     });
+    // A failed copy has changed nothing, so `nft` can still load the script the slow way.
     if copied { Ok(()) } else { super::apply(script) }
 }
 

@@ -54,6 +54,7 @@ impl Plan<'_> {
         running: &[&EndpointRecord],
         is_ipv6: bool,
     ) -> Vec<PlanEntry> {
+        // A port without tasks needs an entry too, so that the router refuses its connections at once.
         let mut backends: BTreeMap<Port, Vec<(&EndpointRecord, u16)>> =
             Port::published(&service.ports).map(|(port, _)| (port, Vec::new())).collect();
         for record in running {
@@ -71,6 +72,8 @@ impl Plan<'_> {
         };
         let sets = [PORT_SIZES.of(is_ipv6), PORT_BACKENDS.of(is_ipv6)];
         let entries = backends.into_iter().flat_map(|(port, mut backends)| {
+            // Ports may have different tasks, so silent nodes are left out for each port separately. Otherwise a port
+            // could lose its last backend because another port still has one.
             self.suspended.keep_reachable(&mut backends, |(record, _)| record.node);
             let backends = backends.into_iter().map(fields).collect();
             let router = router_address(self.definition, is_ipv6);

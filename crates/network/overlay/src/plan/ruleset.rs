@@ -57,8 +57,10 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
 pub(crate) fn router(definition: &Definition) -> String {
     let mut script = Script::new(
         TABLE,
+        // These two maps belong to tables of the family `netdev`, which `return_path` and `arrivals` create.
         sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS].contains(set)),
     );
+    // The ingress router is reachable from outside the swarm, so it forwards only what its rules accept.
     let policy = if definition.is_ingress { "drop" } else { "accept" };
     script.hook("balance", "nat hook prerouting priority -100", "accept");
     script.hook("forward", "filter hook forward priority 0", policy);
@@ -159,7 +161,10 @@ pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
     script.hook("output", "nat hook output priority -100", "accept");
     script.hook("postrouting", "nat hook postrouting priority 100", "accept");
     script.add("chain", "publish");
+    // `host_timeouts` fills this chain separately, because a kernel may lack timeouts for single connections.
     script.add("chain", "timeouts");
+    // The host's own connections pass `output` instead of `prerouting`. The check of the destination leaves packets
+    // alone that go to the same port on another machine.
     for chain in ["prerouting", "output"] {
         script.rule(chain, &format!("{TRANSPORT} {PORT} @ports fib daddr type local jump publish"));
     }
@@ -179,6 +184,7 @@ pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
         script.rule("publish", &format!("dnat {ip} to {to}"));
         script.rule("postrouting", &format!("{ip} saddr {router} masquerade"));
     }
+    // A task's own datagrams arrive with this source (see `departures`), which means nothing beyond this host.
     script.rule("postrouting", &format!("ip saddr {entrance} masquerade"));
     script.text
 }
@@ -306,11 +312,16 @@ impl Script {
     fn ingress(&mut self, definition: &Definition) {
         let host = HostLink::ROUTER_NAME;
         let tunnel = format!("iifname \"{TUNNEL}\"");
+        // Connection tracking has priority -200. The zone must be set before it, and a connection's mark can be read
+        // only after it.
         self.hook("zone", "filter hook prerouting priority -300", "accept");
         self.hook("answers", "filter hook prerouting priority -150", "accept");
+        // The zone applies to the original direction only, since a task's answer does not show the entry node.
         self.rule("zone", &format!("{tunnel} ct original zone set ether saddr map @zones"));
+        // The routing rules that lead an answer back see only the packet's mark, not the connection's.
         self.rule("answers", "ct direction reply meta mark set ct mark");
         self.rule("forward", "ct state established,related accept");
+        // The backend is chosen by this point, so the mark is free to record where the connection came in.
         self.rule(
             "forward",
             &format!("iifname \"{host}\" ct status dnat ct mark set {} accept", HostLink::MARK),
@@ -332,12 +343,15 @@ impl Script {
                 &format!("iifname \"{host}\" {only} ct mark set {PORT} map @sizes{n} goto choose"),
             );
             self.rule("backend", &format!("{only} dnat {ip} to {PORT} . ct mark map @backends{n}"));
+            // The entry node has already chosen the task, so only the target ports of the tasks here are open to it.
             self.rule(
                 "forward",
                 &format!(
                     "{tunnel} {ip} daddr . {PORT} @targets{n} ct mark set ether saddr map @marks accept"
                 ),
             );
+            // An answer must pass this router to be translated back. The task would not send the answers for these
+            // clients here, so it sees the gateway's address instead of theirs.
             self.rule(
                 "source",
                 &format!("{ip} daddr . {protocol} . {ip} saddr @clashes{n} snat {ip} to {gateway}"),
