@@ -19,6 +19,7 @@ const CRATES: &[&[(&str, Target)]] = &[
     swarm_oci::fuzzing::TARGETS,
     swarm_orchestrator::fuzzing::TARGETS,
     swarm_raft::fuzzing::TARGETS,
+    swarm_registry::fuzzing::TARGETS,
     swarm_scheduler::fuzzing::TARGETS,
     swarm_standalone::fuzzing::TARGETS,
     swarm_takeover::fuzzing::TARGETS,

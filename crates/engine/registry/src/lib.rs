@@ -18,6 +18,8 @@ mod endpoint;
 mod extraction;
 mod failure;
 mod fault;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod gzip;
 mod helper;
 mod http;
