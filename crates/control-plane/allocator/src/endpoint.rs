@@ -17,7 +17,7 @@ impl Allocator {
         tables: &Tables,
         service: &Service,
     ) -> (Option<Endpoint>, Option<Obstacle>) {
-        let spec = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+        let spec = service.endpoint_spec();
         let configs = service.spec.as_ref().map_or(&[][..], requested_networks);
         let current = service.endpoint.as_ref();
         if current.is_none() && configs.is_empty() && spec.is_none_or(|it| it.ports.is_empty()) {

@@ -4,8 +4,6 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::v1::{NetworkAttachment, Node, Service, Task, TaskState};
 
-use crate::task::observed;
-
 /// The ID of a network, and an address in it.
 pub(crate) type Holding<'a> = (&'a str, u32);
 
@@ -35,9 +33,9 @@ impl Holder for Service {
 
 /// Whether a task has ended, or never reached a node and never will.
 pub(crate) fn is_finished(task: &Task) -> bool {
-    let state = observed(task);
-    state > TaskState::Running as i32
-        || (state < TaskState::Assigned as i32 && task.desired_state > TaskState::Complete as i32)
+    let state = task.state();
+    state > TaskState::Running
+        || (state < TaskState::Assigned && task.desired_state() > TaskState::Complete)
 }
 
 pub(crate) fn of_attachments(attachments: &[NetworkAttachment]) -> Vec<Holding<'_>> {

@@ -151,7 +151,7 @@ fn key(port: &PortConfig) -> Port {
 }
 
 fn requested(service: &Service) -> &[PortConfig] {
-    let endpoint = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+    let endpoint = service.endpoint_spec();
     endpoint.map_or(&[], |endpoint| &endpoint.ports)
 }
 

@@ -12,7 +12,7 @@ use swarm_store::Tables;
 
 use crate::allocator::Allocator;
 use crate::holdings::is_finished;
-use crate::task::{observed, shared};
+use crate::task::shared;
 use crate::waiting::Waiter;
 
 const CUT_OFF: &str = "other nodes may not reach this task, because it runs on a stock Docker Engine \
@@ -45,12 +45,11 @@ impl StockNodes {
     /// needs a stock manager. Without one, new tasks go to our nodes, which cannot reach those on stock engines.
     pub(crate) fn is_cut_off(&self, tables: &Tables, task: &Task) -> bool {
         // After a stock leader, our own nodes look like stock engines until they have registered again.
-        let is_ready =
-            |node: &Node| node.status.as_ref().is_some_and(|it| it.state() == State::Ready);
+        let is_ready = |node: &Node| node.state() == State::Ready;
         self.managers.is_empty()
             && self.all.contains(&task.node_id)
-            && observed(task) == TaskState::Running as i32
-            && task.desired_state == TaskState::Running as i32
+            && task.is_running()
+            && task.desired_state() == TaskState::Running
             && task.status.as_ref().is_some_and(|status| status.err.is_empty())
             && overlays(task).next().is_some()
             && tables.get::<Node>(&task.node_id).is_some_and(|node| is_ready(node))
@@ -99,9 +98,7 @@ pub(crate) fn cut_off(task: &Task) -> Task {
 
 /// Whether a task's node must be attached to the task's overlay networks.
 pub(crate) fn is_on_node(task: &Task) -> bool {
-    observed(task) >= TaskState::Assigned as i32
-        && !is_finished(task)
-        && overlays(task).next().is_some()
+    task.state() >= TaskState::Assigned && !is_finished(task) && overlays(task).next().is_some()
 }
 
 fn overlays(task: &Task) -> impl Iterator<Item = &Network> {

@@ -101,14 +101,9 @@ pub(crate) fn shared(tables: &Tables, network: &Network) -> SharedMessage<Networ
     tables.get::<Network>(&network.id).map_or_else(|| network.clone().into(), SharedMessage::of)
 }
 
-/// The observed state of a task.
-pub(crate) fn observed(task: &Task) -> i32 {
-    task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
-}
-
 /// Whether a task waits for the allocator: it is new and still wanted.
 pub(crate) fn is_waiting(task: &Task) -> bool {
-    observed(task) == TaskState::New as i32 && !is_finished(task)
+    task.state() == TaskState::New && !is_finished(task)
 }
 
 /// Whether a task stays although its ports have other numbers than its service's. That happens when an update removes an
@@ -119,7 +114,7 @@ pub(crate) fn has_stale_ports(task: &Task, endpoint: &Endpoint) -> bool {
 }
 
 fn is_attachment(task: &Task) -> bool {
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let runtime = task.runtime();
     matches!(runtime, Some(Runtime::Attachment(_)))
 }
 

@@ -1,6 +1,6 @@
 //! Finds nodes that hold up a root rotation because they are down and cannot renew their certificates.
 
-use swarm_proto::v1::{Node, RootCa, node_status};
+use swarm_proto::v1::{Node, RootCa};
 
 use crate::Issuer;
 
@@ -8,11 +8,9 @@ use crate::Issuer;
 pub fn awaited_nodes<'a>(root: &RootCa, nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     let issuer = root.root_rotation.as_ref().and_then(|_| Issuer::wanted(root).ok());
     let Some(issuer) = issuer else { return Vec::new() };
-    let is_down = |node: &&Node| {
-        node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down)
-    };
+    let is_down = |node: &&Node| node.is_down();
     let name = |node: &Node| {
-        let hostname = node.description.as_ref().map_or("", |description| &description.hostname);
+        let hostname = node.hostname();
         format!("{hostname} ({})", node.id).trim_start().to_owned()
     };
     nodes.into_iter().filter(is_down).filter(|node| !issuer.is_of(node)).map(name).collect()
@@ -20,7 +18,7 @@ pub fn awaited_nodes<'a>(root: &RootCa, nodes: impl IntoIterator<Item = &'a Node
 
 #[cfg(test)]
 mod tests {
-    use node_status::State;
+    use swarm_proto::v1::node_status::State;
     use swarm_proto::v1::{NodeDescription, NodeStatus, NodeTlsInfo, RootRotation};
 
     use super::*;

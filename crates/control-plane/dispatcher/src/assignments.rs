@@ -102,10 +102,10 @@ impl AssignmentSet {
             .filter(|task| gone.get(&task.id).map_or(is_new, |sent| !is_stopping(sent)))
             .collect();
         for task in tables.tasks_by_node(&self.node_id).chain(deleted) {
-            if state(task) < TaskState::Assigned as i32 {
+            if task.state() < TaskState::Assigned {
                 continue;
             }
-            if state(task) <= TaskState::Running as i32 {
+            if !task.has_ended() {
                 collect_dependencies(task, wanted);
             }
             let sent = gone.remove(&task.id);
@@ -182,7 +182,7 @@ impl Dependency {
 
 /// A task that drains, as its node may see it.
 fn still_wanted(task: &Arc<Task>, sent: Option<&Arc<Task>>) -> Arc<Task> {
-    if !is_stopping(task) || state(task) > TaskState::Running as i32 {
+    if !is_stopping(task) || task.has_ended() {
         return task.clone();
     }
     sent.cloned().unwrap_or_else(|| {
@@ -197,13 +197,13 @@ pub(crate) fn matters_to_agent(sent: &Arc<Task>, task: &Arc<Task>) -> bool {
     if Arc::ptr_eq(sent, task) {
         return false;
     }
-    state(task) <= TaskState::Assigned as i32 || !is_same_but_for_status(sent, task)
+    task.state() <= TaskState::Assigned || !is_same_but_for_status(sent, task)
 }
 
 /// Whether a change of a task can matter to its node. The agent's own reports don't, unless they release the task's
 /// dependencies.
 pub(crate) fn may_concern_node(old: &Arc<Task>, new: &Arc<Task>) -> bool {
-    let is_live = |task: &Task| state(task) <= TaskState::Running as i32;
+    let is_live = |task: &Task| !task.has_ended();
     matters_to_agent(old, new) || is_live(old) != is_live(new)
 }
 
@@ -250,11 +250,6 @@ fn is_same_but_for_status(one: &Task, other: &Task) -> bool {
         && *assigned_generic_resources == other.assigned_generic_resources
         && *job_iteration == other.job_iteration
         && *volumes == other.volumes
-}
-
-/// The last observed state; NEW if there is none.
-pub(crate) fn state(task: &Task) -> i32 {
-    task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
 /// Adds the secrets and configs that a task refers to.

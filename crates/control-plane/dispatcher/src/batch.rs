@@ -15,7 +15,6 @@ use swarm_proto::v1::volume_publish_status::State as PublishState;
 use swarm_proto::v1::{Node, NodeDescription, Task, TaskState, TaskStatus, Volume};
 use swarm_store::{Error, Transaction};
 
-use crate::assignments::state;
 use crate::config::{DNS_NAME_BYTES_MAX, DNS_NAMES_MAX};
 
 /// How much of a node's error for a volume is stored. Our own nodes send less.
@@ -169,12 +168,12 @@ fn apply_status(
     status: &TaskStatus,
 ) -> Result<(), Error> {
     let Some(task) = transaction.get::<Task>(task_id).cloned() else { return Ok(()) };
-    if state(&task) > status.state
-        || task.status.as_ref().is_some_and(|old| is_same_report(old, status))
-    {
+    // The reported number may be one that this version does not know.
+    let known = i32::from(task.state());
+    if known > status.state || task.status.as_ref().is_some_and(|old| is_same_report(old, status)) {
         return Ok(());
     }
-    tracing::debug!(task.id = task_id, from = state(&task), to = status.state, "task state");
+    tracing::debug!(task.id = task_id, from = known, to = status.state, "task state");
     let status = TaskStatus {
         applied_by: applied_by.to_owned(),
         applied_at: Some(from_system_time(transaction.now())),
@@ -281,10 +280,10 @@ fn apply_unpublished(
 
 /// Marks the node's unfinished tasks as ORPHANED. Returns false if they did not all fit in the transaction.
 fn apply_orphaned(transaction: &mut Transaction<'_>, node_id: &str) -> Result<bool, Error> {
-    let unfinished = TaskState::Assigned as i32..=TaskState::Running as i32;
+    let unfinished = TaskState::Assigned..=TaskState::Running;
     let lost: Vec<Arc<Task>> = transaction
         .tasks_by_node(node_id)
-        .filter(|task| unfinished.contains(&state(task)))
+        .filter(|task| unfinished.contains(&task.state()))
         .cloned()
         .collect();
     for task in lost {
@@ -292,7 +291,7 @@ fn apply_orphaned(transaction: &mut Transaction<'_>, node_id: &str) -> Result<bo
             return Ok(false);
         }
         let mut task = Arc::unwrap_or_clone(task);
-        task.status.get_or_insert_default().state = TaskState::Orphaned as i32;
+        task.status.get_or_insert_default().set_state(TaskState::Orphaned);
         transaction.update(task)?;
     }
     Ok(true)

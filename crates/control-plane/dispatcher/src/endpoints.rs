@@ -26,10 +26,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarm_proto::id::NodeId;
-use swarm_proto::v1::{Task, TaskState};
+use swarm_proto::v1::Task;
 use swarm_store::{Commit, Kind, Tables};
 
-use crate::assignments::state;
 use directory::{Directory, Round};
 pub use frame::{Cursor, EncodedFrame};
 pub(crate) use pace::Pace;
@@ -165,8 +164,7 @@ impl Publisher {
     pub fn held_tasks(&mut self, node_id: &NodeId, tables: &Tables) -> HeldTasks {
         let entry = |task: &Arc<Task>| (task.id.clone(), task.clone());
         let is_unseen_stop = |published: &&Arc<Task>| {
-            let stops =
-                |task: &Arc<Task>| is_stopping(task) && state(task) == TaskState::Running as i32;
+            let stops = |task: &Arc<Task>| is_stopping(task) && task.is_running();
             !is_stopping(published) && tables.get::<Task>(&published.id).is_none_or(stops)
         };
         let mut held: HeldTasks =

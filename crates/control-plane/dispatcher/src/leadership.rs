@@ -65,13 +65,10 @@ impl Leadership {
         leadership.configure(tables);
         let known = |node: &Arc<Node>| KnownNode {
             node_id: node.id.as_str().into(),
-            is_down: node
-                .status
-                .as_ref()
-                .is_some_and(|status| status.state == node_status::State::Down as i32),
+            is_down: node.is_down(),
             is_swift: node.status.as_ref().is_some_and(|status| status.swift),
             is_restarting: node.absence() == node_status::Absence::Restarting,
-            addr: node.status.as_ref().map(|status| status.addr.clone()).unwrap_or_default(),
+            addr: node.address().to_owned(),
         };
         leadership.step(Event::Lead(tables.iter::<Node>().map(known).collect()));
         leadership

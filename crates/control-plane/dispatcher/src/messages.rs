@@ -12,7 +12,7 @@ use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignments_message::Type;
 use swarm_proto::v1::{AssignmentChange, AssignmentsMessage, TaskState};
 
-use crate::assignments::{Dependency, collect_dependencies, state};
+use crate::assignments::{Dependency, collect_dependencies};
 use crate::config::{CHANGES_PER_MESSAGE_MAX, MESSAGE_BYTES_MAX};
 
 /// Numbers the messages of one stream and splits changes into them.
@@ -64,7 +64,7 @@ impl Sequence {
     ) -> (Vec<AssignmentChange>, Vec<AssignmentChange>) {
         let needed = needed_to_start(&changes);
         let is_required = |change: &AssignmentChange| match item(change) {
-            Some(Item::Task(task)) => state(task) > TaskState::Assigned as i32,
+            Some(Item::Task(task)) => task.state() > TaskState::Assigned,
             Some(Item::Secret(secret)) => needed.contains(&Dependency::Secret(secret.id.clone())),
             Some(Item::Config(config)) => needed.contains(&Dependency::Config(config.id.clone())),
             Some(Item::Volume(_)) => true,
@@ -104,11 +104,11 @@ fn size(change: &AssignmentChange) -> usize {
 
 /// The dependencies of tasks that the agent has accepted, and may start at any moment.
 fn needed_to_start(changes: &[AssignmentChange]) -> BTreeSet<Dependency> {
-    let starting = TaskState::Accepted as i32..TaskState::Running as i32;
+    let starting = TaskState::Accepted..TaskState::Running;
     let mut needed = BTreeSet::new();
     for change in changes {
         if let Some(Item::Task(task)) = item(change)
-            && starting.contains(&state(task))
+            && starting.contains(&task.state())
         {
             collect_dependencies(task, &mut needed);
         }
@@ -181,7 +181,7 @@ mod tests {
             resource_type: ResourceType::Secret as i32,
         };
         let spec = TaskSpec { resource_references: vec![reference], ..TaskSpec::default() };
-        let status = Some(TaskStatus { state: TaskState::Ready as i32, ..TaskStatus::default() });
+        let status = Some(TaskStatus { state: TaskState::Ready.into(), ..TaskStatus::default() });
         let ready = Task { id: "ready".into(), status, spec: Some(spec.into()), ..Task::default() };
         let changes = vec![secret("s1", 700), secret("s2", 700), change(Item::Task(ready))];
         let messages = Sequence { bytes_max: 1000, ..Sequence::default() }.split(changes);

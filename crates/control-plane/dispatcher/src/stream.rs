@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::assignments::{AssignmentSet, matters_to_agent, state};
+use crate::assignments::{AssignmentSet, matters_to_agent};
 use crate::config::{ASSIGNMENT_WINDOW, STREAM_MESSAGES_WAITING_MAX, window};
 use crate::hub::{Count, Signal};
 use crate::leadership::{Leadership, Peers};
@@ -207,7 +207,7 @@ impl Source for TaskSource {
         let tables = store.view();
         let tasks: BTreeMap<String, Arc<Task>> = tables
             .tasks_by_node(&self.node_id)
-            .filter(|task| state(task) >= TaskState::Assigned as i32)
+            .filter(|task| task.state() >= TaskState::Assigned)
             .map(|task| (task.id.clone(), task.clone()))
             .collect();
         let is_changed = self.sent.as_ref().is_none_or(|sent| {

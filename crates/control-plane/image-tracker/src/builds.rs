@@ -102,7 +102,7 @@ pub(crate) fn silent_managers<'a>(
     holdings: &'a Holdings,
 ) -> impl Iterator<Item = &'a Node> {
     let reports = |node: &Node| {
-        let policy = node.description.as_ref().and_then(|it| it.task_policy.as_deref());
+        let policy = node.task_policy();
         is_manager(node) && policy.is_some_and(|policy| policy.shares_images)
     };
     let is_heard = |id: &str| holdings.has_node(id) && live_node(tables, id).is_some();

@@ -117,8 +117,7 @@ fn choose<'a>(
 ) -> Vec<&'a Node> {
     // The digest spreads the copies of different images, and is the same for every leader.
     nodes.sort_by_cached_key(|node| {
-        let is_drained =
-            node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain);
+        let is_drained = node.availability() == Availability::Drain;
         let lot = Digest::of(format!("{image_id}{}", node.id).as_bytes());
         (!is_manager(node), !fetchers.contains(&node.id), is_drained, lot)
     });

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_proto::images::{Holder, Inventory, StoredImage};
-use swarm_proto::v1::{Node, NodeRole, node_status};
+use swarm_proto::v1::{Node, NodeRole};
 use swarm_store::Tables;
 
 use crate::want::{Wanted, architecture};
@@ -109,7 +109,7 @@ pub(crate) fn keys(image: &StoredImage) -> impl Iterator<Item = &String> {
 
 pub(crate) fn live_node<'a>(tables: &'a Tables, node_id: &str) -> Option<&'a Node> {
     let node = tables.get::<Node>(node_id)?;
-    let is_down = node.status.as_ref().is_some_and(|it| it.state() == node_status::State::Down);
+    let is_down = node.is_down();
     (!is_down).then_some(node)
 }
 

@@ -5,7 +5,7 @@ use swarm_docker_values::reference::Reference;
 use swarm_proto::images::LocateRequest;
 use swarm_proto::images::locate_request::Purpose;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec, TaskState};
+use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec};
 use swarm_store::Tables;
 
 use crate::named::{named_images, tag_of};
@@ -115,8 +115,7 @@ pub(crate) fn wanted(
     is_spare: impl Fn(&str) -> bool,
 ) -> Result<Wanted, Refusal> {
     let own_task = |id: &str| {
-        let has_ended =
-            |task: &Task| task.status.as_ref().is_some_and(|it| it.state() > TaskState::Running);
+        let has_ended = |task: &Task| task.has_ended();
         tables.get::<Task>(id).filter(|task| task.node_id == node_id && !has_ended(task))
     };
     let image = match &request.purpose {

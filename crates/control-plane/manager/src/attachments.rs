@@ -129,7 +129,7 @@ impl ResourceAllocator for Attachments {
 
 /// The ID of the container that a task attaches; `None` for other tasks.
 pub(crate) fn container_of(task: &Task) -> Option<&str> {
-    match task.spec.as_ref()?.runtime.as_ref()? {
+    match task.runtime()? {
         Runtime::Attachment(attachment) => Some(&attachment.container_id),
         _ => None,
     }
@@ -212,10 +212,7 @@ fn attachment<'a>(
     container_id: &str,
     network_id: &str,
 ) -> Option<(&'a Task, &'a NetworkAttachmentConfig)> {
-    let is_live = |task: &Task| {
-        task.desired_state() <= TaskState::Running
-            && task.status.as_ref().is_none_or(|status| status.state() <= TaskState::Running)
-    };
+    let is_live = |task: &Task| task.desired_state() <= TaskState::Running && !task.has_ended();
     let tasks = tables.tasks_by_node(node_id).filter(|task| is_live(task));
     tasks
         .filter(|task| !container_id.is_empty() && container_of(task) == Some(container_id))

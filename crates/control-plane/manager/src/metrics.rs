@@ -96,7 +96,7 @@ impl ManagerMetrics {
                 nodes.with_label_values(&[state.as_str_name().to_lowercase()]).set(0.0);
             }
             for node in tables.iter::<Node>() {
-                let state = node.status.as_ref().map_or(State::Unknown, |status| status.state());
+                let state = node.state();
                 nodes.with_label_values(&[state.as_str_name().to_lowercase()]).inc();
             }
         }
@@ -104,7 +104,7 @@ impl ManagerMetrics {
             self.tasks.with_label_values(&[task_state(number)]).set(0.0);
         }
         for task in tables.iter::<Task>() {
-            let state = task.status.as_ref().map_or(TaskState::New, |status| status.state());
+            let state = task.state();
             self.tasks.with_label_values(&[task_state(state)]).inc();
         }
         self.services.set(tables.len::<Service>() as f64);
@@ -152,11 +152,9 @@ pub(crate) async fn record_delays(store: Store) {
 
 /// The seconds from a task's creation until it runs, if this change reports that it runs.
 fn delay(delta: &Delta<Task>) -> Option<f64> {
-    let state = |task: &Task| task.status.as_ref().map(|status| status.state);
-    let running = Some(TaskState::Running as i32);
     let old = delta.old.as_ref()?;
     let new = delta.new.as_ref()?;
-    if state(new) != running || state(old) >= running {
+    if !new.is_running() || old.state() >= TaskState::Running {
         return None;
     }
     let created = to_system_time(new.meta.as_ref()?.created_at.as_ref()?);

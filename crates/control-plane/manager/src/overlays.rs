@@ -45,9 +45,7 @@ pub(crate) fn check_unused(tables: &Tables, who: &str) -> Result<(), Status> {
 
 /// A service that publishes a port on the ingress network.
 pub(crate) fn publisher(tables: &Tables) -> Option<&Service> {
-    let publishes = |service: &&Service| {
-        publishes_on_ingress(service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref()))
-    };
+    let publishes = |service: &&Service| publishes_on_ingress(service.endpoint_spec());
     tables.iter::<Service>().map(|service| &**service).find(publishes)
 }
 

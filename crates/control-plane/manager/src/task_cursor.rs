@@ -39,7 +39,7 @@ impl TaskCursor {
 
 /// Attachments of containers and probes for images are tasks only internally.
 fn is_listed(task: &Task) -> bool {
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let runtime = task.runtime();
     matches!(runtime, Some(Runtime::Container(_))) && !swarm_scheduler::is_probe(task)
 }
 

@@ -21,7 +21,7 @@ use swarm_ca::Role;
 use swarm_dispatcher::{Messages, Waiting, authorizer, channel, standing};
 use swarm_proto::id::new_id;
 use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest, tunnels_server};
-use swarm_proto::v1::{Node, Task, node_status};
+use swarm_proto::v1::{Node, Task};
 use swarm_store::{Store, Tables};
 use swarm_transport::Admission;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -224,10 +224,10 @@ fn node_of(tables: &Tables, task_id: &str) -> Result<Arc<Node>, Status> {
 /// Fails unless the node can accept tunnels.
 fn check_reachable(node: &Node) -> Result<(), Status> {
     let name = name(node);
-    if node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down) {
+    if node.is_down() {
         return Err(Status::unavailable(format!("node {name} is down")));
     }
-    if node.description.as_ref().is_none_or(|description| description.task_policy.is_none()) {
+    if node.task_policy().is_none() {
         return Err(Status::failed_precondition(format!(
             "node {name} is a stock Docker Engine or an older version: run the command there"
         )));

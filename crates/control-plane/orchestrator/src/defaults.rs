@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::restart_policy::RestartCondition;
-use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{RestartPolicy, Service, Task, UpdateConfig, UpdateStatus};
@@ -18,24 +17,14 @@ const UPDATE_MONITOR: Duration = Duration::from_secs(5);
 /// How many dead tasks of a slot are kept if the cluster has no setting.
 pub(crate) const TASK_HISTORY_LIMIT: i64 = 5;
 
-/// The mode of a service.
-pub(crate) fn mode(service: &Service) -> Option<&Mode> {
-    service.spec.as_ref()?.mode.as_ref()
-}
-
-/// The restart policy of a task, if its specification has one.
-pub(crate) fn restart_policy(task: &Task) -> Option<&RestartPolicy> {
-    task.spec.as_ref()?.restart.as_ref()
-}
-
 /// When to replace a task that ended.
 pub(crate) fn restart_condition(task: &Task) -> RestartCondition {
-    restart_policy(task).map_or(RestartCondition::Any, RestartPolicy::condition)
+    task.restart_policy().map_or(RestartCondition::Any, RestartPolicy::condition)
 }
 
 /// How long the start of a task's replacement is delayed.
 pub(crate) fn restart_delay(task: &Task) -> Duration {
-    let delay = restart_policy(task).and_then(|policy| policy.delay.as_ref());
+    let delay = task.restart_policy().and_then(|policy| policy.delay.as_ref());
     delay.map_or(RESTART_DELAY, to_duration)
 }
 

@@ -11,8 +11,6 @@ use swarm_proto::v1::{
 };
 use swarm_scheduler::constraint;
 
-use crate::task::observed;
-
 /// The parts of a service's specification that its tasks are made from.
 struct Template<'a> {
     task: Option<&'a TaskSpec>,
@@ -46,7 +44,7 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     let difference = Difference::of_task(service, task);
     difference.in_substance
         || (difference.in_credentials && !has_pulled(task))
-        || (difference.in_placement && !node.is_some_and(|node| suits(placement(service), node)))
+        || (difference.in_placement && !node.is_some_and(|node| suits(service.placement(), node)))
 }
 
 /// Whether the service's specification has changed since `task` was created, regardless of the task's node and state.
@@ -66,14 +64,9 @@ pub(crate) fn suits(placement: Option<&Placement>, node: &Node) -> bool {
     constraint::parse(constraints).is_ok_and(|constraints| constraint::matches(&constraints, node))
 }
 
-/// The placement of a service's tasks.
-pub(crate) fn placement(service: &Service) -> Option<&Placement> {
-    service.spec.as_ref()?.task.as_ref()?.placement.as_ref()
-}
-
 /// Whether a service's tasks mount cluster volumes.
 pub(crate) fn has_cluster_volumes(service: &Service) -> bool {
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
+    let task = service.task_spec();
     task.is_some_and(|task| swarm_scheduler::volumes::cluster_mounts(task).next().is_some())
 }
 
@@ -159,8 +152,8 @@ fn is_respelled(old: &str, new: &str) -> bool {
 
 /// Whether the task has its image already: then new registry credentials alone are no reason to replace it.
 fn has_pulled(task: &Task) -> bool {
-    task.desired_state <= TaskState::Running as i32
-        && (TaskState::Ready as i32..=TaskState::Running as i32).contains(&observed(task))
+    task.desired_state() <= TaskState::Running
+        && (TaskState::Ready..=TaskState::Running).contains(&task.state())
 }
 
 #[cfg(test)]
@@ -228,7 +221,7 @@ mod tests {
             let task = Task {
                 spec: Some(old().into()),
                 spec_version: Some(Version { index: 1 }),
-                desired_state: TaskState::Running as i32,
+                desired_state: TaskState::Running.into(),
                 status: Some(TaskStatus { state: state as i32, ..Default::default() }),
                 ..Default::default()
             };
@@ -325,8 +318,8 @@ mod tests {
         let task = Task {
             spec: old.task.clone(),
             endpoint: Some(Endpoint { spec: old.endpoint.clone(), ..Default::default() }),
-            desired_state: TaskState::Running as i32,
-            status: Some(TaskStatus { state: TaskState::Running as i32, ..Default::default() }),
+            desired_state: TaskState::Running.into(),
+            status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
             ..Default::default()
         };
         let node = Node { id: "n".into(), ..Default::default() };

@@ -14,9 +14,8 @@ use swarm_proto::v1::{Node, Resources, Service, Task, TaskState, TaskStatus};
 use swarm_scheduler::generic::Pool;
 use swarm_store::{Change, ControlLoop, Tables, Write};
 
-use crate::dirty::{placement, suits};
+use crate::dirty::suits;
 use crate::stop_delay;
-use crate::task::{availability, is_dead, observed};
 use crate::update::phase::UpdatePhase;
 
 /// The error of a task that no longer fits its node.
@@ -60,7 +59,7 @@ impl ControlLoop for Enforcer {
         {
             // The update has ended: from now on, the new constraints also apply to the tasks that it didn't replace.
             let tasks = tables.tasks_by_service(&new.id);
-            let outdated = tasks.filter(|task| awaits_update(old, task) && !is_dead(task));
+            let outdated = tasks.filter(|task| awaits_update(old, task) && !task.has_ended());
             self.nodes.extend(outdated.map(|task| task.node_id.clone()));
         }
     }
@@ -70,7 +69,7 @@ impl ControlLoop for Enforcer {
         // Drained nodes are up to the orchestrator; the tasks of a paused node stay.
         let nodes = nodes.iter().filter_map(|id| tables.get::<Node>(id));
         nodes
-            .filter(|node| availability(node) == Availability::Active)
+            .filter(|node| node.availability() == Availability::Active)
             .flat_map(|node| unsuitable_tasks(tables, node))
             .map(|task| Write::UpdateTask(Box::new(reject(now, tables, task))))
             .collect()
@@ -84,12 +83,12 @@ impl ControlLoop for Enforcer {
 /// The tasks that should run on `node` but no longer fit it.
 fn unsuitable_tasks<'a>(tables: &'a Tables, node: &Node) -> Vec<&'a Task> {
     let mut capacity = Capacity::new(node);
-    let placed = TaskState::Assigned as i32..=TaskState::Complete as i32;
+    let placed = TaskState::Assigned..=TaskState::Complete;
     let counts = |task: &&Task| {
-        placed.contains(&task.desired_state)
-            && !is_dead(task)
+        placed.contains(&task.desired_state())
+            && !task.has_ended()
             && !is_evicted(task)
-            && observed(task) >= *placed.start()
+            && task.state() >= *placed.start()
     };
     let tasks = tables.tasks_by_node(&node.id).map(|task| &**task).filter(counts);
     tasks.filter(|task| !may_stay(tables, task, node) || !capacity.take(task)).collect()
@@ -99,9 +98,9 @@ fn unsuitable_tasks<'a>(tables: &'a Tables, node: &Node) -> Vec<&'a Task> {
 /// its tasks are not replaced and keep the old ones. For a task that an update has not reached yet, its own constraints
 /// suffice too: the update will replace it, unless the update is paused. SwarmKit rejects all such tasks at once.
 fn may_stay(tables: &Tables, task: &Task, node: &Node) -> bool {
-    let own = || suits(task.spec.as_ref().and_then(|spec| spec.placement.as_ref()), node);
+    let own = || suits(task.placement(), node);
     let Some(service) = tables.get::<Service>(&task.service_id) else { return own() };
-    suits(placement(service), node) || (awaits_update(service, task) && own())
+    suits(service.placement(), node) || (awaits_update(service, task) && own())
 }
 
 /// Whether a running or paused update of the service has not replaced this task yet.
@@ -112,8 +111,7 @@ fn awaits_update(service: &Service, task: &Task) -> bool {
 
 impl Capacity {
     fn new(node: &Node) -> Self {
-        let described =
-            node.description.as_ref().and_then(|description| description.resources.as_ref());
+        let described = node.resources();
         let described = described.cloned().unwrap_or_default();
         Self {
             nano_cpus: described.nano_cpus,
@@ -125,7 +123,7 @@ impl Capacity {
     /// Takes the resources that a task reserves; takes nothing and returns false if they are not available.
     fn take(&mut self, task: &Task) -> bool {
         let none = Resources::default();
-        let resources = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+        let resources = task.resources();
         let reserved =
             resources.and_then(|resources| resources.reservations.as_ref()).unwrap_or(&none);
         // A task without reservations fits even on an overcommitted node.
@@ -152,7 +150,7 @@ pub(crate) fn is_evicted(task: &Task) -> bool {
 
 fn reject(now: SystemTime, tables: &Tables, task: &Task) -> Task {
     let service = tables.get::<Service>(&task.service_id);
-    let stops_later = observed(task) == TaskState::Running as i32
+    let stops_later = task.is_running()
         && service.is_some_and(|service| !stop_delay::of_service(service).is_zero());
     let state = if stops_later { TaskState::Running } else { TaskState::Rejected };
     let status = TaskStatus {

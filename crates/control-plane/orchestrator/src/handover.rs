@@ -29,7 +29,7 @@ use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
-use crate::task::{is_down, is_draining, is_runnable, observed};
+use crate::task::{is_draining, is_runnable};
 
 pub(crate) use watch::Handovers;
 
@@ -56,13 +56,13 @@ impl Handover {
 /// Whether a task is worth keeping until its successor has the image. Tasks on stock engines and on nodes of earlier
 /// versions are not kept: such nodes can't fetch ahead.
 pub(crate) fn may_keep(tables: &Tables, task: &Task) -> bool {
-    let is_withdrawn = task.status.as_ref().is_some_and(|status| status.is_withdrawn);
+    let is_withdrawn = task.is_withdrawn();
     let node = tables.get::<Node>(&task.node_id);
     is_runnable(task)
-        && observed(task) == TaskState::Running as i32
+        && task.is_running()
         && !is_withdrawn
         && !is_evicted(task)
-        && node.is_some_and(|node| !is_down(node) && shares_images(node))
+        && node.is_some_and(|node| !node.is_down() && shares_images(node))
 }
 
 /// Lets a task with desired state READY wait as the successor of `old`.
@@ -104,12 +104,12 @@ pub(crate) fn release(plan: &mut Plan, restarts: &mut Restarts, new: &Task) {
 
 /// Gives up a successor; its predecessor stays. One that never had a node and did not fail leaves no trace.
 pub(crate) fn cancel(plan: &mut Plan, new: &Task) {
-    let is_history = observed(new) >= TaskState::Assigned as i32;
+    let is_history = new.state() >= TaskState::Assigned;
     plan.desire(&new.id, if is_history { TaskState::Shutdown } else { TaskState::Remove });
 }
 
 /// Whether a node reports when it has the image of a task, and fetches a `next_image`.
 fn shares_images(node: &Node) -> bool {
-    let policy = node.description.as_ref().and_then(|it| it.task_policy.as_ref());
+    let policy = node.task_policy();
     policy.is_some_and(|policy| policy.shares_images)
 }

@@ -28,20 +28,19 @@ use swarm_proto::v1::{Node, Service, Task};
 use swarm_scheduler::local_volumes::has_caught_up;
 use swarm_store::{Delta, PORTION, Tables};
 
-use crate::defaults::mode;
 use crate::dirty::is_dirty;
 use crate::handover;
 use crate::options::{Drain, Rebalance, volume_policy};
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::task::{availability, is_down, is_runnable};
+use crate::task::is_runnable;
 use crate::update::Updates;
 use crate::update::phase::UpdatePhase;
 
 pub(crate) use drain::keeps;
 
 use pair::Pair;
-use survey::{Survey, is_up, trial_until};
+use survey::{Survey, trial_until};
 
 /// Delay between a change of a task and the check of its service: more changes may follow, and each check reads all
 /// tasks of the service.
@@ -95,7 +94,8 @@ impl Moves {
 
     pub(crate) fn observe_task(&mut self, now: SystemTime, delta: &Delta<Task>) {
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
-        let is_moving = pair::is_moved(task) && delta.old.as_ref().is_none_or(|old| !is_up(old));
+        let is_moving =
+            pair::is_moved(task) && delta.old.as_ref().is_none_or(|old| !old.is_running());
         if is_moving {
             self.due.insert(task.service_id.clone(), now);
         } else if self.enabled.contains(&task.service_id) && affects_spread(delta) {
@@ -106,7 +106,7 @@ impl Moves {
     pub(crate) fn observe_node(&mut self, now: SystemTime, delta: &Delta<Node>) {
         let Some(node) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         let state = |node: &Option<Arc<Node>>| {
-            node.as_ref().map(|node| (is_down(node), availability(node)))
+            node.as_ref().map(|node| (node.is_down(), node.availability()))
         };
         let is_change = state(&delta.old) != state(&delta.new);
         match (&delta.new, is_change) {
@@ -220,14 +220,14 @@ pub(crate) fn replace(
 
 /// Whether a service asks for any moves.
 fn asks_for_moves(service: &Service) -> bool {
-    let is_replicated = matches!(mode(service), Some(Mode::Replicated(_)));
+    let is_replicated = matches!(service.mode(), Some(Mode::Replicated(_)));
     is_replicated && (Drain::of(service) == Drain::StartFirst || Rebalance::of(service).is_some())
 }
 
 /// Whether a task started, ended or was removed, which may change how even a spread is.
 fn affects_spread(delta: &Delta<Task>) -> bool {
     let state =
-        |task: &Option<Arc<Task>>| task.as_ref().map(|task| (is_up(task), is_runnable(task)));
+        |task: &Option<Arc<Task>>| task.as_ref().map(|task| (task.is_running(), is_runnable(task)));
     state(&delta.old) != state(&delta.new)
 }
 
@@ -255,7 +255,7 @@ fn advance(
     } else if volume_policy(service).is_some() && has_caught_up(&pair.new) {
         // The new task gets the rest of the data when the old one has stopped.
         pair.finish(plan);
-    } else if is_up(&pair.new) {
+    } else if pair.new.is_running() {
         let until = trial_until(service, &pair.new, plan.now);
         if until.is_none() {
             pair.finish(plan);

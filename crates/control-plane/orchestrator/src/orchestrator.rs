@@ -19,7 +19,6 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
-use crate::defaults::mode;
 use crate::enforcer::is_evicted;
 use crate::handover::{Handovers, next_image};
 use crate::moves::{self, Moves};
@@ -30,7 +29,7 @@ use crate::plan::{Plan, first};
 use crate::restart::Restarts;
 use crate::restart::hold;
 use crate::revise::deferred_until;
-use crate::task::{has_completed_job, is_dead, is_down, is_invalid, is_wanted, observed};
+use crate::task::{has_completed_job, is_invalid, is_wanted};
 use crate::timers::Timers;
 use crate::update::{Changed, Updates, blocked_slot, is_superseded};
 
@@ -272,7 +271,7 @@ impl Orchestrator {
         self.handovers.observe_other();
         if delta.new.as_ref().is_some_and(|new| !is_invalid(new)) {
             self.nodes.insert(node.id.clone());
-            if delta.old.as_ref().is_some_and(|old| is_down(old)) {
+            if delta.old.as_ref().is_some_and(|old| old.is_down()) {
                 self.returned.insert(node.id.clone());
             }
             return;
@@ -336,7 +335,7 @@ impl Orchestrator {
                 self.held.add(until, &task.id);
                 continue;
             }
-            match mode(&service) {
+            match service.mode() {
                 Some(Mode::Replicated(_)) => {
                     moves::replace(plan, &mut self.restarts, &service, &task);
                 }
@@ -363,7 +362,7 @@ impl Orchestrator {
             }
             let restarts = &mut self.restarts;
             let updates = &mut self.updates;
-            let is_all = match mode(&service) {
+            let is_all = match service.mode() {
                 Some(Mode::Replicated(replicated)) => {
                     let replicas = replicated.replicas;
                     let empty = match self.empty.remove(&id) {
@@ -416,7 +415,7 @@ impl Orchestrator {
         let restarts = &mut self.restarts;
         let updates = &mut self.updates;
         for service in &services {
-            match mode(service) {
+            match service.mode() {
                 Some(Mode::Global(_)) => nodes.iter().for_each(|node| {
                     global::reconcile_node(plan, restarts, updates, service, node);
                 }),
@@ -436,14 +435,12 @@ fn needs_restart(tables: &Tables, task: &Task) -> bool {
     };
     is_wanted(task)
         && !has_completed_job(task)
-        && (is_dead(task) || is_evicted(task) || loses_node())
+        && (task.has_ended() || is_evicted(task) || loses_node())
 }
 
 /// Whether the task started running in this change.
 fn came_up(delta: &Delta<Task>) -> bool {
-    let is_up = |task: &Option<Arc<Task>>| {
-        task.as_ref().is_some_and(|task| observed(task) == TaskState::Running as i32)
-    };
+    let is_up = |task: &Option<Arc<Task>>| task.as_ref().is_some_and(|task| task.is_running());
     is_up(&delta.new) && !is_up(&delta.old)
 }
 

@@ -60,15 +60,15 @@ impl Plan {
 
     /// Like [`Plan::desire`], for a task whose service may no longer be in the tables.
     pub(crate) fn desire_for(&mut self, service: Option<&Service>, id: &str, state: TaskState) {
-        let Some(before) = self.tables.get::<Task>(id).map(|task| task.desired_state) else {
+        let Some(before) = self.tables.get::<Task>(id).map(|task| task.desired_state()) else {
             return;
         };
-        if before >= state as i32 {
+        if before >= state {
             return;
         }
-        let begins_to_stop = before < TaskState::Shutdown as i32 && state >= TaskState::Shutdown;
+        let begins_to_stop = before < TaskState::Shutdown && state >= TaskState::Shutdown;
         self.update_task(id, |task| {
-            task.desired_state = state as i32;
+            task.set_desired_state(state);
             if let Some(service) = service.filter(|_| begins_to_stop) {
                 stop_delay::inherit(task, service);
             }

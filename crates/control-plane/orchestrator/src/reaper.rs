@@ -19,7 +19,7 @@ use crate::orchestrator::jobs;
 use crate::plan::first;
 use crate::restart::policy;
 use crate::slot::SlotKey;
-use crate::task::{is_complete, is_dead, observed, status_time};
+use crate::task::{is_complete, status_time};
 
 /// Maximum number of tasks, and of slots, that one plan checks; takes a few milliseconds.
 const CHECKS_MAX: usize = 1000;
@@ -110,7 +110,7 @@ impl Reaper {
         } else if !task.service_id.is_empty() {
             self.slots.insert(SlotKey::find(tables, task));
             let node = tables.get::<Node>(&task.node_id);
-            if is_dead(task) && node.is_some_and(|node| limit_of(node).is_some()) {
+            if task.has_ended() && node.is_some_and(|node| limit_of(node).is_some()) {
                 self.nodes.insert(task.node_id.clone());
             }
         }
@@ -120,18 +120,18 @@ impl Reaper {
 /// Whether a task is no longer needed: it should be removed and doesn't run, it is a container's attachment and has
 /// ended, or it is dead and has lost its node in a global service.
 fn is_removable(tables: &Tables, task: &Task) -> bool {
-    let state = observed(task);
-    let idle = state < TaskState::Assigned as i32 || state >= TaskState::Complete as i32;
-    (task.desired_state == TaskState::Remove as i32 && idle)
-        || (task.service_id.is_empty() && is_dead(task))
-        || (is_dead(task)
+    let state = task.state();
+    let idle = state < TaskState::Assigned || state >= TaskState::Complete;
+    (task.desired_state() == TaskState::Remove && idle)
+        || (task.service_id.is_empty() && task.has_ended())
+        || (task.has_ended()
             && !task.node_id.is_empty()
             && tables.get::<Node>(&task.node_id).is_none()
             && tables.get::<Service>(&task.service_id).is_some_and(|service| is_global(service)))
 }
 
 fn is_global(service: &Service) -> bool {
-    let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
+    let mode = service.mode();
     matches!(mode, Some(service_spec::Mode::Global(_)))
 }
 
@@ -164,7 +164,7 @@ fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<String>) -> Vec<Str
     let Some(limit) = tables.get::<Node>(id).and_then(|node| limit_of(node)) else {
         return Vec::new();
     };
-    let is_dead = |task: &&Arc<Task>| is_dead(task) && !gone.contains(&task.id);
+    let is_dead = |task: &&Arc<Task>| task.has_ended() && !gone.contains(&task.id);
     let mut dead: Vec<_> = tables.tasks_by_node(id).filter(is_dead).collect();
     let mut count = dead.len().saturating_sub(limit);
     dead.sort_by_key(|task| status_time(task));
@@ -208,7 +208,6 @@ fn retention(cluster: &Cluster) -> Option<i64> {
 
 /// Whether a task ended, or never ran and never will.
 fn is_history(task: &Task) -> bool {
-    is_dead(task)
-        || (observed(task) < TaskState::Assigned as i32
-            && task.desired_state > TaskState::Complete as i32)
+    task.has_ended()
+        || (task.state() < TaskState::Assigned && task.desired_state() > TaskState::Complete)
 }

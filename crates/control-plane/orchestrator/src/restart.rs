@@ -33,7 +33,7 @@ use crate::plan::Plan;
 use crate::restart::delay::{Delay, stopping};
 use crate::restart::wait_reason::REPORT_AFTER;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, is_invalid, is_orphaned, new_task, running_state};
+use crate::task::{is_invalid, is_orphaned, new_task, running_state};
 
 /// Replaces tasks. Its state is derived: the delays can be rebuilt from the tables.
 pub(crate) struct Restarts {
@@ -78,7 +78,7 @@ impl Restarts {
             return plan.create_task(task);
         }
         let id = task.id.clone();
-        plan.create_task(Task { desired_state: TaskState::Ready as i32, ..task });
+        plan.create_task(Task { desired_state: TaskState::Ready.into(), ..task });
         self.delay_start(plan, &id, UpdateOrder::StopFirst, Duration::ZERO);
     }
 
@@ -87,7 +87,7 @@ impl Restarts {
         let known = std::mem::take(&mut self.delays);
         (self.due, self.waiting, self.check) = Default::default();
         let ready = |task: &&Arc<Task>| {
-            task.desired_state == TaskState::Ready as i32
+            task.desired_state() == TaskState::Ready
                 && !task.service_id.is_empty()
                 && successor::link(task).is_none()
         };
@@ -127,7 +127,7 @@ impl Restarts {
     pub(crate) fn restart(&mut self, plan: &mut Plan, service: &Service, task: &Arc<Task>) {
         let node = plan.tables.get::<Node>(&task.node_id);
         // An orphaned task did not end by itself either: its node was removed, or is no longer expected to report.
-        let has_ended = is_dead(task) && !is_orphaned(task);
+        let has_ended = task.has_ended() && !is_orphaned(task);
         let lost =
             !task.node_id.is_empty() && node.is_none_or(|node| is_invalid(node)) && !has_ended;
         // A task with a new specification starts without failures.
@@ -162,14 +162,14 @@ impl Restarts {
         let id = replacement.id.clone();
         plan.create_task(replacement);
         // A task that has to leave its node stops first, whatever the order of updates.
-        let order = if is_dead(task) { order(service) } else { UpdateOrder::StopFirst };
+        let order = if task.has_ended() { order(service) } else { UpdateOrder::StopFirst };
         self.delay_start(plan, &id, order, delay);
     }
 
     /// The next task of a slot, with desired state READY and what the slot remembers; not yet added to the plan.
     pub(crate) fn successor(&mut self, plan: &Plan, service: &Service, task: &Task) -> Task {
         let new = Task {
-            desired_state: TaskState::Ready as i32,
+            desired_state: TaskState::Ready.into(),
             job_iteration: task.job_iteration,
             ..self.new_task(plan, service, &SlotKey::of(service, task))
         };
@@ -223,7 +223,7 @@ impl Restarts {
             self.remove(id);
             return true;
         };
-        if task.desired_state < TaskState::Running as i32 {
+        if task.desired_state() < TaskState::Running {
             if plan.now < delay.start_at {
                 self.due.insert((delay.start_at, id.to_owned()));
                 self.report_reason(plan, &task);
@@ -242,7 +242,7 @@ impl Restarts {
         if failed
             && let Some(service) = plan.tables.get::<Service>(&task.service_id).cloned()
             && let Some(task) = plan.tables.get::<Task>(id).cloned()
-            && task.desired_state <= TaskState::Complete as i32
+            && task.desired_state() <= TaskState::Complete
         {
             self.restart(plan, &service, &task);
         }
@@ -252,7 +252,7 @@ impl Restarts {
     /// Writes to a delayed task's status why it waits, shortly after it became ready.
     fn report_reason(&mut self, plan: &mut Plan, task: &Task) {
         let Some(delay) = self.delays.get_mut(&task.id) else { return };
-        let reported = task.status.as_ref().map_or("", |status| &*status.err);
+        let reported = task.error();
         let reason = wait_reason::reason(plan.now, &plan.tables, task, delay);
         let Some(reason) = reason.filter(|reason| reason != reported) else { return };
         let at = *delay.report_at.get_or_insert(plan.now + REPORT_AFTER);

@@ -24,7 +24,7 @@ pub use reports::Reports;
 
 use crate::options::scale::{Scale, replicas, set_replicas};
 use crate::options::stack;
-use crate::task::{is_dead, is_runnable};
+use crate::task::is_runnable;
 use crate::update::phase::UpdatePhase;
 
 use history::History;
@@ -78,7 +78,7 @@ impl ControlLoop for Scaler {
 
     fn observe(&mut self, _now: SystemTime, _tables: &Tables, change: &Change) {
         let Change::Service(Delta { old, new }) = change else { return };
-        if let Some(old) = old.as_ref().filter(|old| asked(annotations(old)) != [false; 2]) {
+        if let Some(old) = old.as_ref().filter(|old| asked(old.annotations()) != [false; 2]) {
             self.changed.insert(old.id.clone());
         }
         match (old, new) {
@@ -189,9 +189,9 @@ fn rescale(now: SystemTime, service: &Service, wanted: u64, reason: &str) -> Opt
 
 /// A task has the labels that its service had when it was created. Its node needs those of today.
 fn relabel(service: &Service, task: &Task) -> Option<Write> {
-    let wanted = annotations(service);
+    let wanted = service.annotations();
     if !is_runnable(task)
-        || is_dead(task)
+        || task.has_ended()
         || asked(task.service_annotations.as_ref()) == asked(wanted)
     {
         return None;
@@ -210,8 +210,4 @@ fn relabel(service: &Service, task: &Task) -> Option<Write> {
 /// Which of the [`TASK_LABELS`] are set.
 fn asked(annotations: Option<&Annotations>) -> [bool; 2] {
     TASK_LABELS.map(|name| annotations.is_some_and(|it| it.labels.contains_key(name)))
-}
-
-fn annotations(service: &Service) -> Option<&Annotations> {
-    service.spec.as_ref()?.annotations.as_ref()
 }

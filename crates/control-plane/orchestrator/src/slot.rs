@@ -7,8 +7,6 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task};
 use swarm_store::Tables;
 
-use crate::defaults::mode;
-
 /// Identifies a slot: by number for replicated services and jobs, by node for global ones.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SlotKey {
@@ -22,7 +20,7 @@ pub(crate) struct SlotKey {
 impl SlotKey {
     /// The slot of `service` that a task fills.
     pub(crate) fn of(service: &Service, task: &Task) -> Self {
-        Self::new(task, matches!(mode(service), Some(Mode::Global(_) | Mode::GlobalJob(_))))
+        Self::new(task, matches!(service.mode(), Some(Mode::Global(_) | Mode::GlobalJob(_))))
     }
 
     /// The slot that a task fills; a best guess if its service was deleted.

@@ -18,7 +18,6 @@ use swarm_scheduler::start::is_held;
 use swarm_store::{Change, ControlLoop, Delta, Object as _, PORTION, Tables, Write};
 
 use crate::options::after::{Dependency, dependencies};
-use crate::task::observed;
 
 use readiness::{is_live, obstacle};
 
@@ -195,7 +194,7 @@ impl StartOrder {
 
 /// Whether a task shows that its service has started: before it got the label, or under a stock leader.
 fn has_run(task: &Task) -> bool {
-    let state = observed(task);
-    (is_live(task) && state >= TaskState::Assigned as i32)
-        || [TaskState::Complete as i32, TaskState::Failed as i32].contains(&state)
+    let state = task.state();
+    (is_live(task) && state >= TaskState::Assigned)
+        || [TaskState::Complete, TaskState::Failed].contains(&state)
 }

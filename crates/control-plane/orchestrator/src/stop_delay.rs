@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use swarm_proto::v1::{Annotations, Service, Task};
+use swarm_proto::v1::{Service, Task};
 use swarm_task_labels::stop_delay::{self, STOP_DELAY};
 
 /// The delay of a task that was told to stop.
@@ -15,7 +15,7 @@ pub(crate) fn of_task(task: &Task) -> Duration {
 
 /// The delay that a service's tasks get when they are told to stop.
 pub(crate) fn of_service(service: &Service) -> Duration {
-    stop_delay::of(annotations(service))
+    stop_delay::of(service.annotations())
 }
 
 /// Gives a task the delay that its service has now.
@@ -24,12 +24,8 @@ pub(crate) fn inherit(task: &mut Task, service: &Service) {
         return;
     }
     let labels = &mut task.service_annotations.get_or_insert_default().labels;
-    match annotations(service).and_then(|annotations| annotations.labels.get(STOP_DELAY)) {
+    match service.annotations().and_then(|annotations| annotations.labels.get(STOP_DELAY)) {
         Some(value) => labels.insert(STOP_DELAY.to_owned(), value.clone()),
         None => labels.remove(STOP_DELAY),
     };
-}
-
-fn annotations(service: &Service) -> Option<&Annotations> {
-    service.spec.as_ref()?.annotations.as_ref()
 }

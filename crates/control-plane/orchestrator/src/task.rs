@@ -6,24 +6,19 @@ use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{
-    Cluster, Driver, Endpoint, Node, Service, ServiceSpec, Task, TaskState, TaskStatus, node_status,
+    Cluster, Driver, Endpoint, Node, Service, ServiceSpec, Task, TaskState, TaskStatus,
 };
 
 use crate::slot::SlotKey;
 
-/// The observed state.
-pub(crate) fn observed(task: &Task) -> i32 {
-    task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
-}
-
 /// Whether a task should run, now or after a delay.
 pub(crate) fn is_runnable(task: &Task) -> bool {
-    task.desired_state <= TaskState::Running as i32
+    task.desired_state() <= TaskState::Running
 }
 
 /// Whether a task of a service or a job should still run; tasks of jobs run to completion.
 pub(crate) fn is_wanted(task: &Task) -> bool {
-    !task.service_id.is_empty() && task.desired_state <= TaskState::Complete as i32
+    !task.service_id.is_empty() && task.desired_state() <= TaskState::Complete
 }
 
 /// Whether a task runs, should run, and can take traffic.
@@ -36,7 +31,7 @@ pub(crate) fn is_serving(task: &Task) -> bool {
 
 /// Whether a task's container has been started. With a health check, the state RUNNING comes much later.
 pub(crate) fn has_started(task: &Task) -> bool {
-    observed(task) >= TaskState::Starting as i32
+    task.state() >= TaskState::Starting
 }
 
 /// The desired state of a task that should run: COMPLETE for the task of a job, and RUNNING for all others.
@@ -44,14 +39,9 @@ pub(crate) fn running_state(task: &Task) -> TaskState {
     if task.job_iteration.is_some() { TaskState::Complete } else { TaskState::Running }
 }
 
-/// Whether a task ended, for whatever reason.
-pub(crate) fn is_dead(task: &Task) -> bool {
-    observed(task) > TaskState::Running as i32
-}
-
 /// Whether a task exited with the status 0.
 pub(crate) fn is_complete(task: &Task) -> bool {
-    observed(task) == TaskState::Complete as i32
+    task.state() == TaskState::Complete
 }
 
 /// Whether a task belongs to a job and has completed.
@@ -69,32 +59,23 @@ pub(crate) fn has_ended_by_itself(task: &Task) -> bool {
 
 /// Whether a task was given up together with its node.
 pub(crate) fn is_orphaned(task: &Task) -> bool {
-    observed(task) == TaskState::Orphaned as i32
+    task.state() == TaskState::Orphaned
 }
 
 /// Whether a task doesn't run and never will again.
 pub(crate) fn is_stopped(task: &Task) -> bool {
-    is_dead(task)
-        || (observed(task) < TaskState::Assigned as i32
-            && task.desired_state > TaskState::Complete as i32)
+    task.has_ended()
+        || (task.state() < TaskState::Assigned && task.desired_state() > TaskState::Complete)
 }
 
 /// Whether a node cannot keep its tasks: it is down or drained.
 pub(crate) fn is_invalid(node: &Node) -> bool {
-    is_down(node) || availability(node) == Availability::Drain
+    node.is_down() || node.availability() == Availability::Drain
 }
 
 /// Whether a node is drained, and still up.
 pub(crate) fn is_draining(node: &Node) -> bool {
-    availability(node) == Availability::Drain && !is_down(node)
-}
-
-pub(crate) fn is_down(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state == node_status::State::Down as i32)
-}
-
-pub(crate) fn availability(node: &Node) -> Availability {
-    node.spec.as_ref().map_or(Availability::Active, |spec| spec.availability())
+    node.availability() == Availability::Drain && !node.is_down()
 }
 
 /// When a task's status was set. Prefers the manager's time to the agent's, whose clock may be wrong.
@@ -139,12 +120,12 @@ pub(crate) fn new_task(
         spec_version: service.spec_version,
         service_annotations: spec.annotations.clone(),
         status: Some(TaskStatus {
-            state: TaskState::New as i32,
+            state: TaskState::New.into(),
             timestamp: Some(from_system_time(now)),
             message: "created".to_owned(),
             ..TaskStatus::default()
         }),
-        desired_state: TaskState::Running as i32,
+        desired_state: TaskState::Running.into(),
         endpoint: Some(Endpoint { spec: spec.endpoint.clone(), ..Endpoint::default() }),
         log_driver: log_driver(cluster, spec).map(Box::new),
         ..Task::default()

@@ -41,7 +41,7 @@ use crate::moves::pair::Pair;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, is_runnable, observed};
+use crate::task::is_runnable;
 
 pub(crate) use changed::Changed;
 pub(crate) use worker::{is_refused, is_slot_dirty};
@@ -243,8 +243,9 @@ pub(crate) fn is_superseded(tables: &Tables, service: &Service, task: &Task) -> 
         return false;
     }
     let slot = SlotKey::of(service, task).tasks(tables);
-    let is_new =
-        |other: &Arc<Task>| is_runnable(other) && !is_dead(other) && !is_outdated(service, other);
+    let is_new = |other: &Arc<Task>| {
+        is_runnable(other) && !other.has_ended() && !is_outdated(service, other)
+    };
     Pair::among(&slot).is_none() && slot.iter().any(is_new)
 }
 
@@ -252,7 +253,7 @@ pub(crate) fn is_superseded(tables: &Tables, service: &Service, task: &Task) -> 
 fn is_coming_up(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
     slot.tasks(&plan.tables).iter().any(|task| {
         is_runnable(task)
-            && observed(task) < TaskState::Running as i32
+            && task.state() < TaskState::Running
             && !is_slot_dirty(&plan.tables, service, slice::from_ref(task))
             && blocked_slot(&plan.tables, task).is_none()
     })
@@ -272,7 +273,7 @@ fn count_unplaced(plan: &Plan, slots: &VecDeque<SlotKey>) -> usize {
 /// slots with several tasks, which an earlier update has left unfinished. The oldest version goes last, since a later
 /// one may be the reason for this update.
 fn dirty_slots(plan: &Plan, service: &Service, slots: &[Vec<Arc<Task>>]) -> VecDeque<SlotKey> {
-    let is_up = |task: &Arc<Task>| observed(task) == TaskState::Running as i32;
+    let is_up = |task: &Arc<Task>| task.is_running();
     let order = |slot: &&Vec<Arc<Task>>| match slot.len() {
         _ if !slot.iter().any(is_up) => 0,
         2.. => 1,

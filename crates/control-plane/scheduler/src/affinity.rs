@@ -80,7 +80,7 @@ pub fn suits(tables: &Tables, placement: &Placement, task: &Task) -> bool {
     let terms = constraints.iter().filter_map(Constraint::affinity_term);
     terms.into_iter().all(|term| {
         let is_selected = |service: &Service| {
-            let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+            let annotations = service.annotations();
             annotations.is_some_and(|own| Selector::of(own).any(|own| own == term.services))
         };
         let counts = |other: &&Arc<Task>| {

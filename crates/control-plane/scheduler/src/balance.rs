@@ -20,7 +20,7 @@ use crate::neighbours::{Neighbours, ResolvedAffinity};
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
 use crate::overlay::has_stock_manager;
-use crate::task::{is_active, is_placed, observed};
+use crate::task::{is_active, is_placed};
 
 /// The state of a node, as far as it matters for balancing.
 #[derive(Debug, Clone, Copy, Default)]
@@ -122,7 +122,7 @@ impl CapacityCache<'_> {
 
 /// Whether a task uses capacity on its node, or is about to.
 fn uses_capacity(task: &Task) -> bool {
-    let is_coming = is_active(task) && observed(task) < swarm_proto::v1::TaskState::Assigned as i32;
+    let is_coming = is_active(task) && task.state() < swarm_proto::v1::TaskState::Assigned;
     is_placed(task) || is_coming
 }
 
@@ -216,8 +216,8 @@ mod tests {
         let sample = Task {
             service_id: "s".into(),
             spec: Some(spec.into()),
-            desired_state: TaskState::Running as i32,
-            status: Some(TaskStatus { state: TaskState::Running as i32, ..Default::default() }),
+            desired_state: TaskState::Running.into(),
+            status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
             ..Task::default()
         };
         for (name, tasks) in nodes {

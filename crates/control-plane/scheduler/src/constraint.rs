@@ -77,7 +77,7 @@ impl Label {
     pub fn value<'a>(&self, node: &'a Node) -> &'a str {
         let value = match self {
             Self::Node(name) => {
-                let annotations = node.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+                let annotations = node.annotations();
                 annotations.and_then(|annotations| annotations.labels.get(name))
             }
             Self::Engine(name) => {
@@ -161,7 +161,7 @@ impl Constraint {
     /// Compares the address with an IP address or a subnet in CIDR notation; any other value matches no node, whatever
     /// the operator.
     fn matches_address(&self, node: &Node) -> bool {
-        let actual = node.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
+        let actual = node.address().parse::<IpAddr>().ok();
         let actual = actual.map(|address| address.to_canonical());
         if let Ok(address) = self.value.parse::<IpAddr>() {
             return (actual == Some(address.to_canonical())) == self.wanted;

@@ -27,7 +27,7 @@ pub(crate) fn assign(
         volumes,
         assigned_generic_resources: demand.generic.iter().flat_map(choose).collect(),
         status: Some(TaskStatus {
-            state: TaskState::Assigned as i32,
+            state: TaskState::Assigned.into(),
             timestamp: Some(from_system_time(now)),
             message: message.to_owned(),
             ..TaskStatus::default()
@@ -49,7 +49,7 @@ pub(crate) fn refuse(now: SystemTime, task: &Task, reason: String) -> Option<Wri
 /// The task in its final state, without ever having run.
 pub(crate) fn shut_down(now: SystemTime, task: &Task) -> Task {
     let status = TaskStatus {
-        state: TaskState::Shutdown as i32,
+        state: TaskState::Shutdown.into(),
         timestamp: Some(from_system_time(now)),
         err: String::new(),
         ..task.status.clone().unwrap_or_default()

@@ -103,7 +103,7 @@ impl Demand {
     pub(crate) fn new(task: &Task, has_stock_manager: bool) -> Self {
         let default = TaskSpec::default();
         let spec = task.spec.as_deref().unwrap_or(&default);
-        let reservations = reservations(task);
+        let reservations = task.reservations();
         let placement = spec.placement.as_ref();
         // The control service has validated the constraints. As in SwarmKit, a malformed list filters nothing.
         let mut constraints = placement
@@ -136,11 +136,6 @@ impl Demand {
             vacated: vacated.map(|link| link.node_id.clone()),
         }
     }
-}
-
-/// The resources that a task reserves on its node.
-pub(crate) fn reservations(task: &Task) -> Option<&Resources> {
-    task.spec.as_ref()?.resources.as_ref()?.reservations.as_ref()
 }
 
 /// The ports that a task publishes on the node itself.

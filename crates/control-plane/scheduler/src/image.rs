@@ -8,9 +8,8 @@ pub(crate) mod probes;
 use std::time::SystemTime;
 
 use swarm_proto::timestamp::to_system_time;
-use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::task_status::RuntimeStatus;
-use swarm_proto::v1::{ContainerSpec, Node, Task, TaskState};
+use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_store::Tables;
 
 use crate::demand::{Demand, architecture};
@@ -29,7 +28,7 @@ pub(crate) struct LocalImageNeeds {
 impl LocalImageNeeds {
     /// The task's image; `None` if the nodes get it from a registry, or must have it.
     pub(crate) fn of(task: &Task) -> Option<Self> {
-        let container = container(task)?;
+        let container = task.container()?;
         let image = container.local_image.as_ref()?;
         let platform = image.platform.as_ref();
         Some(Self {
@@ -40,7 +39,7 @@ impl LocalImageNeeds {
 
     /// Why the image can't be sent to a node; `None` if it can.
     fn obstacle(&self, node: &Node) -> Option<&'static str> {
-        let policy = node.description.as_ref().and_then(|it| it.task_policy.as_deref());
+        let policy = node.task_policy();
         if !has_platform(self.platform.as_slice(), node) {
             Some("another architecture")
         } else if !policy.is_some_and(|policy| policy.shares_images) {
@@ -72,7 +71,7 @@ pub(crate) fn is_available(tables: &Tables, demand: &Demand, node: &Node) -> boo
     }
     let tasks = tables.tasks_by_node(&node.id).filter(|task| {
         task.service_id == *demand.service.service_id
-            && container(task).is_some_and(|container| container.image == image.name)
+            && task.container().is_some_and(|container| container.image == image.name)
     });
     // The newest task decides, since users load and remove images.
     let findings = tasks.filter_map(|task| Some((created_at(task), found_image(task)?)));
@@ -91,13 +90,6 @@ fn found_image(task: &Task) -> Option<bool> {
         TaskState::Shutdown | TaskState::Failed if has_container => Some(true),
         // Docker's words, which our nodes use too.
         TaskState::Rejected if status.err.contains("No such image") => Some(false),
-        _ => None,
-    }
-}
-
-fn container(task: &Task) -> Option<&ContainerSpec> {
-    match task.spec.as_ref()?.runtime.as_ref()? {
-        Runtime::Container(container) => Some(container),
         _ => None,
     }
 }

@@ -65,7 +65,7 @@ impl Neighbours {
         let Some(old) = &delta.old else { return false };
         let Some(new) = &delta.new else { return was_used };
         before.as_ref() != self.rules.get(&new.id)
-            || (was_used && annotations(old) != annotations(new))
+            || (was_used && old.annotations() != new.annotations())
     }
 
     /// Whether waiting tasks may depend on a task of this service.
@@ -74,7 +74,7 @@ impl Neighbours {
         if self.dependents.is_empty() && waiting.required_neighbours().is_empty() {
             return false;
         }
-        let names = tables.get::<Service>(service).and_then(|service| annotations(service));
+        let names = tables.get::<Service>(service).and_then(|service| service.annotations());
         names.is_some_and(|names| {
             Selector::of(names).any(|selector| {
                 self.dependents.contains_key(&selector)
@@ -115,7 +115,7 @@ impl Neighbours {
         for term in &demand.affinity.preferred {
             affinity.preferred.push((term.wanted, self.selected(tables, &term.services)));
         }
-        if let Some(names) = tables.get::<Service>(own).and_then(|service| annotations(service)) {
+        if let Some(names) = tables.get::<Service>(own).and_then(|service| service.annotations()) {
             self.add_excluders(tables, own, names, &mut affinity);
         }
         affinity
@@ -137,7 +137,7 @@ impl Neighbours {
             .flatten()
             .collect();
         for id in excluders.into_iter().filter(|id| *id != own) {
-            let excluder = tables.get::<Service>(id).and_then(|service| annotations(service));
+            let excluder = tables.get::<Service>(id).and_then(|service| service.annotations());
             let name = excluder.map(|excluder| excluder.name.clone()).unwrap_or_default();
             affinity.apart.push((id.clone(), Refusal::ApartBy(name)));
         }
@@ -205,7 +205,7 @@ impl Neighbours {
         if self.labelled.is_empty() {
             return;
         }
-        for selector in annotations(service).into_iter().flat_map(Selector::of) {
+        for selector in service.annotations().into_iter().flat_map(Selector::of) {
             if let Some((_, services)) = self.labelled.get_mut(&selector) {
                 services.insert(service.id.clone());
             }
@@ -254,7 +254,7 @@ impl ResolvedAffinity {
 
 /// The affinity rules in a service's newest specification, if it has any.
 fn rules(service: &Service) -> Option<Affinity> {
-    let placement = service.spec.as_ref()?.task.as_ref()?.placement.as_ref()?;
+    let placement = service.placement()?;
     let may_constrain =
         placement.constraints.iter().any(|constraint| may_refer_to_services(constraint));
     if !may_constrain && placement.preferences.is_empty() {
@@ -265,13 +265,10 @@ fn rules(service: &Service) -> Option<Affinity> {
     (!affinity.is_empty()).then_some(affinity)
 }
 
-fn annotations(service: &Service) -> Option<&Annotations> {
-    service.spec.as_ref()?.annotations.as_ref()
-}
-
 fn with_label(tables: &Tables, selector: &Selector) -> BTreeSet<String> {
     let has_label = |service: &Service| {
-        annotations(service)
+        service
+            .annotations()
             .is_some_and(|annotations| Selector::of(annotations).any(|own| own == *selector))
     };
     let services = tables.iter::<Service>().filter(|service| has_label(service));

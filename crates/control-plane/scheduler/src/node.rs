@@ -8,7 +8,7 @@ use std::sync::Arc;
 use hashbrown::{HashMap, HashSet};
 use swarm_proto::v1::{GenericResource, Node, Resources, Task};
 
-use crate::demand::{HostPort, host_ports, reservations};
+use crate::demand::{HostPort, host_ports};
 use crate::failures::Failures;
 use crate::generic::Pool;
 use crate::task::is_active;
@@ -47,7 +47,7 @@ impl NodeInfo {
     /// A node without tasks.
     pub(crate) fn new(node: Arc<Node>, failures: Failures) -> Self {
         let none = Resources::default();
-        let described = resources(&node).unwrap_or(&none);
+        let described = node.resources().unwrap_or(&none);
         Self {
             nano_cpus: described.nano_cpus,
             memory_bytes: described.memory_bytes,
@@ -61,7 +61,7 @@ impl NodeInfo {
     /// Replaces the node object. The tasks are counted again only if the node's resources changed, because nodes are
     /// often written for other reasons.
     pub(crate) fn replace(&mut self, node: Arc<Node>) {
-        if resources(&self.node) == resources(&node) {
+        if self.node.resources() == node.resources() {
             self.node = node;
             return;
         }
@@ -138,7 +138,7 @@ impl NodeInfo {
     }
 
     fn load(&mut self, task: &Task) {
-        if let Some(reservations) = reservations(task) {
+        if let Some(reservations) = task.reservations() {
             self.nano_cpus -= reservations.nano_cpus;
             self.memory_bytes -= reservations.memory_bytes;
         }
@@ -163,12 +163,12 @@ impl NodeInfo {
     }
 
     fn unload(&mut self, task: &Task) {
-        if let Some(reservations) = reservations(task) {
+        if let Some(reservations) = task.reservations() {
             self.nano_cpus += reservations.nano_cpus;
             self.memory_bytes += reservations.memory_bytes;
         }
         let described: &[GenericResource] =
-            resources(&self.node).map_or(&[], |resources| &resources.generic);
+            self.node.resources().map_or(&[], |resources| &resources.generic);
         self.generic.give_back(&task.assigned_generic_resources, described);
         for port in task.endpoint.iter().flat_map(host_ports) {
             if let Some(count) = self.ports.get_mut(&port) {
@@ -196,12 +196,7 @@ impl NodeInfo {
 fn takes_as_much(one: &Task, other: &Task) -> bool {
     is_active(one) == is_active(other)
         && one.service_id == other.service_id
-        && reservations(one) == reservations(other)
+        && one.reservations() == other.reservations()
         && one.assigned_generic_resources == other.assigned_generic_resources
         && one.endpoint == other.endpoint
-}
-
-/// The resources that a node reports.
-pub(crate) fn resources(node: &Node) -> Option<&Resources> {
-    node.description.as_ref()?.resources.as_ref()
 }

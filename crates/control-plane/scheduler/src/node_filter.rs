@@ -18,9 +18,9 @@ pub(crate) fn suits(needs: &Needs, node: &Node) -> bool {
 }
 
 pub(crate) fn is_ready(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state == State::Ready as i32)
+    node.state() == State::Ready
         && node.absence() == Absence::None
-        && node.spec.as_ref().is_none_or(|spec| spec.availability == Availability::Active as i32)
+        && node.availability() == Availability::Active
 }
 
 pub(crate) fn has_platform(platforms: &[(String, String)], node: &Node) -> bool {

@@ -26,7 +26,7 @@ impl PolicyNeeds {
     }
 
     pub(crate) fn check(&self, node: &Node) -> Result<(), Refusal> {
-        let policy = node.description.as_ref().and_then(|it| it.task_policy.as_deref());
+        let policy = node.task_policy();
         if let Some(denied) = self.access.denied_by(policy.unwrap_or(&TaskPolicy::default())) {
             return Err(Refusal::NotAllowed(denied));
         }

@@ -24,7 +24,7 @@ use crate::overlay::has_stock_manager;
 use crate::ports::{Claim, claim};
 use crate::start::is_held;
 use crate::successor;
-use crate::task::{is_active, is_placed, observed};
+use crate::task::{is_active, is_placed};
 use crate::volumes::Uses;
 use crate::waiting::Waiting;
 
@@ -228,14 +228,14 @@ impl Scheduler {
     }
 
     fn enqueue(&mut self, tables: &Tables, task: &Task) {
-        if observed(task) != TaskState::Pending as i32 {
+        if task.state() != TaskState::Pending {
             return;
         }
         if is_active(task) && tables.get::<Service>(&task.service_id).is_some_and(|it| is_held(it))
         {
             return;
         }
-        if task.desired_state == TaskState::Shutdown as i32 {
+        if task.desired_state() == TaskState::Shutdown {
             self.unwanted.insert(task.id.clone());
         } else if !task.node_id.is_empty() {
             self.unchecked.insert(task.node_id.clone());
@@ -329,7 +329,7 @@ fn is_neighbour(task: &Task) -> bool {
 /// Whether the change only updated the reason of a waiting task.
 fn is_reason_update(delta: &Delta<Task>) -> bool {
     let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return false };
-    let is_waiting = |task: &Task| observed(task) == TaskState::Pending as i32 && is_active(task);
+    let is_waiting = |task: &Task| task.state() == TaskState::Pending && is_active(task);
     is_waiting(old)
         && is_waiting(new)
         && old.node_id == new.node_id
@@ -341,21 +341,18 @@ fn is_reason_update(delta: &Delta<Task>) -> bool {
 
 /// Whether this write reduces a node's free capacity.
 fn is_assignment(write: &Write) -> bool {
-    matches!(write, Write::UpdateTask(task) if observed(task) == TaskState::Assigned as i32)
+    matches!(write, Write::UpdateTask(task) if task.state() == TaskState::Assigned)
 }
 
 /// Whether the task failed in this change.
 fn has_failed(delta: &Delta<Task>) -> bool {
-    let failed = |task: &Arc<Task>| {
-        [TaskState::Failed as i32, TaskState::Rejected as i32].contains(&observed(task))
-    };
+    let failed =
+        |task: &Arc<Task>| [TaskState::Failed, TaskState::Rejected].contains(&task.state());
     delta.old.as_ref().is_some_and(|old| !failed(old)) && delta.new.as_ref().is_some_and(failed)
 }
 
 /// Whether the node was not the scheduler's choice; failures then say nothing about other choices.
 fn is_preassigned(tables: &Tables, task: &Task) -> bool {
-    let mode = tables
-        .get::<Service>(&task.service_id)
-        .and_then(|service| service.spec.as_ref()?.mode.as_ref());
+    let mode = tables.get::<Service>(&task.service_id).and_then(|service| service.mode());
     matches!(mode, Some(service_spec::Mode::Global(_) | service_spec::Mode::GlobalJob(_)))
 }

@@ -7,6 +7,6 @@ pub const AFTER_LABEL: &str = "swarm.after";
 
 /// Whether the service's tasks wait for other services.
 pub fn is_held(service: &Service) -> bool {
-    let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    let annotations = service.annotations();
     !service.has_started && annotations.is_some_and(|it| it.labels.contains_key(AFTER_LABEL))
 }

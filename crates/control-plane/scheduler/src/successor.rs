@@ -13,7 +13,7 @@ use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Task, TaskMove, TaskState};
 use swarm_store::Tables;
 
-use crate::task::{is_active, observed};
+use crate::task::is_active;
 
 /// The value of a successor's field `moved`. A leader of an earlier version takes it for a move without a reason,
 /// cancels that, and then replaces the task in the usual way.
@@ -31,7 +31,7 @@ pub fn link_to(predecessor: &Task) -> TaskMove {
 #[must_use]
 pub fn link(task: &Task) -> Option<&TaskMove> {
     let moved = task.moved.as_deref()?;
-    let is_waiting = task.desired_state == TaskState::Ready as i32;
+    let is_waiting = task.desired_state() == TaskState::Ready;
     (is_waiting && moved.reason == Reason::Handover as i32).then_some(moved)
 }
 
@@ -39,8 +39,7 @@ pub fn link(task: &Task) -> Option<&TaskMove> {
 pub(crate) fn is_coming(task: &Task) -> bool {
     // The tasks of a global service all have the slot 0, and can't choose their nodes.
     let has_slot = task.slot > 0 && task.job_iteration.is_none();
-    link(task).is_some()
-        || (has_slot && is_active(task) && observed(task) < TaskState::Running as i32)
+    link(task).is_some() || (has_slot && is_active(task) && task.state() < TaskState::Running)
 }
 
 /// The tasks whose place `task` would take while it [is coming](is_coming).
@@ -49,8 +48,7 @@ pub(crate) fn predecessors<'a>(tables: &'a Tables, task: &Task) -> Vec<&'a Arc<T
         return tables.get::<Task>(&link.task_id).into_iter().collect();
     }
     let slot = tables.tasks_by_slot(&task.service_id, task.slot);
-    slot.filter(|other| other.id != task.id && observed(other) == TaskState::Running as i32)
-        .collect()
+    slot.filter(|other| other.id != task.id && other.is_running()).collect()
 }
 
 /// Whether another task is coming to take this task's place.

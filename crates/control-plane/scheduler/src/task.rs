@@ -2,20 +2,13 @@
 
 use swarm_proto::v1::{Task, TaskState};
 
-/// The observed state of a task.
-pub(crate) fn observed(task: &Task) -> i32 {
-    task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
-}
-
 /// Whether a task should run, now or soon; the desired state of job tasks is COMPLETE.
 pub(crate) fn is_active(task: &Task) -> bool {
-    task.desired_state <= TaskState::Complete as i32
+    task.desired_state() <= TaskState::Complete
 }
 
 /// Whether a task uses capacity on its node.
 pub(crate) fn is_placed(task: &Task) -> bool {
-    let state = observed(task);
-    !task.node_id.is_empty()
-        && state >= TaskState::Assigned as i32
-        && state <= TaskState::Running as i32
+    let state = task.state();
+    !task.node_id.is_empty() && state >= TaskState::Assigned && state <= TaskState::Running
 }

@@ -139,8 +139,8 @@ fn task(id: &str, service: &str) -> Task {
         service_id: service.into(),
         spec: Some(TaskSpec::default().into()),
         spec_version: Some(Version { index: 1 }),
-        desired_state: TaskState::Running as i32,
-        status: Some(TaskStatus { state: TaskState::Pending as i32, ..Default::default() }),
+        desired_state: TaskState::Running.into(),
+        status: Some(TaskStatus { state: TaskState::Pending.into(), ..Default::default() }),
         ..Default::default()
     }
 }
@@ -188,8 +188,8 @@ fn tasks_are_spread_evenly_over_equal_nodes() {
         );
         let status = world.task("t0000").status.clone().expect("set");
         assert_eq!(
-            (status.state, status.message.as_str()),
-            (TaskState::Assigned as i32, "scheduler assigned task to node")
+            (status.state(), status.message.as_str()),
+            (TaskState::Assigned, "scheduler assigned task to node")
         );
     }
 }
@@ -335,7 +335,7 @@ fn a_task_that_should_stop_frees_its_place() {
     create(&mut world, ["t0", "t1"].map(|id| placed(task(id, "s"), one.clone())));
     world.settle();
     assert_eq!(world.err("t1"), "no suitable node (max replicas per node limit exceed)");
-    let going = Task { desired_state: TaskState::Shutdown as i32, ..Task::clone(world.task("t0")) };
+    let going = Task { desired_state: TaskState::Shutdown.into(), ..Task::clone(world.task("t0")) };
     world.apply(Write::UpdateTask(Box::new(going)));
     world.settle();
     assert_eq!((world.err("t1"), &*world.task("t1").node_id), ("", "n1"));
@@ -430,7 +430,7 @@ fn a_host_port_stays_with_the_service_that_had_it() {
             let ended = Task::clone(world.task(ending));
             let timestamp = Some(swarm_proto::timestamp::from_system_time(world.now));
             let status = TaskStatus {
-                state: TaskState::Failed as i32,
+                state: TaskState::Failed.into(),
                 timestamp,
                 err: String::new(),
                 ..Default::default()
@@ -470,7 +470,7 @@ fn a_node_where_a_service_keeps_failing_is_chosen_last() {
         create(&mut world, [constrained(task(&id, "s"), "node.id==n1")]);
         world.settle();
         let failed = Task {
-            desired_state: TaskState::Shutdown as i32,
+            desired_state: TaskState::Shutdown.into(),
             ..with_state(world.task(&id), TaskState::Failed)
         };
         world.apply(Write::UpdateTask(Box::new(failed)));
@@ -549,17 +549,11 @@ fn unwanted_tasks_are_never_placed() {
         create(&mut world, [Task { desired_state: desired as i32, ..task(id, "s") }]);
     }
     world.settle();
-    let states: Vec<_> = ["down", "gone", "job"]
-        .map(|id| {
-            (
-                &*world.task(id).node_id,
-                world.task(id).status.as_ref().map_or(0, |status| status.state),
-            )
-        })
-        .into();
-    let shutdown = TaskState::Shutdown as i32;
-    let pending = TaskState::Pending as i32;
-    let assigned = TaskState::Assigned as i32;
+    let states: Vec<_> =
+        ["down", "gone", "job"].map(|id| (&*world.task(id).node_id, world.task(id).state())).into();
+    let shutdown = TaskState::Shutdown;
+    let pending = TaskState::Pending;
+    let assigned = TaskState::Assigned;
     assert_eq!(states, [("", shutdown), ("", pending), ("n1", assigned)]);
 }
 

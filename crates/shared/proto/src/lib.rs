@@ -2,9 +2,9 @@
 //! on.
 //!
 //! Everything here is generated from `proto/*.proto`, except for the few helpers that every crate needs: identifiers,
-//! timestamps, the type-erased [`Channel`], the gRPC codec and [`SharedMessage`] messages. `node` and `network` read the
-//! fields that managers and nodes must understand in the same way. Field numbers are SwarmKit's; our own fields start at
-//! 15001, and SwarmKit's decoders skip them. Mirrors SwarmKit's package `api`.
+//! timestamps, the type-erased [`Channel`], the gRPC codec and [`SharedMessage`] messages. `task`, `node`, `service` and
+//! `network` give those objects their accessors. Field numbers are SwarmKit's; our own fields start at 15001, and
+//! SwarmKit's decoders skip them. Mirrors SwarmKit's package `api`.
 
 pub mod channel;
 pub mod codec;
@@ -13,7 +13,9 @@ pub mod network;
 mod node;
 pub mod order;
 pub mod report;
+mod service;
 pub mod shared;
+mod task;
 pub mod timestamp;
 
 pub use channel::Channel;

@@ -1,11 +1,52 @@
-//! Reads what kind of engine a node is, which decides what it can do on overlay networks.
+//! Reads a node: its state, what it has said of itself, and what kind of engine it is.
 
 use std::net::IpAddr;
 
-use crate::v1::node_status::Absence;
-use crate::v1::{DataPath, Node, NodeRole};
+use crate::v1::node_spec::Availability;
+use crate::v1::node_status::{Absence, State};
+use crate::v1::{Annotations, DataPath, Node, NodeRole, Resources, TaskPolicy};
 
 impl Node {
+    /// What the leader knows of the node's heartbeats.
+    pub fn state(&self) -> State {
+        self.status.as_ref().map_or(State::Unknown, |status| status.state())
+    }
+
+    /// Whether the leader has given the node up. A node in the state UNKNOWN is not down.
+    pub fn is_down(&self) -> bool {
+        self.state() == State::Down
+    }
+
+    /// Whether the operator lets the node get and keep tasks.
+    pub fn availability(&self) -> Availability {
+        self.spec.as_ref().map_or(Availability::Active, |spec| spec.availability())
+    }
+
+    /// The name and the labels that the operator has given the node.
+    pub fn annotations(&self) -> Option<&Annotations> {
+        self.spec.as_ref()?.annotations.as_ref()
+    }
+
+    /// The address from which the node has registered; empty if it never has.
+    pub fn address(&self) -> &str {
+        self.status.as_ref().map_or("", |status| &status.addr)
+    }
+
+    /// The node's host name; empty if the node has not described itself yet.
+    pub fn hostname(&self) -> &str {
+        self.description.as_ref().map_or("", |description| &description.hostname)
+    }
+
+    /// The resources that the node has in total.
+    pub fn resources(&self) -> Option<&Resources> {
+        self.description.as_ref()?.resources.as_ref()
+    }
+
+    /// What the node allows and supports in tasks; `None` for a stock engine.
+    pub fn task_policy(&self) -> Option<&TaskPolicy> {
+        self.description.as_ref()?.task_policy.as_deref()
+    }
+
     /// What the node can do for overlay networks; `None` if it does not follow the managers' endpoints.
     pub fn data_path(&self) -> Option<&DataPath> {
         self.description.as_ref()?.data_path.as_deref()

@@ -242,9 +242,7 @@ impl Worker {
 
 /// Whether the task's image does not exist, or its program exits immediately.
 fn never_succeeds(task: &Task, operation: Operation) -> bool {
-    let Some(task_spec::Runtime::Container(container)) =
-        task.spec.as_ref().and_then(|spec| spec.runtime.as_ref())
-    else {
+    let Some(task_spec::Runtime::Container(container)) = task.runtime() else {
         return false;
     };
     match operation {

@@ -36,6 +36,5 @@ pub(crate) fn measure(env: &Env, tables: &Tables, node_id: &str) -> Vec<TaskLoad
 }
 
 fn runs(task: &Task) -> bool {
-    task.desired_state() == TaskState::Running
-        && task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running)
+    task.desired_state() == TaskState::Running && task.is_running()
 }

@@ -18,7 +18,7 @@ use swarm_proto::Channel;
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
 use swarm_proto::v1::{
     AttachNetworkRequest, ContainerStatus, DetachNetworkRequest, LogSubscriptionOptions,
-    NetworkAttachmentConfig, PortStatus, Task, TaskState,
+    NetworkAttachmentConfig, PortStatus, Task,
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -194,8 +194,7 @@ impl AttachmentController {
             known.insert(network_id.clone(), request);
             lease = Some(Lease { network_id, address: std::net::Ipv4Addr::UNSPECIFIED });
         }
-        let has_ended =
-            task.status.as_ref().is_some_and(|status| status.state() > TaskState::Running);
+        let has_ended = task.has_ended();
         attachments.set(&task.id, lease.clone().filter(|_| !has_ended));
         let task_id = task.id.clone();
         let container_id = container_id.to_owned();

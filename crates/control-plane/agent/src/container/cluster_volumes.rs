@@ -9,7 +9,6 @@ use swarm_proto::v1::{Task, TaskState};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::spec::container_spec;
 use crate::controller::ControllerError;
 
 /// How long a task waits before its status says why. Most volumes are mounted sooner.
@@ -61,7 +60,7 @@ pub(super) fn add(
     volumes: Vec<Mounted>,
 ) -> Result<(), ControllerError> {
     let mut volumes = volumes.into_iter();
-    let mounts = container_spec(task).into_iter().flat_map(|spec| &spec.mounts);
+    let mounts = task.container().into_iter().flat_map(|spec| &spec.mounts);
     for mount in mounts.filter(|mount| mount.r#type() == Type::Cluster) {
         let missing =
             || ControllerError::Fatal(format!("task has no cluster volume for {}", mount.source));

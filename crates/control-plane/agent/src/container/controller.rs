@@ -570,7 +570,7 @@ impl ContainerController {
 
 /// Whether the managers replace the task if it fails, however often its service has failed before.
 fn is_always_replaced(task: &Task) -> bool {
-    let policy = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    let policy = task.restart_policy();
     policy.is_none_or(|policy| {
         policy.condition() != RestartCondition::None && policy.max_attempts == 0
     })

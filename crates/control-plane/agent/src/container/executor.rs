@@ -278,9 +278,7 @@ impl Executor for ContainerExecutor {
     }
 
     fn controller(&self, task: &Task, dependencies: Arc<Dependencies>) -> Arc<dyn Controller> {
-        if let Some(Runtime::Attachment(spec)) =
-            task.spec.as_ref().and_then(|spec| spec.runtime.as_ref())
-        {
+        if let Some(Runtime::Attachment(spec)) = task.runtime() {
             let engine = self.engine.clone();
             let all = self.attachments.clone();
             return Arc::new(AttachmentController::new(engine, all, task, &spec.container_id));

@@ -74,7 +74,7 @@ mod tests {
             let machine =
                 Machine { hostname: "worker".into(), os: "linux".into(), architecture: "x".into() };
             let expanded = expand(&mut task, &machine).map_err(|error| error.to_string());
-            let hostname = super::super::spec::container_spec(&task).map(|spec| &*spec.hostname);
+            let hostname = task.container().map(|spec| &*spec.hostname);
             assert_eq!(
                 expanded.map(|()| hostname.unwrap_or_default()),
                 expect.map_err(str::to_owned)

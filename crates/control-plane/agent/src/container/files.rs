@@ -10,7 +10,6 @@ use swarm_engine::MemoryFile;
 use swarm_proto::v1::{Driver, FileTarget, Task, config_reference, secret_reference};
 use swarm_template::{Context, Error, Sources};
 
-use super::spec::container_spec;
 use crate::controller::ControllerError;
 use crate::dependencies::{Dependencies, Held};
 
@@ -122,7 +121,7 @@ fn render(
     context: &Context,
     held: &Held,
 ) -> Result<Vec<MemoryFile>, FileError> {
-    let env = container_spec(task).into_iter().flat_map(|spec| &spec.env);
+    let env = task.container().into_iter().flat_map(|spec| &spec.env);
     // Of two variables with the same name the first one counts, as in SwarmKit.
     let env = env.rev().filter_map(|variable| variable.split_once('=')).collect();
     let mut sources = Sources { env, ..Sources::default() };
@@ -165,7 +164,7 @@ fn expand(
 
 /// Secrets first, then configs. Configs for the runtime have no file.
 fn references(task: &Task) -> Vec<Reference<'_>> {
-    let Some(spec) = container_spec(task) else { return Vec::new() };
+    let Some(spec) = task.container() else { return Vec::new() };
     let secrets = spec.secrets.iter().filter_map(|secret| {
         let secret_reference::Target::File(file) = secret.target.as_ref()?;
         Some(Reference {

@@ -2,21 +2,21 @@
 
 use swarm_engine::{Engine, Need, TaskNeeds};
 use swarm_image_tracker::image_request;
-use swarm_proto::v1::{ImageRequest, Task, TaskState, mount};
+use swarm_proto::v1::{ImageRequest, Task, mount};
 
-use super::spec::{container_name, container_spec};
+use super::spec::container_name;
 
 /// Declares the container, the image and the named volumes of a task whose templates are expanded.
 pub(super) fn declare(engine: &Engine, task: &Task) -> TaskNeeds {
     let needs = engine.task_needs();
-    if task.status.as_ref().is_some_and(|status| status.state() > TaskState::Running) {
+    if task.has_ended() {
         needs.end();
     }
     needs.add(Need::Container(container_name(task)));
     if let Some(request) = task.spec.as_deref().and_then(image_request) {
         add_image(&needs, &request);
     }
-    for mount in container_spec(task).into_iter().flat_map(|spec| &spec.mounts) {
+    for mount in task.container().into_iter().flat_map(|spec| &spec.mounts) {
         if mount.r#type() == mount::Type::Volume {
             needs.add(Need::Volume(mount.source.clone()));
         }

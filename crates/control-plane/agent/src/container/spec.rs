@@ -9,7 +9,6 @@ use bollard_stubs::models::{
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::container_spec::Isolation;
 use swarm_proto::v1::port_config::{Protocol, PublishMode};
-use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{self, ContainerSpec, PortConfig, Task};
 
 use super::optional::{list, number, text};
@@ -33,14 +32,6 @@ pub(crate) enum SpecError {
     CredentialSpec(#[from] privileges::UnsupportedCredentialSpec),
 }
 
-/// The container specification of a task, if it has one.
-pub(crate) fn container_spec(task: &Task) -> Option<&ContainerSpec> {
-    match task.spec.as_ref()?.runtime.as_ref()? {
-        Runtime::Container(container) => Some(container),
-        Runtime::Attachment(_) | Runtime::Generic(_) => None,
-    }
-}
-
 /// The name of a task's container: the service's name, the slot (the node's ID if there is no slot) and the task's ID.
 pub(crate) fn container_name(task: &Task) -> String {
     if let Some(annotations) = &task.annotations
@@ -60,7 +51,7 @@ pub(crate) fn container_name(task: &Task) -> String {
 /// # Errors
 /// The error for the task's status, if the task cannot run as a container here.
 pub(crate) fn create_body(task: &Task) -> Result<ContainerCreateBody, SpecError> {
-    let spec = container_spec(task).ok_or(SpecError::NotAContainer)?;
+    let spec = task.container().ok_or(SpecError::NotAContainer)?;
     if spec.image.is_empty() {
         return Err(SpecError::NoImage);
     }
@@ -127,7 +118,7 @@ fn labels(task: &Task, spec: &ContainerSpec) -> HashMap<String, String> {
 }
 
 fn host_config(task: &Task, spec: &ContainerSpec) -> Result<HostConfig, SpecError> {
-    let requirements = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+    let requirements = task.resources();
     let limits = requirements.and_then(|resources| resources.limits.as_ref());
     let reserved = requirements.and_then(|resources| resources.reservations.as_ref());
     let dns = spec.dns_config.as_ref();
@@ -277,6 +268,7 @@ fn health(health: &v1::HealthConfig) -> HealthConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_proto::v1::task_spec::Runtime;
     use swarm_proto::v1::{Annotations, TaskSpec};
 
     fn task(spec: ContainerSpec) -> Task {

@@ -54,7 +54,7 @@ impl Driver {
 /// How much longer a task with this status runs before it gets its stop signal.
 fn remaining(now: SystemTime, task: &Task, status: &TaskStatus) -> Duration {
     // A task that never ran got no requests. If the managers regard a task as ended, its addresses are gone already.
-    let is_given_up = task.status.as_ref().is_some_and(|known| known.state() > TaskState::Running);
+    let is_given_up = task.has_ended();
     if status.state() != TaskState::Running || is_given_up {
         return Duration::ZERO;
     }

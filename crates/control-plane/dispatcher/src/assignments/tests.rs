@@ -98,7 +98,7 @@ fn sends_what_changed_in_the_tables() {
     step(&tables, &[]);
 
     let mut stopped = Task::clone(tables.get::<Task>("t1").expect("there"));
-    stopped.desired_state = TaskState::Shutdown as i32;
+    stopped.set_desired_state(TaskState::Shutdown);
     put(&mut tables, stopped);
     step(&tables, &["+task t1"]);
 

@@ -120,8 +120,8 @@ async fn a_down_node_keeps_its_description_and_loses_unfinished_tasks_when_orpha
         ("heartbeat failure", "10.0.0.1")
     );
     assert_eq!(node.description.as_ref().map(|d| d.hostname.as_str()), Some("h"));
-    assert_eq!(stored(&store).state, TaskState::Orphaned as i32);
-    assert_eq!(tables.get::<Task>("f").map(|task| state(task)), Some(TaskState::Failed as i32));
+    assert_eq!(stored(&store).state(), TaskState::Orphaned);
+    assert_eq!(tables.get::<Task>("f").map(|task| task.state()), Some(TaskState::Failed));
 }
 
 #[test]
@@ -159,8 +159,7 @@ async fn large_tasks_take_several_transactions() {
         transactions += 1;
     }
     let tables = store.view();
-    let lost =
-        tables.tasks_by_node("n").filter(|task| state(task) == TaskState::Orphaned as i32).count();
+    let lost = tables.tasks_by_node("n").filter(|task| task.state() == TaskState::Orphaned).count();
     assert!(transactions > 3, "{transactions}");
     assert_eq!(lost, tables.tasks_by_node("n").count());
 }

@@ -76,7 +76,7 @@ impl<'a> Paths<'a> {
                 "this machine does not have its data path address {address}, and no NAT passes the port on"
             );
         }
-        let seen = peer.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
+        let seen = peer.address().parse::<IpAddr>().ok();
         match seen.filter(|seen| !seen.is_loopback() && seen.to_string() != peer.tunnel_address()) {
             Some(seen) => format!(
                 "a firewall drops the packets, or the address is wrong: that node connects from {seen}"

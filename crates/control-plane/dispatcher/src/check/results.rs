@@ -2,14 +2,14 @@
 
 use swarm_proto::endpoints::NodeCheck;
 use swarm_proto::report::shortened;
-use swarm_proto::v1::{Node, node_status};
+use swarm_proto::v1::Node;
 
 /// The nodes that differ share this many lines, but each gets at least one. Nobody reads more.
 const LINES_MAX: usize = 2000;
 
 /// What the managers know without the node. It can be asked if `error` is empty.
 pub(super) fn before_asking(node: &Node) -> NodeCheck {
-    let is_down = node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Down);
+    let is_down = node.is_down();
     let lacks = |what: &str, cause: &str| {
         (!cause.is_empty()).then(|| shortened(&format!("the node can't have {what}: {cause}")))
     };
@@ -50,6 +50,7 @@ pub(super) fn arranged(mut nodes: Vec<NodeCheck>) -> Vec<NodeCheck> {
 
 #[cfg(test)]
 mod tests {
+    use swarm_proto::v1::node_status;
     use swarm_proto::v1::{DataPath, NodeDescription, NodeStatus};
 
     use super::*;

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::id::{NodeId, ServiceId, TaskId};
 use swarm_proto::network::VXLAN_PORT;
-use swarm_proto::v1::{Network, Node, Service, Task, TaskState};
+use swarm_proto::v1::{Network, Node, Service, Task};
 use swarm_store::Tables;
 
 use super::network::NetworkTable;
 use super::peers::Peers;
 use super::records::{self, endpoint_state, places};
 use super::touched::Touched;
-use crate::assignments::state;
 
 /// The records that followers get.
 #[derive(Debug, Default)]
@@ -81,7 +80,7 @@ impl Directory {
     pub(super) fn repeat_withdrawals(&self, round: &mut Round) {
         round.withdrawals = self.networks.keys().map(|id| (id.clone(), Vec::new())).collect();
         for (task, endpoints) in self.members.values().flat_map(|member| member.tasks.values()) {
-            if *endpoints == State::Draining && state(task) == TaskState::Running as i32 {
+            if *endpoints == State::Draining && task.is_running() {
                 round.hold(task);
             }
         }
@@ -188,7 +187,7 @@ impl Directory {
         let mut endpoints = BTreeMap::new();
         if let Some((task, before)) = &old {
             endpoints.extend(places(task).map(|at| ((at.network.id.as_str(), at.address), None)));
-            if stored.is_some_and(|task| state(task) > TaskState::Running as i32) {
+            if stored.is_some_and(|task| task.has_ended()) {
                 round.ended.push(task.clone());
             } else if *before == State::Serving && new.is_none_or(|(.., now)| now != *before) {
                 round.hold(task);

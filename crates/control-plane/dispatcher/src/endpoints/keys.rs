@@ -67,7 +67,7 @@ impl Claim {
         Self {
             down_since: since.map(|time| Reverse((time.seconds, time.nanos))),
             number: node.number,
-            machine: node.status.as_ref().map(|status| status.addr.clone()).unwrap_or_default(),
+            machine: node.address().to_owned(),
         }
     }
 }

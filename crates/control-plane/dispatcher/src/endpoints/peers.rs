@@ -76,7 +76,7 @@ impl Peers {
             is_changed = true;
         }
         let Some(node) = node else { return is_changed };
-        let is_live = node.status.as_ref().is_none_or(|s| s.state() != node_status::State::Down);
+        let is_live = !node.is_down();
         let is_serving = is_live && node.absence() != node_status::Absence::ShuttingDown;
         let checks_recipients = node.data_path().is_some_and(|path| path.checks_recipients);
         self.nodes.insert(

@@ -13,7 +13,6 @@ use swarm_proto::v1::{
 };
 
 use super::peers::Standing;
-use crate::assignments::state;
 
 /// A task's place on an overlay network.
 pub(super) struct Place<'a> {
@@ -25,7 +24,7 @@ pub(super) struct Place<'a> {
 
 /// Whether the managers want the task to stop. The desired state of a job's task is COMPLETE while it runs.
 pub(crate) fn is_stopping(task: &Task) -> bool {
-    task.desired_state > TaskState::Complete as i32
+    task.desired_state() > TaskState::Complete
 }
 
 /// The task's places on overlay networks.
@@ -39,14 +38,14 @@ pub(super) fn places(task: &Task) -> impl Iterator<Item = Place<'_>> {
 
 /// The state of the task's endpoints; `None` if it has none.
 pub(super) fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State> {
-    let unfinished = TaskState::Assigned as i32..=TaskState::Running as i32;
-    let is_withdrawn = task.status.as_ref().is_some_and(|status| status.is_withdrawn);
+    let unfinished = TaskState::Assigned..=TaskState::Running;
+    let is_withdrawn = task.is_withdrawn();
     let is_unready = task.status.as_ref().is_some_and(|status| status.is_unready);
-    if !unfinished.contains(&state(task)) || places(task).next().is_none() {
+    if !unfinished.contains(&task.state()) || places(task).next().is_none() {
         None
     } else if is_stopping(task) || is_withdrawn || !is_node_serving {
         Some(State::Draining)
-    } else if state(task) == TaskState::Running as i32 && !is_unready {
+    } else if task.is_running() && !is_unready {
         Some(State::Serving)
     } else {
         Some(State::Starting)
@@ -71,8 +70,7 @@ pub(super) fn endpoint(
         record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
         return record;
     }
-    record.has_started =
-        state == State::Starting && self::state(task) >= TaskState::Starting as i32;
+    record.has_started = state == State::Starting && task.state() >= TaskState::Starting;
     record.names = task.status.as_ref().map(|status| status.dns_names.clone()).unwrap_or_default();
     // The aliases of a service's task belong to the service.
     for alias in place.aliases.iter().filter(|_| task.service_id.is_empty()) {
@@ -85,7 +83,7 @@ pub(super) fn endpoint(
 
 /// The ID of the task's service, or of the container that it attaches.
 fn owner(task: &Task) -> &str {
-    match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
+    match task.runtime() {
         Some(Runtime::Attachment(attachment)) => &attachment.container_id,
         _ => &task.service_id,
     }
@@ -107,7 +105,7 @@ pub(super) fn service(id: &str, service: Option<&Service>, network: &Network) ->
         let ports = ingress_ports(service.endpoint.as_ref()).cloned().collect();
         return ServiceRecord { ports, ..bare };
     }
-    let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    let annotations = service.annotations();
     let here = attachments(service).iter().filter(|attachment| attachment.target == network.id);
     let mut virtual_ips = service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips);
     let virtual_ip = virtual_ips.find(|ip| ip.network_id == network.id);

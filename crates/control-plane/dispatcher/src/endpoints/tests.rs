@@ -6,6 +6,7 @@ mod random;
 
 use prost::Message as _;
 use swarm_proto::endpoints::{EndpointRecord, Frame, Peer, ServiceRecord};
+use swarm_proto::v1::TaskState;
 use swarm_proto::v1::endpoint::VirtualIp;
 use swarm_proto::v1::node_status::State as NodeState;
 use swarm_proto::v1::{

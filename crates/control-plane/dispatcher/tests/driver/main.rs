@@ -221,7 +221,7 @@ async fn assignments_are_sent_completely_and_then_as_changes() {
     assert_eq!(message(&mut tasks).await.tasks.len(), 2);
 
     // The agent's own report is not sent back to it, and is in the store once it is acknowledged.
-    let status = Some(TaskStatus { state: TaskState::Running as i32, ..TaskStatus::default() });
+    let status = Some(TaskStatus { state: TaskState::Running.into(), ..TaskStatus::default() });
     let report = |task_id: &str| UpdateTaskStatusRequest {
         session_id: session_id.clone(),
         updates: vec![TaskStatusUpdate { task_id: task_id.into(), status: status.clone() }],
@@ -233,7 +233,7 @@ async fn assignments_are_sent_completely_and_then_as_changes() {
         .get::<Task>("t1")
         .and_then(|task| task.status.clone())
         .expect("a status");
-    assert_eq!((stored.state, stored.applied_by.as_str()), (TaskState::Running as i32, "m1"));
+    assert_eq!((stored.state(), stored.applied_by.as_str()), (TaskState::Running, "m1"));
     client.update_task_status(report("unknown")).await.expect("accepted");
     let denied = refused(client.update_task_status(report("other")).await);
     assert_eq!(

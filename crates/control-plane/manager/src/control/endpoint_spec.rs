@@ -142,7 +142,7 @@ pub(super) fn check_own_ports(control: &Control, spec: &ServiceSpec) -> Result<(
 
 /// The ports that a service requests and those assigned to it.
 fn ports_of(service: &Service) -> impl Iterator<Item = &PortConfig> {
-    let requested = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+    let requested = service.endpoint_spec();
     let assigned = service.endpoint.as_ref();
     let requested = requested.into_iter().flat_map(|endpoint| &endpoint.ports);
     requested.chain(assigned.into_iter().flat_map(|endpoint| &endpoint.ports))

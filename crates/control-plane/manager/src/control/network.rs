@@ -169,7 +169,7 @@ fn check_removable(tables: &Tables, id: &str) -> Result<(), Status> {
 /// Whether a task should go on running. The tasks of a removed service are about to stop.
 fn is_wanted(tables: &Tables, task: &Task) -> bool {
     task.desired_state() <= TaskState::Complete
-        && task.status.as_ref().is_none_or(|status| status.state() <= TaskState::Running)
+        && !task.has_ended()
         && (task.service_id.is_empty() || tables.get::<Service>(&task.service_id).is_some())
 }
 

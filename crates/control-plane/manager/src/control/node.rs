@@ -199,7 +199,7 @@ fn check_removal(control: &Control, node: &Node, force: bool) -> Result<(), Stat
             )));
         }
     }
-    let ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
+    let ready = node.state() == State::Ready;
     if ready && !force {
         return Err(Status::failed_precondition(format!(
             "node {id} is not down and can't be removed"
@@ -238,7 +238,7 @@ pub(super) fn remove_expired(cluster: &mut Cluster, now: SystemTime) {
 fn orphan_tasks(transaction: &mut Transaction<'_>, node_id: &str) -> Result<bool, Failure> {
     let tables = transaction.tables().clone();
     for task in tables.tasks_by_node(node_id) {
-        let state = task.status.as_ref().map_or(TaskState::New, TaskStatus::state);
+        let state = task.state();
         if state >= TaskState::Complete {
             continue;
         }

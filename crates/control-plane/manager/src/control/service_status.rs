@@ -7,7 +7,6 @@ use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{
     ListServiceStatusesRequest, ListServiceStatusesResponse, Node, Service, Task, TaskState,
-    TaskStatus,
 };
 use swarm_store::Tables;
 
@@ -59,7 +58,7 @@ struct Counts {
 impl Counts {
     fn new(tables: &Tables, service_id: &str) -> Self {
         let service = tables.get::<Service>(service_id);
-        let mode = service.and_then(|service| service.spec.as_ref()?.mode.as_ref());
+        let mode = service.and_then(|service| service.mode());
         let job = service.and_then(|service| service.job_status.as_ref());
         Self {
             iteration: job.map(|job| job.job_iteration.unwrap_or_default().index),
@@ -73,7 +72,7 @@ impl Counts {
             return;
         }
         let running = is_reported_running(task) && nodes.can_trust(task);
-        let state = task.status.as_ref().map_or(TaskState::New, TaskStatus::state);
+        let state = task.state();
         let is_complete = state == TaskState::Complete;
         self.status.running_tasks += u64::from(running);
         self.status.completed_tasks += u64::from(self.iteration.is_some() && is_complete);
@@ -101,7 +100,7 @@ fn is_of_iteration(task: &Task, iteration: u64) -> bool {
 }
 
 fn is_reported_running(task: &Task) -> bool {
-    task.status.as_ref().is_some_and(|status| status.state() == TaskState::Running)
+    task.is_running()
 }
 
 /// Whether nodes are up, with a cache.

@@ -5,7 +5,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{
     GetTaskRequest, GetTaskResponse, ListTasksRequest, ListTasksResponse, Node, RemoveTaskRequest,
-    RemoveTaskResponse, Service, Task, TaskSpec, TaskState, list_tasks_request::Filters,
+    RemoveTaskResponse, Service, Task, TaskSpec, list_tasks_request::Filters,
 };
 use swarm_store::{Error, Tables};
 
@@ -75,7 +75,7 @@ fn admits(tables: &Tables, filters: &Filters, task: &Task) -> bool {
 /// Whether the task has ended and its service is gone, so that it is about to be deleted. `docker stack rm
 /// --detach=false` counts how often it sees such tasks, and never returns if they disappear at the wrong count.
 fn is_leftover(tables: &Tables, task: &Task) -> bool {
-    task.status.as_ref().is_some_and(|status| status.state > TaskState::Running as i32)
+    task.has_ended()
         && !task.service_id.is_empty()
         && tables.get::<Service>(&task.service_id).is_none()
 }

@@ -202,7 +202,7 @@ impl Subscription {
             // The logs of a removed node are gone for good, like those of a task that has left the history.
             let is_gone = !task.node_id.is_empty() && tables.get::<Node>(&task.node_id).is_none();
             // Without `follow`, tasks that have not written anything yet are irrelevant.
-            if !is_gone && (self.follows() || state(task) >= TaskState::Running as i32) {
+            if !is_gone && (self.follows() || task.state() >= TaskState::Running) {
                 self.add(task);
             }
         }
@@ -265,10 +265,6 @@ impl Subscription {
 
 fn lost(node_id: &str) -> String {
     format!("node {node_id} disconnected unexpectedly")
-}
-
-fn state(task: &Task) -> i32 {
-    task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
 #[cfg(test)]

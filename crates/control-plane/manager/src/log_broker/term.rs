@@ -1,11 +1,10 @@
 //! One term as the leader: the registry, the subscribers' outboxes, and the notifications that wake streams.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use swarm_proto::v1::{LogMessage, Node, SubscriptionMessage, node_status};
+use swarm_proto::v1::{LogMessage, SubscriptionMessage};
 use swarm_store::{Change, Commit, Delta, Tables, Watch};
 use tokio::sync::{mpsc, watch};
 
@@ -141,7 +140,7 @@ impl Term {
                     self.change(|_| {});
                 }
                 Change::Node(Delta { old: Some(old), new: Some(node) })
-                    if is_down(node) && !is_down(old) =>
+                    if node.is_down() && !old.is_down() =>
                 {
                     self.change_if(|registry| registry.lose(&node.id));
                 }
@@ -154,8 +153,4 @@ impl Term {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
-}
-
-fn is_down(node: &Arc<Node>) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state == node_status::State::Down as i32)
 }

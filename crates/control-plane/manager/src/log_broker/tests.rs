@@ -54,7 +54,7 @@ impl Bench {
     }
 
     async fn put_task(&self, id: &str, node_id: &str) {
-        let status = Some(TaskStatus { state: TaskState::Running as i32, ..TaskStatus::default() });
+        let status = Some(TaskStatus { state: TaskState::Running.into(), ..TaskStatus::default() });
         let id = id.to_owned();
         let node_id = node_id.to_owned();
         let service_id = "s".to_owned();

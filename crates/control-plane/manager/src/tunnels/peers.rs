@@ -49,6 +49,6 @@ pub(super) fn address(node: &Node) -> String {
     let advertised = node.manager_status.as_ref().map(|status| status.addr.parse::<SocketAddr>());
     match advertised {
         Some(Ok(addr)) if !addr.ip().is_unspecified() => addr.ip().to_string(),
-        _ => node.status.as_ref().map(|status| status.addr.clone()).unwrap_or_default(),
+        _ => node.address().to_owned(),
     }
 }

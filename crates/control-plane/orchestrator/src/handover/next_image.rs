@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use swarm_image_tracker::image_request;
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskState};
+use swarm_proto::v1::{ImageRequest, Node, Service, Task};
 use swarm_scheduler::successor::link;
 use swarm_store::{PORTION, Tables};
 
 use super::may_keep;
-use crate::dirty::{placement, suits};
+use crate::dirty::suits;
 use crate::plan::Plan;
-use crate::task::{availability, is_runnable, observed};
+use crate::task::is_runnable;
 use crate::update::phase::UpdatePhase;
 
 /// How many nodes of a service fetch ahead at most. Each costs a write, and all of them must fit into one plan.
@@ -32,7 +32,7 @@ pub(super) enum Fetch {
 /// While a service is updated to another image, asks its nodes to fetch that image, so that later slots don't wait for
 /// it one after the other. Withdraws the requests that no update needs any more.
 pub(crate) fn fetch_ahead(plan: &mut Plan, service: &Service, phase: UpdatePhase) {
-    let spec = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+    let spec = service.task_spec();
     let wanted = spec.filter(|_| phase == UpdatePhase::Updating).and_then(image_request);
     let tasks = || plan.tables.tasks_by_service(&service.id).filter(|task| is_runnable(task));
     let is_stale = |task: &&Arc<Task>| {
@@ -83,7 +83,7 @@ pub(super) fn ask(plan: &mut Plan, old: &Task, new: &Task) {
 /// Whether the node of a task could take a new task of its service, once the task has stopped.
 pub(super) fn may_run_successor(tables: &Tables, service: &Service, task: &Task) -> bool {
     tables.get::<Node>(&task.node_id).is_some_and(|node| {
-        availability(node) == Availability::Active && suits(placement(service), node)
+        node.availability() == Availability::Active && suits(service.placement(), node)
     })
 }
 
@@ -106,7 +106,7 @@ pub(super) fn is_on_node(tables: &Tables, node_id: &str, new: &Task) -> bool {
     };
     tables.tasks_by_node(node_id).any(|other| {
         other.service_id == new.service_id
-            && observed(other) == TaskState::Running as i32
+            && other.is_running()
             && (runs_it(other) || answer(other, &wanted) == Fetch::Done)
     })
 }

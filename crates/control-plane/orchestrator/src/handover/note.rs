@@ -9,7 +9,6 @@ use super::Handover;
 use super::verdict::{is_stranded, needs_a_new_home};
 use crate::plan::Plan;
 use crate::restart::wait_reason::clock;
-use crate::task::observed;
 
 /// How the text begins.
 const PREFIX: &str = "runs until ";
@@ -17,7 +16,7 @@ const PREFIX: &str = "runs until ";
 /// Says on the old task which node it waits for. What its own node reports is more important, and stays.
 pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTime>) {
     let Handover { old, new } = handover;
-    let is_placed = observed(new) >= TaskState::Assigned as i32;
+    let is_placed = new.state() >= TaskState::Assigned;
     let node_id = if is_placed { &new.node_id } else { &old.node_id };
     let description = plan.tables.get::<Node>(node_id).and_then(|node| node.description.as_ref());
     let name = description.map_or(node_id, |description| &description.hostname);
@@ -49,5 +48,5 @@ pub(super) fn is_on(task: &Task) -> bool {
 }
 
 fn err(task: &Task) -> &str {
-    task.status.as_ref().map_or("", |status| &status.err)
+    task.error()
 }

@@ -13,7 +13,7 @@ use super::next_image::{self, Fetch};
 use super::{Handover, may_keep, shares_images};
 use crate::dirty::is_of_current_version;
 use crate::restart::policy::should_restart;
-use crate::task::{availability, is_dead, is_draining, is_invalid, is_orphaned, observed};
+use crate::task::{is_draining, is_invalid, is_orphaned};
 use crate::update::phase::UpdatePhase;
 use crate::update::{is_refused, is_slot_dirty};
 
@@ -61,7 +61,7 @@ pub(super) fn verdict(
         return Verdict::Cancel;
     }
     // The old task also runs while the new one copies the slot's volumes. An update counts a failure of that.
-    if is_copying(new) && !(is_drain && is_dead(new)) {
+    if is_copying(new) && !(is_drain && new.has_ended()) {
         return Verdict::Wait(None);
     }
     if has_image(tables, new) || !will_report_image(tables, new) {
@@ -69,7 +69,7 @@ pub(super) fn verdict(
     }
     if is_drain {
         let until = since + DRAIN_WAIT_MAX;
-        let is_over = is_dead(new) || is_refused(new) || now >= until;
+        let is_over = new.has_ended() || is_refused(new) || now >= until;
         return if is_over { Verdict::Release } else { Verdict::Wait(Some(until)) };
     }
     // If the new task has failed, the update counts that, and then either ends or releases the task.
@@ -94,7 +94,7 @@ pub(super) fn verdict(
 /// Whether the new task finds no node, and would not get the old task's node either, because that is paused.
 pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> bool {
     let node = tables.get::<Node>(&old.node_id);
-    needs_only_a_node(new) && node.is_some_and(|node| availability(node) == Availability::Pause)
+    needs_only_a_node(new) && node.is_some_and(|node| node.availability() == Availability::Pause)
 }
 
 /// Whether the new task finds no node for the slot's data, and needs nothing that the old task holds.
@@ -104,15 +104,17 @@ pub(super) fn needs_a_new_home(new: &Task) -> bool {
 
 /// The old task may hold an address or a cluster volume that the new one needs on any node.
 fn needs_only_a_node(new: &Task) -> bool {
-    let reason = new.status.as_ref().map_or("", |status| &status.err);
+    let reason = new.error();
     is_refused(new)
-        && observed(new) == TaskState::Pending as i32
+        && new.state() == TaskState::Pending
         && !conflicts(reason).contains(&Conflict::Volume)
 }
 
 /// Whether a task has ended for good while it waited, and no update asks for another.
 fn is_done(tables: &Tables, service: &Service, task: &Task) -> bool {
-    is_dead(task) && is_of_current_version(service, task) && !should_restart(tables, service, task)
+    task.has_ended()
+        && is_of_current_version(service, task)
+        && !should_restart(tables, service, task)
 }
 
 /// Whether a task's node is down, drained or removed, or was paused before it took the task of a global service.
@@ -121,19 +123,19 @@ fn has_lost_its_node(tables: &Tables, task: &Task) -> bool {
         return false;
     }
     let Some(node) = tables.get::<Node>(&task.node_id) else { return true };
-    let is_taken = observed(task) >= TaskState::Assigned as i32;
+    let is_taken = task.state() >= TaskState::Assigned;
     is_invalid(node)
         || is_orphaned(task)
-        || (availability(node) == Availability::Pause && !is_taken)
+        || (node.availability() == Availability::Pause && !is_taken)
 }
 
 /// Whether the node of a task has its image: the task says so, or another one on the node shows it.
 fn has_image(tables: &Tables, task: &Task) -> bool {
     let is_reported = task.status.as_ref().is_some_and(|status| status.image.is_some());
     is_reported
-        || observed(task) == TaskState::Ready as i32
-        || (observed(task) >= TaskState::Assigned as i32
-            && !is_dead(task)
+        || task.state() == TaskState::Ready
+        || (task.state() >= TaskState::Assigned
+            && !task.has_ended()
             && next_image::is_on_node(tables, &task.node_id, task))
 }
 

@@ -13,7 +13,7 @@ use super::{Handover, cancel, next_image, note, release};
 use crate::plan::{Plan, first};
 use crate::restart::Restarts;
 use crate::restart::wait_reason::REPORT_AFTER;
-use crate::task::{created_at, is_dead};
+use crate::task::created_at;
 use crate::timers::Timers;
 use crate::update::Updates;
 
@@ -161,7 +161,7 @@ impl Handovers {
         if let Some(until) = until {
             self.timers.add(until, &handover.old.id);
         }
-        if !is_dead(&handover.new) {
+        if !handover.new.has_ended() {
             note::write(plan, handover, until);
         }
     }
@@ -170,7 +170,7 @@ impl Handovers {
 /// Fails a task that has no node yet, as a node would if it could not get the image.
 fn reject(plan: &mut Plan, task: &Task, err: String) {
     let status = TaskStatus {
-        state: TaskState::Rejected as i32,
+        state: TaskState::Rejected.into(),
         message: "preparing".to_owned(),
         err,
         timestamp: Some(from_system_time(plan.now)),

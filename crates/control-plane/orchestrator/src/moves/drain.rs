@@ -11,8 +11,8 @@ use swarm_proto::v1::{Node, Service, Task};
 use swarm_store::{PORTION, Tables};
 
 use super::pair;
-use super::survey::{Survey, is_up};
-use crate::defaults::{mode, update_config};
+use super::survey::Survey;
+use crate::defaults::update_config;
 use crate::dirty::{has_cluster_volumes, is_dirty};
 use crate::options::Drain;
 use crate::plan::Plan;
@@ -22,7 +22,7 @@ use crate::update::phase::UpdatePhase;
 
 /// Whether a drained node keeps a task until its replacement runs.
 pub(crate) fn keeps(tables: &Tables, node: &Node, task: &Task) -> bool {
-    is_up(task)
+    task.is_running()
         && is_draining(node)
         && tables.get::<Service>(&task.service_id).is_some_and(|service| is_enabled(service))
 }
@@ -77,7 +77,7 @@ pub(super) fn step(
 
 /// A replacement could wait forever for a cluster volume that the old task has.
 fn is_enabled(service: &Service) -> bool {
-    matches!(mode(service), Some(Mode::Replicated(_)))
+    matches!(service.mode(), Some(Mode::Replicated(_)))
         && Drain::of(service) == Drain::StartFirst
         && !has_cluster_volumes(service)
 }

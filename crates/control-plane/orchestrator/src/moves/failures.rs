@@ -23,7 +23,7 @@ use swarm_scheduler::INCIDENT;
 use swarm_store::Tables;
 
 use crate::restart::avoided_nodes::avoided;
-use crate::task::{created_at, ended_at, is_dead, is_orphaned, observed};
+use crate::task::{created_at, ended_at, is_orphaned};
 
 /// The delay before the next move after a failure, and the longest delay after repeated failures.
 const BACK_OFF_MIN: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ pub(super) fn failed_nodes(mut failures: Vec<&MoveFailures>) -> Vec<String> {
 /// move.
 pub(crate) fn inherited(now: SystemTime, task: &Task) -> Option<Box<MoveFailures>> {
     let failures = task.move_failures.clone();
-    let is_failed = task.moved.is_some() && is_dead(task) && !is_orphaned(task);
+    let is_failed = task.moved.is_some() && task.has_ended() && !is_orphaned(task);
     let ran = || now.duration_since(created_at(task)).unwrap_or_default();
     if is_failed && ran() < FORGET_AFTER {
         Some(add_failure(failures, now, &task.node_id))
@@ -120,9 +120,9 @@ pub(super) fn blocked_nodes(
     now: SystemTime,
 ) -> BTreeMap<String, SystemTime> {
     let mut ends: BTreeSet<(&str, SystemTime)> = BTreeSet::new();
-    let failed = [TaskState::Failed as i32, TaskState::Rejected as i32];
+    let failed = [TaskState::Failed, TaskState::Rejected];
     let tasks = tables.tasks_by_service(&service.id).filter(|task| {
-        failed.contains(&observed(task))
+        failed.contains(&task.state())
             && !task.node_id.is_empty()
             && task.spec_version == service.spec_version
     });

@@ -20,7 +20,7 @@ use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, is_invalid, is_orphaned, is_runnable, observed};
+use crate::task::{is_invalid, is_orphaned, is_runnable};
 
 /// The two tasks of a slot that is being moved.
 #[derive(Debug, Clone)]
@@ -56,8 +56,8 @@ impl Pair {
 
     /// Whether the node that was chosen for the new task refused it.
     pub(crate) fn is_refused(&self) -> bool {
-        let refused = self.new.status.as_ref().is_some_and(|status| !status.err.is_empty());
-        !self.new.node_id.is_empty() && observed(&self.new) == TaskState::Pending as i32 && refused
+        let refused = !self.new.error().is_empty();
+        !self.new.node_id.is_empty() && self.new.state() == TaskState::Pending && refused
     }
 
     /// Whether the node of the new task is down, drained or removed.
@@ -77,7 +77,7 @@ impl Pair {
 
     /// Ends the move because the new task is no longer wanted: the old one stays.
     pub(crate) fn cancel(&self, plan: &mut Plan) {
-        let is_placed = observed(&self.new) >= TaskState::Assigned as i32;
+        let is_placed = self.new.state() >= TaskState::Assigned;
         let end = if is_placed { TaskState::Shutdown } else { TaskState::Remove };
         plan.desire(&self.new.id, end);
     }
@@ -135,17 +135,16 @@ pub(crate) fn ended(plan: &mut Plan, service: &Service, task: &Arc<Task>) -> boo
         return false;
     };
     if task.id == pair.new.id {
-        if is_dead(task) && !is_orphaned(task) {
+        if task.has_ended() && !is_orphaned(task) {
             pair.fail(plan);
         } else {
             pair.cancel(plan);
         }
         return true;
     }
-    let waits_for_its_node =
-        !pair.new.node_id.is_empty() && observed(&pair.new) < TaskState::Assigned as i32;
+    let waits_for_its_node = !pair.new.node_id.is_empty() && pair.new.state() < TaskState::Assigned;
     if waits_for_its_node
-        || is_dead(&pair.new)
+        || pair.new.has_ended()
         || pair.has_lost_its_node(&plan.tables)
         || !should_restart(&plan.tables, service, task)
     {

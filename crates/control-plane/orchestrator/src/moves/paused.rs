@@ -18,7 +18,7 @@ pub(super) fn update_reasons(
     survey: &Survey,
 ) {
     for task in &survey.settled {
-        let err = task.status.as_ref().map_or("", |status| &*status.err);
+        let err = task.error();
         let must_stay =
             must_leave(&plan.tables, service, task) && stays(&plan.tables, service, phase, task);
         if must_stay != (err == STAYS_REASON) {

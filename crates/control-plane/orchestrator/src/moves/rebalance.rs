@@ -17,7 +17,7 @@ use crate::dirty::is_dirty;
 use crate::options::Rebalance;
 use crate::plan::Plan;
 use crate::restart::Restarts;
-use crate::task::{availability, is_dead, is_down, is_runnable};
+use crate::task::is_runnable;
 
 /// Begins the moves that the budget allows. Returns when the budget or a new node will allow more.
 pub(super) fn step(
@@ -102,7 +102,7 @@ fn staying<'a>(tables: &'a Tables, service: &Service) -> BTreeMap<&'a str, u64> 
     let tasks = || {
         tables
             .tasks_by_service(&service.id)
-            .filter(|task| is_runnable(task) && !is_dead(task) && !task.node_id.is_empty())
+            .filter(|task| is_runnable(task) && !task.has_ended() && !task.node_id.is_empty())
     };
     let leaving: BTreeSet<&str> =
         tasks().filter_map(|task| Some(task.moved.as_ref()?.task_id.as_str())).collect();
@@ -114,7 +114,7 @@ fn staying<'a>(tables: &'a Tables, service: &Service) -> BTreeMap<&'a str, u64> 
 }
 
 fn is_active(node: &Node) -> bool {
-    !is_down(node) && availability(node) == Availability::Active
+    !node.is_down() && node.availability() == Availability::Active
 }
 
 fn created_at(task: &Task) -> (i64, i32) {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::timestamp::to_system_time;
-use swarm_proto::v1::{Service, Task, TaskState};
+use swarm_proto::v1::{Service, Task};
 use swarm_store::Tables;
 
 use super::failures::{self, Failures};
 use super::pair::Pair;
 use crate::defaults::{monitor, update_config};
-use crate::task::{is_runnable, observed};
+use crate::task::is_runnable;
 
 /// The state of a service's moves.
 pub(super) struct Survey {
@@ -50,7 +50,7 @@ impl Survey {
             if let Some(pair) = Pair::among(tasks.iter().copied()) {
                 survey.pairs.push(pair);
             } else if let [task] = tasks[..]
-                && is_up(task)
+                && task.is_running()
             {
                 survey.settled.push(task.clone());
                 let is_moved = task.moved.is_some();
@@ -108,8 +108,4 @@ fn up_at(task: &Task, now: SystemTime) -> SystemTime {
     let status = task.status.as_ref();
     let at = status.and_then(|status| status.applied_at.as_ref().or(status.timestamp.as_ref()));
     at.map_or(now, to_system_time)
-}
-
-pub(super) fn is_up(task: &Task) -> bool {
-    observed(task) == TaskState::Running as i32
 }

@@ -12,7 +12,7 @@ pub(super) const LABELS: [&str; 1] = [LIMIT];
 
 /// The node's limit of finished tasks; `None` if the label is missing or invalid.
 pub(crate) fn limit(node: &Node) -> Option<usize> {
-    let annotations = node.spec.as_ref()?.annotations.as_ref()?;
+    let annotations = node.annotations()?;
     read(&annotations.labels).ok().flatten()
 }
 

@@ -10,7 +10,7 @@ use super::value::{refused, value};
 
 /// The service's policy; `None` if the label is missing or invalid.
 pub(crate) fn volume_policy(service: &Service) -> Option<VolumePolicy> {
-    VolumePolicy::of(service.spec.as_ref()?.annotations.as_ref())
+    VolumePolicy::of(service.annotations())
 }
 
 /// Refuses invalid values, and services whose data the label would not protect.

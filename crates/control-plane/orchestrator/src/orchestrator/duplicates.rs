@@ -18,21 +18,20 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
 
-use crate::defaults::mode;
 use crate::dirty::is_dirty;
 use crate::moves::pair::Pair;
 use crate::options::loss::{Return, return_policy};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_invalid, is_runnable, observed};
+use crate::task::{created_at, is_invalid, is_runnable};
 
 /// How long a returned node has to report which of its tasks no longer run.
 pub(crate) const SETTLING: Duration = Duration::from_secs(5);
 
 /// Whether a service prefers its original tasks to their replacements.
 pub(crate) fn prefers_original(service: &Service) -> bool {
-    matches!(mode(service), Some(Mode::Replicated(_)))
+    matches!(service.mode(), Some(Mode::Replicated(_)))
         && return_policy(service.spec.as_ref()) == Return::Original
 }
 
@@ -72,7 +71,7 @@ pub(crate) fn settle(plan: &mut Plan, restarts: &mut Restarts, id: &str) {
     let Some(task) = plan.tables.get::<Task>(id).cloned() else { return };
     let Some(service) = plan.tables.get::<Service>(&task.service_id).cloned() else { return };
     let has_node = plan.tables.get::<Node>(&task.node_id).is_some_and(|node| !is_invalid(node));
-    let is_up = is_runnable(&task) && observed(&task) == TaskState::Running as i32;
+    let is_up = is_runnable(&task) && task.is_running();
     if !is_up || !has_node || !is_current(&plan.tables, &service, &task) {
         return;
     }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 
-use crate::dirty::{is_dirty, placement, suits};
+use crate::dirty::{is_dirty, suits};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::hold;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_invalid, is_serving};
+use crate::task::{is_invalid, is_serving};
 use crate::update::Updates;
 use crate::update::phase::UpdatePhase;
 use crate::update::trial::is_proven;
@@ -40,9 +40,9 @@ pub(crate) fn reconcile(
         plan.tables.iter::<Node>().filter(|node| !is_invalid(node)).cloned().collect();
     for node in nodes {
         let tasks = by_node.remove(&node.id).unwrap_or_default();
-        if !suits(placement(service), &node) {
+        if !suits(service.placement(), &node) {
             shut_down(plan, &tasks);
-        } else if availability(&node) == Availability::Active {
+        } else if node.availability() == Availability::Active {
             if tasks.is_empty() {
                 add(plan, restarts, service, &node);
             } else {
@@ -69,8 +69,8 @@ pub(crate) fn reconcile_node(
     node: &Node,
 ) {
     if is_invalid(node)
-        || availability(node) == Availability::Pause
-        || !suits(placement(service), node)
+        || node.availability() == Availability::Pause
+        || !suits(service.placement(), node)
     {
         return;
     }
@@ -111,8 +111,8 @@ pub(crate) fn restart(
     let node = plan.tables.get::<Node>(&task.node_id).cloned();
     let stays = node.is_some_and(|node| {
         !is_invalid(&node)
-            && availability(&node) != Availability::Pause
-            && suits(placement(service), &node)
+            && node.availability() != Availability::Pause
+            && suits(service.placement(), &node)
     });
     if stays {
         restarts.restart(plan, service, task);

@@ -11,19 +11,16 @@ use std::sync::Arc;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
-use swarm_proto::v1::{
-    Node, NodeStatus, ReplicatedJob, Service, Task, TaskState, Version, node_status,
-};
+use swarm_proto::v1::{Node, ReplicatedJob, Service, Task, TaskState, Version, node_status};
 use swarm_store::{PORTION, Tables};
 
-use crate::defaults::mode;
-use crate::dirty::{placement, suits};
+use crate::dirty::suits;
 use crate::options::cron::{Concurrency, concurrency};
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::final_task;
 use crate::slot::SlotKey;
-use crate::task::{availability, is_complete, is_dead, is_invalid, observed};
+use crate::task::{is_complete, is_invalid};
 
 /// Maximum number of new tasks of a job in one plan.
 const NEW_MAX: usize = 4 * PORTION;
@@ -56,8 +53,8 @@ pub(crate) fn reconcile_replicated(
 /// no longer suitable: they would wait forever, and block the job's schedule.
 pub(crate) fn reconcile_global(plan: &mut Plan, restarts: &mut Restarts, service: &Service) {
     let waits = |task: &&Arc<Task>| {
-        observed(task) < TaskState::Assigned as i32
-            && task.desired_state <= TaskState::Complete as i32
+        task.state() < TaskState::Assigned
+            && task.desired_state() <= TaskState::Complete
             && !accepts_tasks(plan, service, &task.node_id)
     };
     let waiting = plan.tables.tasks_by_service(&service.id).filter(waits);
@@ -68,9 +65,9 @@ pub(crate) fn reconcile_global(plan: &mut Plan, restarts: &mut Restarts, service
         return;
     }
     let fit = |node: &&Arc<Node>| {
-        suits(placement(service), node)
-            && availability(node) == Availability::Active
-            && node.status.as_ref().map(NodeStatus::state) == Some(node_status::State::Ready)
+        suits(service.placement(), node)
+            && node.availability() == Availability::Active
+            && node.state() == node_status::State::Ready
     };
     let nodes: Vec<_> =
         plan.tables.iter::<Node>().filter(fit).map(|node| node.id.clone()).collect();
@@ -82,7 +79,7 @@ pub(crate) fn reconcile_global(plan: &mut Plan, restarts: &mut Restarts, service
 /// Whether a node may run new tasks of a global job, regardless of whether it is up.
 fn accepts_tasks(plan: &Plan, service: &Service, node_id: &str) -> bool {
     plan.tables.get::<Node>(node_id).is_some_and(|node| {
-        suits(placement(service), node) && availability(node) == Availability::Active
+        suits(service.placement(), node) && node.availability() == Availability::Active
     })
 }
 
@@ -94,7 +91,7 @@ pub(crate) fn restart(
     service: &Service,
     task: &Arc<Task>,
 ) {
-    let is_global = matches!(mode(service), Some(Mode::GlobalJob(_)));
+    let is_global = matches!(service.mode(), Some(Mode::GlobalJob(_)));
     let invalid = plan.tables.get::<Node>(&task.node_id).is_none_or(|node| is_invalid(node));
     if is_global && (invalid || !accepts_tasks(plan, service, &task.node_id)) {
         plan.desire(&task.id, TaskState::Shutdown);
@@ -113,7 +110,7 @@ fn taken_slots(plan: &mut Plan, service: &Service) -> BTreeMap<SlotKey, bool> {
         if tasks.iter().any(|task| is_complete(task)) {
             return Some((slot, false));
         }
-        if tasks.iter().any(|task| task.desired_state <= TaskState::Complete as i32) {
+        if tasks.iter().any(|task| task.desired_state() <= TaskState::Complete) {
             return Some((slot, true));
         }
         final_task(&plan.tables, service, &tasks).map(|_| (slot, false))
@@ -131,7 +128,7 @@ fn current_tasks(plan: &mut Plan, service: &Service) -> Vec<Arc<Task>> {
     if concurrency(service.spec.as_ref()) == Some(Concurrency::Allow) {
         return current;
     }
-    for task in old.iter().filter(|task| observed(task) <= TaskState::Running as i32) {
+    for task in old.iter().filter(|task| task.state() <= TaskState::Running) {
         plan.desire(&task.id, TaskState::Remove);
     }
     current
@@ -139,7 +136,7 @@ fn current_tasks(plan: &mut Plan, service: &Service) -> Vec<Arc<Task>> {
 
 /// Whether no task of a job should run any more, and its newest iteration needs no new ones.
 pub(crate) fn is_over(tables: &Tables, service: &Service) -> bool {
-    let lives = |task: &Task| task.desired_state <= TaskState::Complete as i32 && !is_dead(task);
+    let lives = |task: &Task| task.desired_state() <= TaskState::Complete && !task.has_ended();
     let mut slots = BTreeSet::new();
     for task in tables.tasks_by_service(&service.id) {
         if lives(task) {
@@ -149,7 +146,7 @@ pub(crate) fn is_over(tables: &Tables, service: &Service) -> bool {
             slots.insert(task.slot);
         }
     }
-    match mode(service) {
+    match service.mode() {
         Some(Mode::ReplicatedJob(job)) => {
             awaits_first(service) || slots.len() as u64 >= job.total_completions
         }
@@ -177,7 +174,7 @@ pub(crate) fn is_of_iteration(task: &Task, service: &Service) -> bool {
 fn add(plan: &mut Plan, restarts: &mut Restarts, service: &Service, number: u64, node_id: NodeId) {
     let slot = SlotKey { service_id: service.id.as_str().into(), number, node_id };
     let task = Task {
-        desired_state: TaskState::Complete as i32,
+        desired_state: TaskState::Complete.into(),
         job_iteration: Some(iteration(service)),
         ..restarts.new_task(plan, service, &slot)
     };

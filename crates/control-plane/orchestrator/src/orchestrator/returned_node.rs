@@ -21,18 +21,14 @@ use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
 
-use crate::defaults::mode;
-use crate::dirty::{is_dirty, placement, suits};
+use crate::dirty::{is_dirty, suits};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::hold;
 use crate::restart::policy::should_restart;
 use crate::slot::SlotKey;
-use crate::task::{
-    created_at, has_started, is_complete, is_dead, is_down, is_invalid, is_wanted, observed,
-    running_state,
-};
+use crate::task::{created_at, has_started, is_complete, is_invalid, is_wanted, running_state};
 use crate::update::Updates;
 
 /// How long a lost task that nothing has replaced still counts as running for the schedule of its job. This covers a
@@ -94,7 +90,7 @@ pub(crate) fn restore_tasks(
 pub(crate) fn outdated_slots(tables: &Tables, node: &Node) -> Vec<SlotKey> {
     let outdated_slot = |task: &Arc<Task>| {
         let service = tables.get::<Service>(&task.service_id)?;
-        let is_replicated = matches!(mode(service), Some(Mode::Replicated(_)));
+        let is_replicated = matches!(service.mode(), Some(Mode::Replicated(_)));
         (is_replicated && is_wanted(task) && is_dirty(service, task, Some(node)))
             .then(|| SlotKey::of(service, task))
     };
@@ -105,7 +101,7 @@ pub(crate) fn outdated_slots(tables: &Tables, node: &Node) -> Vec<SlotKey> {
 pub(crate) fn awaits_return(now: SystemTime, tables: &Tables, service: &Service) -> bool {
     let is_expected = |node: &Arc<Node>| {
         let away = hold::down_since(node).and_then(|since| now.duration_since(since).ok());
-        is_down(node) && away.is_some_and(|away| away < EXPECTED_BACK)
+        node.is_down() && away.is_some_and(|away| away < EXPECTED_BACK)
     };
     let is_unfinished = |task: &Task| {
         !SlotKey::of(service, task)
@@ -134,7 +130,7 @@ fn verdict(
     others.retain(|other| is_wanted(other));
     // A task that has not started has nothing to lose, if another can take its place.
     let is_replaceable = !has_started(task) && should_restart(tables, service, task);
-    if is_done || is_replaceable || !suits(placement(service), node) {
+    if is_done || is_replaceable || !suits(service.placement(), node) {
         return Verdict::Stop;
     }
     if others.is_empty() {
@@ -157,10 +153,10 @@ fn verdict(
 
 fn resume(plan: &mut Plan, restarts: &mut Restarts, task: &Task) {
     if has_started(task) {
-        return plan.update_task(&task.id, |task| task.desired_state = running_state(task) as i32);
+        return plan.update_task(&task.id, |task| task.set_desired_state(running_state(task)));
     }
     plan.update_task(&task.id, |task| {
-        task.desired_state = TaskState::Ready as i32;
+        task.set_desired_state(TaskState::Ready);
         // It may have been the successor of a task that is gone by now.
         task.moved = None;
     });
@@ -170,13 +166,13 @@ fn resume(plan: &mut Plan, restarts: &mut Restarts, task: &Task) {
 /// Whether a task was marked for shutdown while its node was down, and may still be alive there. A machine that shuts
 /// down withdraws its tasks before it stops them.
 fn was_shut_down(task: &Task) -> bool {
-    task.desired_state == TaskState::Shutdown as i32
-        && observed(task) >= TaskState::Assigned as i32
-        && !is_dead(task)
+    task.desired_state() == TaskState::Shutdown
+        && task.state() >= TaskState::Assigned
+        && !task.has_ended()
         && task.status.as_ref().is_some_and(|status| !status.is_withdrawn)
         && !task.service_id.is_empty()
 }
 
 fn is_unplaced(task: &Task) -> bool {
-    task.node_id.is_empty() && observed(task) < TaskState::Assigned as i32
+    task.node_id.is_empty() && task.state() < TaskState::Assigned
 }

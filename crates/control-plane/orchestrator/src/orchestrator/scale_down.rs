@@ -13,10 +13,7 @@ use swarm_store::Tables;
 
 use crate::dirty::is_of_current_version;
 use crate::slot::SlotKey;
-use crate::task::{
-    has_ended_by_itself, is_dead, is_down, is_draining, is_runnable, is_serving, observed,
-    status_at,
-};
+use crate::task::{has_ended_by_itself, is_draining, is_runnable, is_serving, status_at};
 use crate::update::phase::UpdatePhase;
 use crate::update::trial::is_proven;
 
@@ -127,13 +124,13 @@ impl Appraisal<'_> {
 
     fn worth(&self, task: &Task) -> Worth {
         let node = self.tables.get::<Node>(&task.node_id);
-        if is_dead(task) || !is_runnable(task) {
+        if task.has_ended() || !is_runnable(task) {
             Worth::Ended
-        } else if observed(task) < TaskState::Assigned as i32 {
+        } else if task.state() < TaskState::Assigned {
             Worth::Unplaced
-        } else if node.is_none_or(|node| is_down(node)) {
+        } else if node.is_none_or(|node| node.is_down()) {
             Worth::Lost
-        } else if observed(task) < TaskState::Running as i32 {
+        } else if task.state() < TaskState::Running {
             Worth::Starting
         } else if !is_serving(task) {
             Worth::Unready

@@ -19,11 +19,11 @@ use swarm_proto::timestamp::{from_system_time, to_duration, to_system_time};
 use swarm_proto::v1::{RestartBackoff, Service, Task, TaskState};
 use swarm_scheduler::FAILURES_MAX;
 
-use crate::defaults::{restart_delay, restart_policy};
+use crate::defaults::restart_delay;
 use crate::dirty::is_outdated;
 use crate::options::backoff::longest;
 use crate::restart::avoided_nodes::avoided;
-use crate::task::{created_at, ended_at, observed};
+use crate::task::{created_at, ended_at};
 
 /// How long a task must have run for its failure to count as the first again, unless its restart policy has a window.
 const STABLE: Duration = Duration::from_secs(10 * 60);
@@ -74,10 +74,10 @@ fn delay(first: Duration, longest: Duration, failures: u64) -> Duration {
 
 /// Whether a task ran long enough before it ended, counted from the earliest time at which it could have started.
 fn was_stable(task: &Task) -> bool {
-    let policy = restart_policy(task).and_then(|policy| policy.window.as_ref());
+    let policy = task.restart_policy().and_then(|policy| policy.window.as_ref());
     let stable = policy.map(to_duration).filter(|window| !window.is_zero()).unwrap_or(STABLE);
     let began = created_at(task).max(until(task).unwrap_or(SystemTime::UNIX_EPOCH));
-    observed(task) != TaskState::Rejected as i32
+    task.state() != TaskState::Rejected
         && ended_at(task)
             .and_then(|ended| ended.duration_since(began).ok())
             .is_some_and(|ran| ran >= stable)

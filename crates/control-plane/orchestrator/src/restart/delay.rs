@@ -11,7 +11,7 @@ use swarm_store::Tables;
 use crate::defaults::restart_delay;
 use crate::restart::backoff;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_dead, is_down, is_stopped};
+use crate::task::{created_at, is_stopped};
 
 /// Why a task is not started yet.
 #[derive(Debug, Clone)]
@@ -59,7 +59,7 @@ impl Delay {
             .or_else(|| since.map(|since| to_system_time(since) + delay))
             .unwrap_or(now + delay)
             .min(now + delay);
-        Self { failed: is_dead(task), ..Self::new(start_at, UpdateOrder::StopFirst) }
+        Self { failed: task.has_ended(), ..Self::new(start_at, UpdateOrder::StopFirst) }
     }
 }
 
@@ -78,13 +78,13 @@ pub(crate) fn stopping(tables: &Tables, slot: &SlotKey, except: &str) -> Option<
 
 /// Whether a task should stop, hasn't yet, and is expected to.
 pub(crate) fn is_stopping(tables: &Tables, task: &Task) -> bool {
-    task.desired_state > TaskState::Complete as i32 && may_stop(tables, task)
+    task.desired_state() > TaskState::Complete && may_stop(tables, task)
 }
 
 /// Whether a task has not stopped, and its node can still report that it has.
 fn may_stop(tables: &Tables, task: &Task) -> bool {
     let node = tables.get::<Node>(&task.node_id);
-    !is_stopped(task) && (task.node_id.is_empty() || node.is_some_and(|node| !is_down(node)))
+    !is_stopped(task) && (task.node_id.is_empty() || node.is_some_and(|node| !node.is_down()))
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
 
 use crate::options::loss::hold;
-use crate::task::{availability, is_down, observed};
 
 /// How long a task that lost its node is assumed to be running; `None` if it isn't.
 pub(crate) fn until(
@@ -27,12 +26,12 @@ pub(crate) fn until(
     task: &Task,
 ) -> Option<SystemTime> {
     let hold = hold(service.spec.as_ref());
-    let may_run = TaskState::Starting as i32..=TaskState::Running as i32;
-    if hold.is_zero() || !may_run.contains(&observed(task)) {
+    let may_run = TaskState::Starting..=TaskState::Running;
+    if hold.is_zero() || !may_run.contains(&task.state()) {
         return None;
     }
     let node = tables.get::<Node>(&task.node_id)?;
-    if !is_down(node) || availability(node) == Availability::Drain {
+    if !node.is_down() || node.availability() == Availability::Drain {
         return None;
     }
     // The clock of the leader at that time may have been ahead of this one's.

@@ -14,12 +14,12 @@ use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_store::Tables;
 
-use crate::defaults::{restart_condition, restart_policy};
+use crate::defaults::restart_condition;
 use crate::dirty::is_of_current_version;
 use crate::slot::SlotKey;
 use crate::task::{
-    created_at, ended_at, has_completed_job, has_ended_by_itself, is_complete, is_dead,
-    is_runnable, is_wanted, status_time,
+    created_at, ended_at, has_completed_job, has_ended_by_itself, is_complete, is_runnable,
+    is_wanted, status_time,
 };
 
 /// Whether the restart policy of `task`, which ended or lost its node, allows a replacement.
@@ -47,7 +47,7 @@ pub(crate) fn final_task<'a>(
         return None;
     }
     // Tasks that are to be removed belong to an earlier use of the slot's number.
-    let is_kept = |task: &&Arc<Task>| task.desired_state != TaskState::Remove as i32;
+    let is_kept = |task: &&Arc<Task>| task.desired_state() != TaskState::Remove;
     let mut tasks: Vec<_> = slot.iter().filter(is_kept).collect();
     // A node that returns reports on old tasks, so the order of the statuses says little.
     tasks.sort_by_key(|task| Reverse((created_at(task), status_time(task))));
@@ -123,7 +123,7 @@ fn used_attempts<'a>(slot: &'a [Arc<Task>], task: &Task) -> impl Iterator<Item =
 fn is_failed_move(slot: &[Arc<Task>], task: &Task) -> bool {
     let Some(moved) = &task.moved else { return false };
     let origin = slot.iter().find(|other| other.id == moved.task_id);
-    origin.is_some_and(|origin| !is_dead(origin) || ended_at(origin) > ended_at(task))
+    origin.is_some_and(|origin| !origin.has_ended() || ended_at(origin) > ended_at(task))
 }
 
 /// Whether `failed` ended within the window of the restart policy before `task` did.
@@ -137,10 +137,10 @@ fn is_in_window(failed: &Task, task: &Task) -> bool {
 }
 
 fn attempts_max(task: &Task) -> u64 {
-    restart_policy(task).map_or(0, |policy| policy.max_attempts)
+    task.restart_policy().map_or(0, |policy| policy.max_attempts)
 }
 
 fn window(task: &Task) -> Option<Duration> {
-    let window = to_duration(restart_policy(task)?.window.as_ref()?);
+    let window = to_duration(task.restart_policy()?.window.as_ref()?);
     (!window.is_zero()).then_some(window)
 }

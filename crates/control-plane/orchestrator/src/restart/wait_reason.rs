@@ -11,7 +11,7 @@ use swarm_store::Tables;
 use crate::restart::backoff::failures_before;
 use crate::restart::delay::Delay;
 use crate::slot::SlotKey;
-use crate::task::{is_dead, observed, status_time};
+use crate::task::status_time;
 
 /// A task's status gets the reason once the task has been ready for this long; most updates don't take longer.
 pub(crate) const REPORT_AFTER: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ pub(crate) fn reason(
     task: &Task,
     delay: &Delay,
 ) -> Option<String> {
-    if observed(task) != TaskState::Ready as i32 || delay.failed {
+    if task.state() != TaskState::Ready || delay.failed {
         return None;
     }
     if now >= delay.start_at {
@@ -44,7 +44,7 @@ pub(crate) fn reason(
 /// Why the previous task ended, if known.
 fn cause(tables: &Tables, task: &Task) -> Option<String> {
     let tasks = SlotKey::find(tables, task).tasks(tables);
-    let ended = tasks.iter().filter(|other| is_dead(other) && other.id != task.id);
+    let ended = tasks.iter().filter(|other| other.has_ended() && other.id != task.id);
     let err = &ended.max_by_key(|other| status_time(other))?.status.as_ref()?.err;
     (!err.is_empty()).then(|| err.clone())
 }
@@ -75,7 +75,7 @@ mod tests {
             service_id: "s".into(),
             slot: 1,
             status: Some(TaskStatus {
-                state: TaskState::Failed as i32,
+                state: TaskState::Failed.into(),
                 err: "task: non-zero exit (1)".into(),
                 ..TaskStatus::default()
             }),

@@ -11,7 +11,7 @@ use swarm_proto::v1::{Service, TaskState};
 use swarm_store::Tables;
 
 use crate::options::scale::{Scale, replicas};
-use crate::task::{is_runnable, is_serving, observed};
+use crate::task::{is_runnable, is_serving};
 
 /// How long a report counts: one may be lost, but a single one never lasts long enough for a scale-out.
 const VALIDITY: Duration = Duration::from_millis(4500);
@@ -65,7 +65,7 @@ impl Samples {
         // A slot counts once, also while it has two tasks. One that no node can take has no load.
         let mut slots: BTreeMap<u64, Option<[f64; 3]>> = BTreeMap::new();
         for task in tables.tasks_by_service(&service.id).filter(|task| is_runnable(task)) {
-            if observed(task) == TaskState::Pending as i32 {
+            if task.state() == TaskState::Pending {
                 slots.entry(task.slot).or_default();
             }
             let sample = before.remove_entry(&task.id).filter(|_| is_serving(task));

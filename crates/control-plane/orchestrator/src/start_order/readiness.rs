@@ -7,10 +7,9 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_store::Tables;
 
-use crate::defaults::mode;
 use crate::orchestrator::jobs::{is_of_iteration, is_over};
 use crate::slot::SlotKey;
-use crate::task::{is_complete, is_dead, is_serving, observed};
+use crate::task::{is_complete, is_serving};
 
 const NOT_HEALTHY: &str = "not healthy yet";
 const NOT_COMPLETE: &str = "not complete yet";
@@ -27,7 +26,7 @@ pub(super) fn obstacle(tables: &Tables, service: &Service) -> Option<&'static st
         let has_failed = !failed().is_subset(completed) && is_over(tables, service);
         if has_failed { "the job has failed" } else { NOT_COMPLETE }
     };
-    match mode(service)? {
+    match service.mode()? {
         Mode::Replicated(replicated) if replicated.replicas == 0 => Some("it has 0 replicas"),
         Mode::Replicated(replicated) => {
             ((slots(&is_serving).len() as u64) < replicated.replicas).then_some(NOT_HEALTHY)
@@ -51,9 +50,9 @@ pub(super) fn obstacle(tables: &Tables, service: &Service) -> Option<&'static st
 
 /// Whether a task runs or is about to.
 pub(super) fn is_live(task: &Task) -> bool {
-    task.desired_state <= TaskState::Complete as i32 && !is_dead(task)
+    task.desired_state() <= TaskState::Complete && !task.has_ended()
 }
 
 fn has_failed(task: &Task) -> bool {
-    [TaskState::Failed as i32, TaskState::Rejected as i32].contains(&observed(task))
+    [TaskState::Failed, TaskState::Rejected].contains(&task.state())
 }

@@ -9,7 +9,7 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Node, ReplicatedService, RestartPolicy, Task, TaskState};
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 
 /// One service `s` whose image fails as soon as it starts.
 fn failing(nodes: usize, replicas: u64, delay: u64, labels: &[(&str, &str)]) -> World {
@@ -33,7 +33,7 @@ fn failing(nodes: usize, replicas: u64, delay: u64, labels: &[(&str, &str)]) -> 
 
 /// The task that waits for its restart.
 fn waiting(world: &World) -> Option<Task> {
-    let is_waiting = |task: &&std::sync::Arc<Task>| task.desired_state == TaskState::Ready as i32;
+    let is_waiting = |task: &&std::sync::Arc<Task>| task.desired_state() == TaskState::Ready;
     world.tables.iter::<Task>().find(is_waiting).map(|task| Task::clone(task))
 }
 
@@ -103,7 +103,7 @@ fn a_waiting_task_reports_the_reason() {
         world.pass(4);
         let status = world.tables.get::<Task>(&delayed.id).and_then(|task| task.status.clone());
         let status = status.expect("set");
-        assert_eq!((status.state, &*status.err), (TaskState::Running as i32, ""));
+        assert_eq!((status.state(), &*status.err), (TaskState::Running, ""));
     }
 }
 
@@ -184,9 +184,8 @@ fn tasks_rejected_during_an_update_are_replaced() {
     let old = ids(&world, |task| is_running(task) && image_is(task, "bad"));
     old.iter().for_each(|id| world.report(id, TaskState::Failed));
     world.plan();
-    let is_waiting = |task: &Task| {
-        task.desired_state == TaskState::Ready as i32 && state(task) < TaskState::Running as i32
-    };
+    let is_waiting =
+        |task: &Task| task.desired_state() == TaskState::Ready && task.state() < TaskState::Running;
     let waiting = ids(&world, is_waiting);
     assert!(waiting.len() >= 3, "{waiting:?}");
     waiting.iter().for_each(|id| world.report(id, TaskState::Rejected));
@@ -225,7 +224,7 @@ fn a_node_s_limit_of_finished_tasks_is_respected() {
     world.pass(30);
     let dead = |world: &World, node: &str| {
         let tasks = world.tables.tasks_by_node(node);
-        tasks.filter(|task| state(task) > TaskState::Running as i32).count()
+        tasks.filter(|task| task.has_ended()).count()
     };
     let before = [dead(&world, "swarm1"), dead(&world, "swarm2")];
     assert!(before.iter().all(|count| *count > 20), "{before:?}");
@@ -290,9 +289,9 @@ proptest! {
             for task in world.tables.iter::<Task>() {
                 let until = task.restart_backoff.as_ref().and_then(|backoff| backoff.until.as_ref());
                 let Some(until) = until.map(to_system_time) else { continue };
-                let is_started = task.desired_state == TaskState::Running as i32;
+                let is_started = task.desired_state() == TaskState::Running;
                 prop_assert!(!is_started || until <= world.now, "{} began too soon", task.id);
-                prop_assert!(is_started || until > world.now || task.desired_state > TaskState::Running as i32,
+                prop_assert!(is_started || until > world.now || task.desired_state() > TaskState::Running,
                     "{} waits for too long", task.id);
                 prop_assert!(delay_of(task) <= 30);
             }

@@ -91,7 +91,7 @@ fn the_old_task_also_makes_room_for_the_replacement_of_a_failed_new_one() {
         world.plan();
         let new = |world: &World| {
             let mut tasks = world.tables.iter::<Task>();
-            let is_wanted = |task: &Task| task.desired_state <= TaskState::Running as i32;
+            let is_wanted = |task: &Task| task.desired_state() <= TaskState::Running;
             tasks
                 .find(|task| image(task) == Some("new") && is_wanted(task))
                 .cloned()
@@ -184,7 +184,7 @@ fn no_task_stops_if_that_would_not_make_room() {
     assert_eq!(world.update_status("s"), (UpdateState::Updating, "update in progress".to_owned()));
     let new = world.tables.iter::<Task>().find(|task| image(task) == Some("new"));
     let status = new.and_then(|task| task.status.clone()).unwrap_or_default();
-    assert_eq!(status.state, TaskState::Pending as i32);
+    assert_eq!(status.state(), TaskState::Pending);
     assert!(status.err.starts_with("no suitable node ("), "{}", status.err);
 }
 
@@ -254,7 +254,7 @@ fn other_changes_keep_running_tasks_even_if_their_neighbours_moved() {
                     id: "intruder".into(),
                     service_id: "db".into(),
                     node_id: node.unwrap_or_default(),
-                    desired_state: TaskState::Running as i32,
+                    desired_state: TaskState::Running.into(),
                     ..Default::default()
                 });
                 world.report("intruder", TaskState::Running);

@@ -11,7 +11,7 @@ use swarm_proto::v1::{
     TaskState, Version,
 };
 
-use super::world::{World, state};
+use super::world::World;
 use crate::cron::{begin_run, of_new_job, runs_job};
 
 const ONE: Mode = Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 1, total_completions: 1 });
@@ -63,8 +63,7 @@ fn advance_to(world: &mut World, seconds: u64) {
 }
 
 fn complete(world: &mut World) {
-    let running =
-        world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Running as i32);
+    let running = world.tables.iter::<Task>().filter(|task| task.is_running());
     let running: Vec<String> = running.map(|task| task.id.clone()).collect();
     running.iter().for_each(|id| world.report(id, TaskState::Complete));
     world.settle();
@@ -92,7 +91,7 @@ fn runs(world: &World) -> (Vec<u64>, usize) {
         world.tables.iter::<Task>().map(|task| iteration(task)).collect();
     iterations.sort_unstable();
     iterations.dedup();
-    let runs = world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Running as i32);
+    let runs = world.tables.iter::<Task>().filter(|task| task.is_running());
     (iterations, runs.count())
 }
 
@@ -252,7 +251,7 @@ fn history_is_limited_and_every_run_has_all_its_attempts() {
         for leader in [false, true] {
             assert_eq!(runs(&world).1, 1, "minute {minute}");
             let failed = world.tables.iter::<Task>();
-            let failed = failed.filter(|task| state(task) == TaskState::Running as i32);
+            let failed = failed.filter(|task| task.is_running());
             let failed: Vec<String> = failed.map(|task| task.id.clone()).collect();
             failed.iter().for_each(|id| world.report(id, TaskState::Failed));
             if leader {
@@ -404,10 +403,7 @@ fn a_short_cut_across_a_tick_does_not_end_a_run() {
         advance_to(&mut world, 125);
         world.up(&cut_off.node_id);
         world.settle();
-        let runs = world
-            .tables
-            .get::<Task>(&cut_off.id)
-            .is_some_and(|task| state(task) == TaskState::Running as i32);
+        let runs = world.tables.get::<Task>(&cut_off.id).is_some_and(|task| task.is_running());
         assert_eq!(runs, survives, "down at {down_at}");
     }
 }

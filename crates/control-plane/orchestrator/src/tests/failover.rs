@@ -11,7 +11,7 @@ use swarm_proto::v1::{
     RestartPolicy, Task, TaskState,
 };
 
-use super::world::{World, is_running, set_image, state};
+use super::world::{World, is_running, set_image};
 
 fn first(world: &World) -> String {
     let task = world.tables.iter::<Task>().find(|task| is_running(task));
@@ -31,15 +31,14 @@ fn a_task_that_failed_is_replaced_after_the_delay() {
     let failed = first(&world);
     world.report(&failed, TaskState::Failed);
     world.settle();
-    let ready =
-        world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Ready as i32).count();
+    let ready = world.tables.iter::<Task>().filter(|task| task.state() == TaskState::Ready).count();
     assert_eq!((world.running().len(), ready), (1, 1), "the replacement is ready and waits");
     world.pass(4);
     assert_eq!(world.running().into_values().sum::<usize>(), 1);
     world.pass(1);
     assert_eq!(world.running().into_values().sum::<usize>(), 2);
     let old = world.tables.get::<Task>(&failed).expect("kept as history");
-    assert_eq!(old.desired_state, TaskState::Shutdown as i32);
+    assert_eq!(old.desired_state(), TaskState::Shutdown);
 }
 
 #[test]
@@ -131,8 +130,8 @@ fn replaced_and_outdated_tasks_end_when_their_node_returns() {
         tasks.map(|task| task.id.clone()).collect()
     };
     let ended = |world: &World, ids: &[String]| {
-        let state = |id: &String| world.tables.get::<Task>(id).map(|task| state(task));
-        ids.iter().all(|id| state(id).is_none_or(|state| state > TaskState::Running as i32))
+        let state = |id: &String| world.tables.get::<Task>(id).map(|task| task.state());
+        ids.iter().all(|id| state(id).is_none_or(|state| state > TaskState::Running))
     };
     let replaced = on_first(&world, "s");
     let changed = on_first(&world, "changed");
@@ -229,7 +228,7 @@ fn a_broken_image_is_retried_after_each_delay() {
     world.replicated("s", 1);
     world.pass(22);
     let tried =
-        world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Failed as i32).count();
+        world.tables.iter::<Task>().filter(|task| task.state() == TaskState::Failed).count();
     assert!((3..=5).contains(&tried), "{tried} attempts in 22 s");
 }
 
@@ -254,14 +253,13 @@ fn tasks_leave_a_node_that_loses_its_label() {
 
     label(&mut world, "west");
     world.plan();
-    let rejected =
-        world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Rejected as i32);
+    let rejected = world.tables.iter::<Task>().filter(|task| task.state() == TaskState::Rejected);
     let messages: Vec<_> =
         rejected.filter_map(|task| task.status.as_ref().map(|status| status.err.clone())).collect();
     assert_eq!(messages, ["assigned node no longer meets constraints"; 2]);
     world.pass(60);
     assert_eq!(world.running(), BTreeMap::new());
-    let waiting = world.tables.iter::<Task>().find(|task| state(task) == TaskState::Pending as i32);
+    let waiting = world.tables.iter::<Task>().find(|task| task.state() == TaskState::Pending);
     let err = waiting.and_then(|task| task.status.as_ref()).map(|status| status.err.clone());
     assert_eq!(
         err.as_deref(),

@@ -14,7 +14,7 @@ use swarm_proto::v1::{
     TaskState, UpdateConfig, VolumeAttachment,
 };
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 use crate::task::is_runnable;
 
 /// Changes the specification of a new service.
@@ -213,7 +213,7 @@ fn an_image_that_cannot_be_had_costs_no_task() {
             let [failed] = &tasks(&world, |task| !is_running(task))[..] else {
                 panic!("shape {number} needs exactly one failed task")
             };
-            assert_eq!(state(failed), TaskState::Rejected as i32);
+            assert_eq!(failed.state(), TaskState::Rejected);
             assert_eq!(failed.desired_state(), TaskState::Shutdown);
             assert_eq!(tasks(&world, |task| task.next_image.is_some()), []);
             assert_eq!(notes(&world), [""; 0]);

@@ -10,7 +10,7 @@ use swarm_scheduler::successor::link;
 
 use super::handover::{SHAPES, start};
 use super::properties::{Event, NODES, apply_event, gentle, rough};
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 use crate::slot::SlotKey;
 use crate::task::is_runnable;
 
@@ -52,9 +52,8 @@ fn has_overlap(world: &World) -> bool {
     let mut slots = BTreeSet::new();
     let tasks = world.tables.iter::<Task>();
     let mut live = tasks.filter(|task| {
-        state(task) == TaskState::Running as i32
-            || (task.desired_state() == TaskState::Running
-                && state(task) < TaskState::Running as i32)
+        task.is_running()
+            || (task.desired_state() == TaskState::Running && task.state() < TaskState::Running)
     });
     live.any(|task| !slots.insert(SlotKey::find(&world.tables, task)))
 }

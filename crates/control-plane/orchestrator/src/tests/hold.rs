@@ -12,7 +12,7 @@ use swarm_proto::v1::{
     UpdateConfig, Version,
 };
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 
 /// Three nodes with two tasks each, of a service with these labels.
 fn spread(labels: &[(&str, &str)]) -> World {
@@ -33,13 +33,13 @@ fn label(world: &mut World, service: &str, name: &str, value: &str) {
 
 /// The tasks that should run.
 fn wanted(world: &World) -> Vec<String> {
-    let is_wanted = |task: &&Arc<Task>| task.desired_state <= TaskState::Complete as i32;
+    let is_wanted = |task: &&Arc<Task>| task.desired_state() <= TaskState::Complete;
     world.tables.iter::<Task>().filter(is_wanted).map(|task| task.id.clone()).collect()
 }
 
 /// The number of running tasks.
 fn alive(world: &World) -> usize {
-    let up = |task: &Task| state(task) == TaskState::Running as i32;
+    let up = |task: &Task| task.is_running();
     world.tables.iter::<Task>().filter(|task| up(task)).count()
 }
 
@@ -128,7 +128,7 @@ fn removing_a_node_by_force_does_not_count_as_a_failure() {
             }
             // The control service removes a node like this.
             let tasks = world.tables.tasks_by_node("swarm1");
-            let lives = tasks.filter(|task| state(task) == TaskState::Running as i32);
+            let lives = tasks.filter(|task| task.is_running());
             for id in lives.map(|task| task.id.clone()).collect::<Vec<_>>() {
                 world.report(&id, TaskState::Orphaned);
             }
@@ -148,7 +148,7 @@ fn a_service_is_scaled_while_its_tasks_are_held() {
         world.scale("s", replicas as u64);
         let wanted_on_first = world.tables.tasks_by_node("swarm1");
         let wanted_on_first =
-            wanted_on_first.filter(|task| task.desired_state == TaskState::Running as i32).count();
+            wanted_on_first.filter(|task| task.desired_state() == TaskState::Running).count();
         assert_eq!((wanted(&world).len(), wanted_on_first), (replicas, on_first));
     }
 }
@@ -280,8 +280,8 @@ fn an_update_s_new_task_is_not_taken_for_a_replacement() {
     world.plan();
     world.skip(Duration::from_secs(30));
     world.plan();
-    let desired = world.tables.get::<Task>(&new).map(|task| task.desired_state);
-    assert!(desired.is_some_and(|desired| desired <= TaskState::Running as i32), "{desired:?}");
+    let desired = world.tables.get::<Task>(&new).map(|task| task.desired_state());
+    assert!(desired.is_some_and(|desired| desired <= TaskState::Running), "{desired:?}");
     world.pass(120);
     let olds = world.tables.iter::<Task>().filter(|task| !is_new(task) && is_running(task));
     assert_eq!(olds.count(), 0);

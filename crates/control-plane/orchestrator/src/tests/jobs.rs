@@ -7,18 +7,18 @@ use swarm_proto::v1::{
     GlobalJob, JobStatus, Node, ReplicatedJob, RestartPolicy, Service, Task, TaskState, Version,
 };
 
-use super::world::{World, state};
+use super::world::World;
 
 fn up(world: &World) -> Vec<String> {
-    let tasks = world.tables.iter::<Task>().filter(|task| state(task) == TaskState::Running as i32);
+    let tasks = world.tables.iter::<Task>().filter(|task| task.is_running());
     tasks
-        .filter(|task| task.desired_state == TaskState::Complete as i32)
+        .filter(|task| task.desired_state() == TaskState::Complete)
         .map(|task| task.id.clone())
         .collect()
 }
 
 fn count(world: &World, wanted: TaskState) -> usize {
-    world.tables.iter::<Task>().filter(|task| state(task) == wanted as i32).count()
+    world.tables.iter::<Task>().filter(|task| task.state() == wanted).count()
 }
 
 fn finish(world: &mut World, end: TaskState) {

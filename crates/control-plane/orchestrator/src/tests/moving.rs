@@ -17,7 +17,7 @@ use swarm_proto::v1::{
     TaskState, UpdateConfig,
 };
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 
 pub(super) const REBALANCE: &[(&str, &str)] = &[("swarm.rebalance", "true")];
 pub(super) const DRAIN: &[(&str, &str)] = &[("swarm.drain", "start-first")];
@@ -93,7 +93,7 @@ fn moved_to<'a>(world: &'a World, node: &'a str) -> impl Iterator<Item = String>
 fn extra(world: &World) -> usize {
     let mut slots: BTreeMap<u64, usize> = BTreeMap::new();
     for task in world.tables.iter::<Task>() {
-        if task.desired_state <= TaskState::Running as i32 {
+        if task.desired_state() <= TaskState::Running {
             *slots.entry(task.slot).or_default() += 1;
         }
     }
@@ -313,11 +313,11 @@ fn a_task_stays_if_its_moves_fail_and_the_delays_grow() {
         loop {
             world.plan();
             let on_first =
-                |task: &Task| task.node_id == "swarm1" && state(task) < TaskState::Failed as i32;
+                |task: &Task| task.node_id == "swarm1" && task.state() < TaskState::Failed;
             let failing: Vec<String> = world
                 .tables
                 .iter::<Task>()
-                .filter(|task| on_first(task) && state(task) == TaskState::Ready as i32)
+                .filter(|task| on_first(task) && task.state() == TaskState::Ready)
                 .map(|task| task.id.clone())
                 .collect();
             for id in &failing {
@@ -471,7 +471,7 @@ fn if_all_nodes_fail_they_are_tried_in_turn_with_growing_delays() {
         for _ in 0..400 {
             watch(&mut world, 1, |_| {});
             let is_moved = |task: &&Arc<Task>| {
-                task.moved.is_some() && task.desired_state == TaskState::Running as i32
+                task.moved.is_some() && task.desired_state() == TaskState::Running
             };
             let moved = world.tables.iter::<Task>().find(is_moved).cloned();
             if let Some(task) = moved {
@@ -536,12 +536,12 @@ fn a_slot_that_loses_its_old_task_during_a_move_continues_with_the_new_one() {
         let new = world.tables.iter::<Task>().find(|task| task.moved.is_some()).cloned();
         let new = new.expect("a move has begun");
         let old = new.moved.as_ref().expect("moved").task_id.clone();
-        assert_eq!(state(&new), TaskState::Assigned as i32);
+        assert_eq!(new.state(), TaskState::Assigned);
         lose(&mut world, &old, "swarm2");
         world.settle();
         assert!(is_running(world.tables.get::<Task>(&new.id).expect("exists")));
         let slot = world.tables.tasks_by_slot("s", new.slot);
-        let runnable = slot.filter(|task| task.desired_state <= TaskState::Running as i32);
+        let runnable = slot.filter(|task| task.desired_state() <= TaskState::Running);
         assert_eq!(runnable.count(), 1, "no third task");
         world.up("swarm2");
         world.pass(600);

@@ -10,7 +10,7 @@ use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::{ReplicatedService, Service, Task, TaskState, UpdateConfig};
 
 use super::moving::label;
-use super::world::{World, set_image, state};
+use super::world::{World, set_image};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NODES: [&str; 4] = ["swarm1", "swarm2", "swarm3", "swarm4"];
@@ -100,16 +100,18 @@ fn skip(world: &mut World, millis: u64) {
 
 /// The tasks that are running and should continue.
 fn up(world: &World) -> impl Iterator<Item = &Task> {
-    world.tables.iter::<Task>().map(|task| &**task).filter(|task| {
-        state(task) == TaskState::Running as i32 && task.desired_state <= TaskState::Running as i32
-    })
+    world
+        .tables
+        .iter::<Task>()
+        .map(|task| &**task)
+        .filter(|task| task.is_running() && task.desired_state() <= TaskState::Running)
 }
 
 /// How many tasks should run, by slot.
 fn slots(world: &World) -> BTreeMap<u64, u64> {
     let mut slots = BTreeMap::new();
     for task in world.tables.iter::<Task>() {
-        if task.desired_state <= TaskState::Running as i32 {
+        if task.desired_state() <= TaskState::Running {
             *slots.entry(task.slot).or_default() += 1;
         }
     }
@@ -118,7 +120,7 @@ fn slots(world: &World) -> BTreeMap<u64, u64> {
 
 /// How many tasks should replace others that should still run too.
 fn moves(world: &World) -> u64 {
-    let is_runnable = |task: &Task| task.desired_state <= TaskState::Running as i32;
+    let is_runnable = |task: &Task| task.desired_state() <= TaskState::Running;
     let tasks = world.tables.iter::<Task>().filter(|task| {
         let old = task.moved.as_ref().and_then(|moved| world.tables.get::<Task>(&moved.task_id));
         is_runnable(task) && old.is_some_and(|old| is_runnable(old))

@@ -10,7 +10,7 @@ use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::{ReplicatedJob, ReplicatedService, Service, Task, TaskState, UpdateConfig};
 use swarm_scheduler::successor::link;
 
-use super::world::{World, image, image_of, set_image, state};
+use super::world::{World, image, image_of, set_image};
 
 /// An event in a cluster of three nodes with a service "s".
 #[derive(Debug, Clone)]
@@ -97,9 +97,11 @@ pub(super) fn apply_event(world: &mut World, event: &Event) {
 
 /// The tasks that are running and should continue.
 fn up(world: &World) -> impl Iterator<Item = &Task> {
-    world.tables.iter::<Task>().map(|task| &**task).filter(|task| {
-        state(task) == TaskState::Running as i32 && task.desired_state <= TaskState::Complete as i32
-    })
+    world
+        .tables
+        .iter::<Task>()
+        .map(|task| &**task)
+        .filter(|task| task.is_running() && task.desired_state() <= TaskState::Complete)
 }
 
 fn config(parallelism: u64, order: UpdateOrder) -> UpdateConfig {
@@ -139,7 +141,7 @@ proptest! {
             let up = up(&world).count() as u64;
             let wanted = replicas;
             let runnable = world.tables.iter::<Task>();
-            let runnable = runnable.filter(|task| task.desired_state <= TaskState::Running as i32);
+            let runnable = runnable.filter(|task| task.desired_state() <= TaskState::Running);
             let runnable = runnable.count() as u64;
             match order {
                 UpdateOrder::StopFirst => {
@@ -174,7 +176,7 @@ proptest! {
             }
             let mut slots: BTreeMap<u64, usize> = BTreeMap::new();
             for task in world.tables.iter::<Task>() {
-                if task.desired_state <= TaskState::Running as i32 {
+                if task.desired_state() <= TaskState::Running {
                     *slots.entry(task.slot).or_default() += 1;
                 }
             }
@@ -233,8 +235,8 @@ proptest! {
             apply_event(&mut world, event);
             finish(&mut world, ends.rotate_left(index as u32 * 7));
             let wanted = world.tables.iter::<Task>().filter(|task| {
-                task.desired_state <= TaskState::Complete as i32
-                    && state(task) != TaskState::Complete as i32
+                task.desired_state() <= TaskState::Complete
+                    && task.state() != TaskState::Complete
             });
             prop_assert!(wanted.count() as u64 <= max_concurrent);
         }
@@ -246,7 +248,7 @@ proptest! {
             finish(&mut world, u64::MAX);
         }
         let complete = world.tables.iter::<Task>().filter(|task| {
-            state(task) == TaskState::Complete as i32
+            task.state() == TaskState::Complete
         });
         let mut slots: Vec<u64> = complete.map(|task| task.slot).collect();
         slots.sort_unstable();

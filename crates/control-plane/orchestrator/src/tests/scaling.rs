@@ -6,7 +6,7 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{GlobalService, Service, Task, TaskState};
 
-use super::world::{World, is_running, state};
+use super::world::{World, is_running};
 
 #[test]
 fn scaling_keeps_the_count_and_the_balance() {
@@ -82,8 +82,8 @@ fn a_removed_task_stays_until_it_has_stopped() {
     world.delete::<Service>("s");
     world.plan();
     let states: Vec<_> =
-        world.tables.iter::<Task>().map(|task| (state(task), task.desired_state)).collect();
-    assert_eq!(states, [(TaskState::Running as i32, TaskState::Remove as i32)]);
+        world.tables.iter::<Task>().map(|task| (task.state(), task.desired_state())).collect();
+    assert_eq!(states, [(TaskState::Running, TaskState::Remove)]);
     world.settle();
     assert_eq!(world.tables.len::<Task>(), 0);
 }

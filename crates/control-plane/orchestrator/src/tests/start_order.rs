@@ -6,7 +6,7 @@ use swarm_proto::v1::{
     GlobalJob, GlobalService, ReplicatedJob, RestartPolicy, Service, Task, TaskState,
 };
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 
 fn after(world: &mut World, id: &str, names: &str) {
     world.update(id, |spec| {
@@ -24,9 +24,10 @@ fn waiting_for(names: &str) -> World {
 }
 
 fn live(world: &World, service: &str) -> Vec<Task> {
-    let tasks = world.tables.tasks_by_service(service).filter(|task| {
-        task.desired_state <= TaskState::Complete as i32 && state(task) <= TaskState::Running as i32
-    });
+    let tasks = world
+        .tables
+        .tasks_by_service(service)
+        .filter(|task| task.desired_state() <= TaskState::Complete && !task.has_ended());
     tasks.map(|task| Task::clone(task)).collect()
 }
 
@@ -171,10 +172,7 @@ fn a_global_service_that_waits_is_updated_on_all_nodes() {
     world.update("web", |spec| set_image(spec, "new"));
     world.pass(60);
     for task in world.tables.tasks_by_service("web") {
-        assert!(
-            image(task) == Some("new") || state(task) == TaskState::Shutdown as i32,
-            "{task:?}"
-        );
+        assert!(image(task) == Some("new") || task.state() == TaskState::Shutdown, "{task:?}");
     }
     world.replicated("db", 1);
     assert_runs(&mut world, "web", 3);

@@ -12,7 +12,7 @@ use swarm_proto::v1::{
 };
 use swarm_task_labels::stop_delay::STOP_DELAY;
 
-use super::world::{World, is_running, set_image, state};
+use super::world::{World, is_running, set_image};
 use crate::stop_delay;
 
 const DELAY: Duration = Duration::from_secs(300);
@@ -96,7 +96,7 @@ fn a_task_gets_the_delay_of_its_service_however_it_is_stopped() {
         stop(&mut world, &task, way);
         let task = world.tables.get::<Task>(&task.id).expect("it stays while it runs");
         assert!(task.desired_state() >= TaskState::Shutdown, "{way}");
-        assert_eq!(state(task), TaskState::Running as i32, "{way}");
+        assert_eq!(task.state(), TaskState::Running, "{way}");
         assert_eq!(stop_delay::of_task(task), DELAY, "{way}");
     }
 }

@@ -12,7 +12,7 @@ use swarm_proto::v1::{GlobalService, ReplicatedService, Service, Task, TaskState
 
 use swarm_store::PORTION;
 
-use super::world::{World, image, is_running, set_image, state};
+use super::world::{World, image, is_running, set_image};
 
 fn world(replicas: u64, config: UpdateConfig) -> World {
     let mut world = World::new(3);
@@ -74,11 +74,7 @@ fn an_update_never_stops_more_tasks_than_parallelism_allows() {
         world.update("s", |spec| set_image(spec, "new"));
         for _ in 0..100 {
             world.plan();
-            let up = world
-                .tables
-                .iter::<Task>()
-                .filter(|task| state(task) == TaskState::Running as i32)
-                .count();
+            let up = world.tables.iter::<Task>().filter(|task| task.is_running()).count();
             assert!((least..=most).contains(&up), "{order:?}: {up}");
             if !world.agents() {
                 world.skip(Duration::from_secs(1));
@@ -96,9 +92,9 @@ fn a_replacement_waits_for_the_old_task_to_stop() {
     let desired: Vec<_> = world
         .tables
         .iter::<Task>()
-        .map(|task| (image(task).map(str::to_owned), task.desired_state))
+        .map(|task| (image(task).map(str::to_owned), task.desired_state()))
         .collect();
-    assert!(desired.contains(&(Some("new".into()), TaskState::Ready as i32)), "{desired:?}");
+    assert!(desired.contains(&(Some("new".into()), TaskState::Ready)), "{desired:?}");
     let old = world
         .tables
         .iter::<Task>()
@@ -107,10 +103,7 @@ fn a_replacement_waits_for_the_old_task_to_stop() {
     world.report(&old.expect("is there"), TaskState::Shutdown);
     world.plan();
     let started = world.tables.iter::<Task>().filter(|task| image(task) == Some("new"));
-    assert_eq!(
-        started.map(|task| task.desired_state).collect::<Vec<_>>(),
-        [TaskState::Running as i32]
-    );
+    assert_eq!(started.map(|task| task.desired_state()).collect::<Vec<_>>(), [TaskState::Running]);
 }
 
 #[test]

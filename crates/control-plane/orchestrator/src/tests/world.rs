@@ -178,7 +178,7 @@ impl World {
             let up = self
                 .tables
                 .get::<Node>(&task.node_id)
-                .is_some_and(|node| state_of(node) == node_status::State::Ready);
+                .is_some_and(|node| node.state() == node_status::State::Ready);
             let broken =
                 self.broken_image.is_some() && self.broken_image.as_deref() == image(&task);
             let next = next_state(&task, broken).and_then(|next| self.after_fetch(&task, next));
@@ -197,7 +197,7 @@ impl World {
 
     fn is_still_stopping(&mut self, task: &Task) -> bool {
         let since = *self.stopping_since.entry(task.id.clone()).or_insert(self.now);
-        state(task) == TaskState::Running as i32 && self.now < since + self.stop_time
+        task.is_running() && self.now < since + self.stop_time
     }
 
     /// The state that a task reaches instead of `next` if its image can't be had.
@@ -246,16 +246,16 @@ impl World {
         let node = self.tables.get::<Node>(&task.node_id);
         is_running(task)
             && since.is_some_and(|since| self.now >= to_system_time(since) + life)
-            && node.is_some_and(|node| state_of(node) == node_status::State::Ready)
+            && node.is_some_and(|node| node.state() == node_status::State::Ready)
     }
 
     /// Restarts a node so quickly that it is never down. It reports the tasks that ran as failed.
     pub(crate) fn reboot(&mut self, node: &str) {
         let tasks = self.tables.tasks_by_node(node);
-        let running = tasks.filter(|task| state(task) == TaskState::Running as i32);
+        let running = tasks.filter(|task| task.is_running());
         let running: Vec<String> = running.map(|task| task.id.clone()).collect();
         let status = TaskStatus {
-            state: TaskState::Failed as i32,
+            state: TaskState::Failed.into(),
             timestamp: Some(from_system_time(self.now)),
             err: Interruption::Shutdown.text().to_owned(),
             ..TaskStatus::default()
@@ -323,7 +323,7 @@ impl World {
     pub(crate) fn change_leader(&mut self) {
         self.new_leader();
         let known =
-            self.tables.iter::<Node>().filter(|node| state_of(node) != node_status::State::Down);
+            self.tables.iter::<Node>().filter(|node| node.state() != node_status::State::Down);
         let known: Vec<String> = known.map(|node| node.id.clone()).collect();
         for state in [node_status::State::Unknown, node_status::State::Ready] {
             for id in &known {
@@ -338,10 +338,8 @@ impl World {
     /// Checks an invariant of settled clusters: no slot has more than two tasks that should run.
     fn check(&self) {
         let mut slots = BTreeMap::new();
-        for task in self
-            .tables
-            .iter::<Task>()
-            .filter(|task| task.desired_state <= TaskState::Running as i32)
+        for task in
+            self.tables.iter::<Task>().filter(|task| task.desired_state() <= TaskState::Running)
         {
             let slot = (
                 task.service_id.clone(),
@@ -471,10 +469,6 @@ pub(crate) fn node(id: &str) -> Node {
     }
 }
 
-fn state_of(node: &Node) -> node_status::State {
-    node.status.as_ref().map_or(node_status::State::Unknown, NodeStatus::state)
-}
-
 pub(crate) fn image(task: &Task) -> Option<&str> {
     image_of(task.spec.as_ref()?)
 }
@@ -507,25 +501,21 @@ pub(crate) fn set_image(spec: &mut ServiceSpec, image: &str) {
     }
 }
 
-pub(crate) fn state(task: &Task) -> i32 {
-    task.status.as_ref().map_or(0, |status| status.state)
-}
-
 pub(crate) fn is_running(task: &Task) -> bool {
-    state(task) == TaskState::Running as i32 && task.desired_state == TaskState::Running as i32
+    task.is_running() && task.desired_state() == TaskState::Running
 }
 
 /// The next state that an agent reports, if any.
 fn next_state(task: &Task, broken: bool) -> Option<TaskState> {
-    let state = state(task);
-    let desired = task.desired_state;
-    if state < TaskState::Assigned as i32 || state > TaskState::Running as i32 {
+    let state = task.state();
+    let desired = task.desired_state();
+    if state < TaskState::Assigned || state > TaskState::Running {
         None
-    } else if desired > TaskState::Complete as i32 {
+    } else if desired > TaskState::Complete {
         Some(TaskState::Shutdown)
-    } else if state < TaskState::Ready as i32 {
+    } else if state < TaskState::Ready {
         Some(TaskState::Ready)
-    } else if desired < TaskState::Running as i32 || state == TaskState::Running as i32 {
+    } else if desired < TaskState::Running || state == TaskState::Running {
         None
     } else if broken {
         Some(TaskState::Failed)

@@ -16,9 +16,9 @@ use swarm_scheduler::generic::Pool;
 use swarm_scheduler::reason::{self, Conflict};
 use swarm_store::Tables;
 
-use crate::dirty::{placement, suits};
+use crate::dirty::suits;
 use crate::restart::delay::is_stopping;
-use crate::task::{availability, is_invalid, is_stopped, observed};
+use crate::task::{is_invalid, is_stopped};
 
 /// Why `new` fits on no node, if it would fit once the `others` of its slot have stopped.
 pub(super) fn held_by_others(
@@ -28,7 +28,7 @@ pub(super) fn held_by_others(
     others: &[Arc<Task>],
 ) -> Option<Conflict> {
     let status = new.status.as_ref()?;
-    if observed(new) != TaskState::Pending as i32 || status.err.is_empty() {
+    if new.state() != TaskState::Pending || status.err.is_empty() {
         return None;
     }
     let conflicts = reason::conflicts(&status.err);
@@ -56,7 +56,7 @@ pub(super) fn would_make_room(
     new: &Task,
     others: &[Arc<Task>],
 ) -> bool {
-    let reason = new.status.as_ref().map_or("", |status| &status.err);
+    let reason = new.error();
     let lacks_resources = reason::conflicts(reason).contains(&Conflict::Resources);
     let has_enough = |other: &Arc<Task>| {
         !is_stopped(other)
@@ -75,8 +75,8 @@ pub(super) fn is_freeing_capacity(tables: &Tables, service_id: &str) -> bool {
 fn suits_node(tables: &Tables, service: &Service, task: &Task) -> bool {
     tables.get::<Node>(&task.node_id).is_some_and(|node| {
         !is_invalid(node)
-            && availability(node) == Availability::Active
-            && suits(placement(service), node)
+            && node.availability() == Availability::Active
+            && suits(service.placement(), node)
     })
 }
 
@@ -96,7 +96,7 @@ fn has_devices_for(old: &Task, new: &Task) -> bool {
 }
 
 fn reservations(task: &Task) -> Resources {
-    let resources = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+    let resources = task.resources();
     resources.and_then(|resources| resources.reservations.clone()).unwrap_or_default()
 }
 

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarm_proto::v1::{Service, Task, TaskState};
+use swarm_proto::v1::{Service, Task};
 
 use super::phase::UpdatePhase;
 use crate::dirty::is_outdated;
@@ -17,7 +17,7 @@ use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_runnable, observed};
+use crate::task::{created_at, is_runnable};
 
 /// Gives up the tasks that an update has put beside others, unless the update in `phase` goes on with them.
 pub(super) fn give_up(
@@ -44,7 +44,7 @@ pub(super) fn give_up(
             continue;
         }
         tasks.sort_by_key(|task| {
-            let is_up = observed(task) == TaskState::Running as i32;
+            let is_up = task.is_running();
             (Reverse(is_up), Reverse(is_outdated(service, task)), created_at(task))
         });
         for task in &tasks[1..] {

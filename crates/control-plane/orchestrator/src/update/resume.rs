@@ -18,7 +18,7 @@ use crate::defaults::{monitor, update_config};
 use crate::dirty::is_of_current_version;
 use crate::plan::Plan;
 use crate::slot::SlotKey;
-use crate::task::{created_at, has_ended_by_itself, is_runnable, observed, status_at};
+use crate::task::{created_at, has_ended_by_itself, is_runnable, status_at};
 
 /// The slots that the superseded update had begun, and whose new task also matches the new specification and only has
 /// to start. Tasks that match it are still monitored.
@@ -75,7 +75,7 @@ pub(super) fn after_leader_change(plan: &Plan, service: &Service) -> Inherited {
 /// Whether a task replaces another one or already has a node. Otherwise it was only added to the slot, and may wait
 /// forever for a node.
 fn is_placed(task: &Task) -> bool {
-    task.desired_state == TaskState::Ready as i32 || observed(task) >= TaskState::Assigned as i32
+    task.desired_state() == TaskState::Ready || task.state() >= TaskState::Assigned
 }
 
 /// Whether a failure of the task would count, or already counts. If the task has failed, the time at which it started
@@ -85,11 +85,11 @@ fn is_watched(now: SystemTime, task: &Task, up_at: Option<SystemTime>, period: D
     if has_ended_by_itself(task) {
         return since(created_at(task), status_at(task)) <= period;
     }
-    observed(task) <= TaskState::Running as i32 && up_at.is_none_or(|at| since(at, now) <= period)
+    !task.has_ended() && up_at.is_none_or(|at| since(at, now) <= period)
 }
 
 fn is_coming_up(task: &Task) -> bool {
-    is_runnable(task) && observed(task) < TaskState::Running as i32
+    is_runnable(task) && task.state() < TaskState::Running
 }
 
 fn is_clean(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
@@ -100,5 +100,5 @@ fn is_clean(plan: &Plan, service: &Service, slot: &SlotKey) -> bool {
 
 /// When a running task started running.
 fn up_at(task: &Task) -> Option<SystemTime> {
-    (observed(task) == TaskState::Running as i32).then(|| status_at(task))
+    (task.is_running()).then(|| status_at(task))
 }

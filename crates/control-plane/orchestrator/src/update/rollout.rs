@@ -12,7 +12,6 @@ use super::changed::Changed;
 use super::failure_count::FailureCount;
 use super::stranded::{is_at_a_standstill, is_crowded_out};
 use super::trial::{Admission, Trial};
-use super::worker::is_up;
 use crate::defaults::{monitor, update_config};
 use crate::plan::Plan;
 use crate::restart::Restarts;
@@ -273,7 +272,8 @@ impl Rollout {
             // Skip workers whose task has not changed, unless that task runs and has only waited for the trial.
             if let Some(Worker::Starting { task, .. }) = self.workers.get(index)
                 && !changed.includes(task)
-                && !(awaited_trial && plan.tables.get::<Task>(task).is_some_and(|it| is_up(it)))
+                && !(awaited_trial
+                    && plan.tables.get::<Task>(task).is_some_and(|it| it.is_running()))
             {
                 continue;
             }

@@ -15,7 +15,7 @@ use super::capacity;
 use super::worker::{is_refused, keeps_running};
 use crate::restart::delay::is_stopping;
 use crate::slot::SlotKey;
-use crate::task::{availability, created_at, is_down, is_runnable, observed};
+use crate::task::{created_at, is_runnable};
 
 /// Whether the last node of a slot is paused, drained, down or removed.
 pub(super) fn is_stranded(tables: &Tables, slot: &SlotKey) -> bool {
@@ -31,7 +31,7 @@ pub(super) fn is_stranded(tables: &Tables, slot: &SlotKey) -> bool {
 /// Whether a node is up and active.
 pub(super) fn takes_tasks(tables: &Tables, node_id: &str) -> bool {
     let node = tables.get::<Node>(node_id);
-    node.is_some_and(|node| !is_down(node) && availability(node) == Availability::Active)
+    node.is_some_and(|node| !node.is_down() && node.availability() == Availability::Active)
 }
 
 /// Moves the stranded slots at the front of a queue to its back. Returns false if it has no other slots.
@@ -57,8 +57,7 @@ pub(super) fn is_crowded_out(
 
 /// Whether no task of a service is starting or stopping, so that waiting will free no room.
 pub(super) fn is_at_a_standstill(tables: &Tables, service: &Service) -> bool {
-    let is_starting = |task: &Task| {
-        is_runnable(task) && observed(task) < TaskState::Running as i32 && !is_refused(task)
-    };
+    let is_starting =
+        |task: &Task| is_runnable(task) && task.state() < TaskState::Running && !is_refused(task);
     !tables.tasks_by_service(&service.id).any(|task| is_starting(task) || is_stopping(tables, task))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::update_config::FailureAction;
-use swarm_proto::v1::{Node, Service, Task, TaskState, UpdateConfig};
+use swarm_proto::v1::{Node, Service, Task, UpdateConfig};
 use swarm_store::Tables;
 
 use super::worker::is_refused;
@@ -16,10 +16,7 @@ use crate::defaults::{is_rolled_back, monitor, update_config};
 use crate::dirty::is_of_current_version;
 use crate::restart::policy::final_task;
 use crate::slot::SlotKey;
-use crate::task::{
-    has_ended_by_itself, is_complete, is_dead, is_down, is_runnable, is_serving, observed,
-    status_at,
-};
+use crate::task::{has_ended_by_itself, is_complete, is_runnable, is_serving, status_at};
 
 /// The longest trial. Some services are monitored for minutes, and their updates should not stand still for that long.
 const PERIOD_MAX: Duration = Duration::from_secs(10);
@@ -200,7 +197,7 @@ impl Survey {
         match self.failed.pop() {
             Some(id) if self.candidates.is_empty() => Admission::Failed(id),
             _ => {
-                let alive = self.candidates.iter().filter(|task| !is_dead(task));
+                let alive = self.candidates.iter().filter(|task| !task.has_ended());
                 Admission::Wait(alive.map(|task| task.id.clone()).collect())
             }
         }
@@ -210,11 +207,11 @@ impl Survey {
 /// Whether a task can say anything about its version: it has or will get a node, and that node answers.
 fn can_tell(tables: &Tables, task: &Task) -> bool {
     let node = tables.get::<Node>(&task.node_id);
-    !is_refused(task) && (task.node_id.is_empty() || node.is_some_and(|node| !is_down(node)))
+    !is_refused(task) && (task.node_id.is_empty() || node.is_some_and(|node| !node.is_down()))
 }
 
 fn has_container(tables: &Tables, slot: &[Arc<Task>]) -> bool {
-    slot.iter().any(|task| observed(task) == TaskState::Running as i32 && can_tell(tables, task))
+    slot.iter().any(|task| task.is_running() && can_tell(tables, task))
 }
 
 fn has_failed(task: &Task) -> bool {

@@ -20,14 +20,14 @@ use swarm_store::{PORTION, Tables};
 use super::capacity;
 use super::rollout::{REFUSED_MIN, Rollout, Worker};
 use super::stranded::{is_stranded, postpone, takes_tasks};
-use crate::dirty::{has_cluster_volumes, is_dirty, is_of_current_version, placement};
+use crate::dirty::{has_cluster_volumes, is_dirty, is_of_current_version};
 use crate::handover::{self, Handover};
 use crate::orchestrator::duplicates::prefers_original;
 use crate::plan::Plan;
 use crate::restart::Restarts;
 use crate::restart::policy::updatable;
 use crate::slot::SlotKey;
-use crate::task::{has_ended_by_itself, is_dead, is_runnable, observed};
+use crate::task::{has_ended_by_itself, is_runnable};
 
 impl Rollout {
     /// Proceeds with one step of a worker. Returns its next state, and whether it has to wait there.
@@ -122,7 +122,7 @@ impl Rollout {
             restarts.forget(task_id);
             handover::cancel(plan, &new);
             self.queue.push_back(slot);
-        } else if new.desired_state == TaskState::Ready as i32 {
+        } else if new.desired_state() == TaskState::Ready {
             restarts.delay_start(plan, task_id, self.config.order(), Duration::ZERO);
         }
     }
@@ -152,7 +152,7 @@ impl Rollout {
         // A drain or an earlier update may have given the slot a successor, which can serve as this update's new task.
         if let Some(Handover { new, .. }) = Handover::among(&plan.tables, &tasks) {
             // A failure from before this update says nothing about it.
-            if is_dead(&new) || is_task_dirty(&plan.tables, service, &new) {
+            if new.has_ended() || is_task_dirty(&plan.tables, service, &new) {
                 handover::cancel(plan, &new);
                 // The cancelled successor is no longer updatable, so the second call finds the old task without it.
                 return self.begin(plan, restarts, service, slot);
@@ -177,7 +177,7 @@ impl Rollout {
         }
         // With desired state READY, the task gets a node and its image, but does not start before the order allows.
         let new = Task {
-            desired_state: TaskState::Ready as i32,
+            desired_state: TaskState::Ready.into(),
             ..restarts.new_task(plan, service, &slot)
         };
         let id = new.id.clone();
@@ -215,7 +215,7 @@ impl Rollout {
             return Worker::Placing { slot, task: existing.id.clone(), refused_at: None };
         }
         shut_down(plan, &others);
-        if existing.desired_state < TaskState::Running as i32 {
+        if existing.desired_state() < TaskState::Running {
             restarts.delay_start(plan, &existing.id, UpdateOrder::StopFirst, Duration::ZERO);
         }
         Worker::Starting { slot, task: existing.id.clone() }
@@ -235,8 +235,8 @@ impl Rollout {
         };
         // The wait for a node only decides whether the old task must stop first, so the wait ends with the old task.
         let is_alone = !keeps_running(&plan.tables, &slot, &task);
-        if observed(&new) >= TaskState::Assigned as i32 || !is_runnable(&new) || is_alone {
-            if new.desired_state < TaskState::Running as i32 {
+        if new.state() >= TaskState::Assigned || !is_runnable(&new) || is_alone {
+            if new.desired_state() < TaskState::Running {
                 restarts.delay_start(plan, &task, UpdateOrder::StartFirst, Duration::ZERO);
             }
             return (Worker::Starting { slot, task }, false);
@@ -254,7 +254,7 @@ impl Rollout {
         }
         self.stopped_first.insert(slot.clone(), conflict);
         // A handover holds back only a task with desired state READY. An adopted task may already be allowed to run.
-        let is_ready = new.desired_state == TaskState::Ready as i32;
+        let is_ready = new.desired_state() == TaskState::Ready;
         if !is_ready || !hand_over(plan, restarts, &others, &task) {
             shut_down(plan, &others);
             restarts.delay_start(plan, &task, UpdateOrder::StopFirst, Duration::ZERO);
@@ -264,11 +264,11 @@ impl Rollout {
 
     /// Whether a task of the service is starting or stopping, which may free capacity.
     pub(super) fn is_freeing_capacity(&self, plan: &Plan, service: &Service) -> bool {
-        let coming_up = TaskState::Assigned as i32..TaskState::Running as i32;
+        let coming_up = TaskState::Assigned..TaskState::Running;
         let is_coming_up = |worker: &Worker| {
             let Worker::Starting { task, .. } = worker else { return false };
             let task = plan.tables.get::<Task>(task);
-            task.is_some_and(|task| is_runnable(task) && coming_up.contains(&observed(task)))
+            task.is_some_and(|task| is_runnable(task) && coming_up.contains(&task.state()))
         };
         self.workers.iter().any(is_coming_up)
             || capacity::is_freeing_capacity(&plan.tables, &service.id)
@@ -285,27 +285,27 @@ impl Rollout {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
             return (self.delay_next(plan.now), false);
         };
-        let state = observed(&new);
+        let state = new.state();
         // If the task's node was lost before the task started, nobody may ever report on it. If the task was stopped
         // beside its predecessor, its replacement has to pass the trial. So check the slot again.
-        let was_stopped = !is_runnable(&new) || is_dead(&new);
+        let was_stopped = !is_runnable(&new) || new.has_ended();
         let has_predecessor = self.is_start_first() && keeps_running(&plan.tables, &slot, &task);
         if was_stopped
             && !has_ended_by_itself(&new)
-            && (state < TaskState::Running as i32 || has_predecessor)
+            && (state < TaskState::Running || has_predecessor)
         {
             self.queue.push_back(slot);
             return (self.delay_next(plan.now), false);
         }
-        if is_dead(&new) {
+        if new.has_ended() {
             // If the task is a successor, the update has counted its failure and goes on, so the old task has to go.
             handover::release(plan, restarts, &new);
         }
-        if restarts.is_delayed(&task) || state < TaskState::Running as i32 {
+        if restarts.is_delayed(&task) || state < TaskState::Running {
             return (Worker::Starting { slot, task }, true);
         }
         self.failures.came_up(&task, plan.now);
-        if is_up(&new) && is_runnable(&new) && self.is_start_first() {
+        if new.is_running() && is_runnable(&new) && self.is_start_first() {
             if let Some(trial) =
                 self.trial.as_mut().filter(|_| keeps_running(&plan.tables, &slot, &task))
             {
@@ -324,19 +324,19 @@ impl Rollout {
 
 /// Whether the task waits for a reason: no node can take it, it has no address, or its service waits for others.
 pub(crate) fn is_refused(task: &Task) -> bool {
-    observed(task) <= TaskState::Pending as i32
-        && task.status.as_ref().is_some_and(|status| !status.err.is_empty())
+    task.state() <= TaskState::Pending && !task.error().is_empty()
 }
 
 /// Whether two tasks of a slot may prevent each other from running.
 fn may_conflict(service: &Service) -> bool {
-    let endpoint = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
+    let endpoint = service.endpoint_spec();
+    let task = service.task_spec();
     let resources = task.and_then(|task| task.resources.as_ref()?.reservations.as_ref());
     endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty())
         || resources.is_some_and(|reserved| !reserved.generic.is_empty())
         || has_cluster_volumes(service)
-        || placement(service)
+        || service
+            .placement()
             .is_some_and(|placement| placement.max_replicas > 0 || affinity::is_required(placement))
 }
 
@@ -361,7 +361,7 @@ fn shut_down(plan: &mut Plan, tasks: &[Arc<Task>]) {
 
 /// Shuts down all of `tasks` except one that is running; returns whether there is one.
 fn keep_one(plan: &mut Plan, tasks: &[Arc<Task>]) -> bool {
-    let Some(kept) = tasks.iter().find(|task| is_up(task)) else { return false };
+    let Some(kept) = tasks.iter().find(|task| task.is_running()) else { return false };
     let others: Vec<_> = tasks.iter().filter(|task| task.id != kept.id).cloned().collect();
     shut_down(plan, &others);
     true
@@ -369,11 +369,9 @@ fn keep_one(plan: &mut Plan, tasks: &[Arc<Task>]) -> bool {
 
 /// Whether a slot has a task, other than `except`, that runs and should.
 pub(super) fn keeps_running(tables: &Tables, slot: &SlotKey, except: &str) -> bool {
-    slot.tasks(tables).iter().any(|task| task.id != except && is_up(task) && is_runnable(task))
-}
-
-pub(super) fn is_up(task: &Task) -> bool {
-    observed(task) == TaskState::Running as i32
+    slot.tasks(tables)
+        .iter()
+        .any(|task| task.id != except && task.is_running() && is_runnable(task))
 }
 
 /// Whether a slot needs an update: it has several tasks or an outdated one. If the service prefers returning tasks, it
@@ -392,11 +390,10 @@ fn is_task_dirty(tables: &Tables, service: &Service, task: &Task) -> bool {
 /// ones stays where it is, even if other services have moved since or other parts of its own service change.
 fn violates_affinity(tables: &Tables, service: &Service, task: &Task) -> bool {
     let none = Placement::default();
-    let old_placement =
-        task.spec.as_ref().and_then(|spec| spec.placement.as_ref()).unwrap_or(&none);
+    let old_placement = task.placement().unwrap_or(&none);
     task.spec_version != service.spec_version
         && !task.node_id.is_empty()
-        && placement(service).is_some_and(|placement| {
+        && service.placement().is_some_and(|placement| {
             !affinity::requires_the_same(placement, old_placement)
                 && !affinity::suits(tables, placement, task)
         })

@@ -3,7 +3,6 @@
 use swarm_proto::v1::{Config, Secret, Service, Task, TaskSpec, Volume};
 
 use super::{Versioned as _, container};
-use crate::task::is_dead;
 
 /// A service needs what its current and its previous specification refer to.
 pub(super) fn of_service(service: &Service) -> impl Iterator<Item = &str> {
@@ -13,7 +12,7 @@ pub(super) fn of_service(service: &Service) -> impl Iterator<Item = &str> {
 
 /// Until a task has ended, its node may need the data again, for example after a restart.
 pub(super) fn of_task(task: &Task) -> impl Iterator<Item = &str> {
-    of_spec(task.spec.as_deref().filter(|_| !is_dead(task)))
+    of_spec(task.spec.as_deref().filter(|_| !task.has_ended()))
 }
 
 pub(super) fn of_volume(volume: &Volume) -> impl Iterator<Item = &str> {

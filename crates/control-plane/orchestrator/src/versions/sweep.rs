@@ -10,7 +10,6 @@ use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 use super::holders::{of_service, of_task, of_volume};
 use super::{UNFINISHED_LABEL, Versioned, follow, is_hidden, public_name};
 use crate::plan::first;
-use crate::task::is_dead;
 
 /// The old versions of configs and secrets, and what needs them. All of it is derived from the tables.
 #[derive(Debug, Default)]
@@ -48,7 +47,7 @@ impl ControlLoop for Versions {
                 new.iter().for_each(|it| self.hold(&it.id, of_service(it)));
             }
             Change::Task(Delta { old: Some(old), new: Some(new) })
-                if is_dead(old) == is_dead(new) => {}
+                if old.has_ended() == new.has_ended() => {}
             Change::Task(Delta { old, new }) => {
                 old.iter().for_each(|it| self.release(&it.id, of_task(it)));
                 new.iter().for_each(|it| self.hold(&it.id, of_task(it)));

@@ -13,7 +13,7 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Annotations, ContainerSpec, Service, Task, TaskSpec, TaskState, TaskStatus};
 use swarm_store::{Tables, Write};
 
-use super::{container, found_image, is_available};
+use super::{found_image, is_available};
 use crate::demand::Demand;
 use crate::failures::VersionedService;
 use crate::node::NodeInfo;
@@ -59,8 +59,8 @@ struct Probe {
 #[must_use]
 pub fn is_probe(task: &Task) -> bool {
     task.service_id.is_empty()
-        && task.desired_state == TaskState::Ready as i32
-        && container(task).is_some()
+        && task.desired_state() == TaskState::Ready
+        && task.container().is_some()
 }
 
 impl Probes {
@@ -131,7 +131,7 @@ impl Probes {
             self.finished.insert(task.id.clone());
             return;
         };
-        let has_image = match task.status.as_ref().map_or(TaskState::New, TaskStatus::state) {
+        let has_image = match task.state() {
             state if state < TaskState::Ready => return,
             TaskState::Orphaned => false,
             // If the probe fails for another reason, a real task will show that reason to the user.
@@ -150,7 +150,7 @@ impl Probes {
         nodes: &mut Nodes,
         task: &Task,
     ) {
-        let is_local = container(task).is_some_and(|container| container.local_image.is_some());
+        let is_local = task.container().is_some_and(|container| container.local_image.is_some());
         if is_local && found_image(task) == Some(false) {
             self.record(
                 now,
@@ -228,7 +228,7 @@ impl Probes {
 
 /// A probe for the image of `task`. It has none of the task's secrets, mounts, networks or credentials.
 fn probe(now: SystemTime, id: &str, node_id: &str, task: &Task) -> Task {
-    let wanted = container(task);
+    let wanted = task.container();
     let container = ContainerSpec {
         image: wanted.map(|wanted| wanted.image.clone()).unwrap_or_default(),
         local_image: wanted.and_then(|wanted| wanted.local_image.clone()),
@@ -245,9 +245,9 @@ fn probe(now: SystemTime, id: &str, node_id: &str, task: &Task) -> Task {
             ..Annotations::default()
         })),
         spec: Some(spec.into()),
-        desired_state: TaskState::Ready as i32,
+        desired_state: TaskState::Ready.into(),
         status: Some(TaskStatus {
-            state: TaskState::Assigned as i32,
+            state: TaskState::Assigned.into(),
             timestamp: Some(from_system_time(now)),
             ..TaskStatus::default()
         }),

@@ -12,7 +12,7 @@ use swarm_proto::v1::{SlotData, Task};
 use swarm_task_labels::VolumePolicy;
 use swarm_task_labels::volumes::VOLUMES;
 
-use super::home::{is_down, is_drained, takes_census, tracks_volumes};
+use super::home::{is_drained, takes_census, tracks_volumes};
 use super::names;
 use super::slot::{Slot, policy};
 use super::state::{SlotState, has_data};
@@ -56,7 +56,7 @@ impl<'a> Slot<'a, '_> {
         let Some(node) = self.home() else { return false };
         self.data.tie() == Tie::Move
             && (is_drained(node) || !self.suits(node))
-            && !is_down(node)
+            && !node.is_down()
             && tracks_volumes(node)
     }
 
@@ -155,12 +155,12 @@ impl<'a> Slot<'a, '_> {
 }
 
 fn runs_once(task: &Task) -> bool {
-    let restart = task.spec.as_ref().and_then(|spec| spec.restart.as_ref());
+    let restart = task.restart_policy();
     is_active(task) && restart.is_some_and(|it| it.condition() == RestartCondition::None)
 }
 
 /// Whether a task may get any node, and the scheduler has found none.
 pub(super) fn is_stuck(task: &Task) -> bool {
     task.local_volumes.as_ref().is_some_and(|order| order.step() == Step::PlaceAnywhere)
-        && task.status.as_ref().is_some_and(|status| !status.err.is_empty())
+        && !task.error().is_empty()
 }

@@ -6,9 +6,8 @@ use swarm_proto::v1::{EmptyStart, SlotData, Task, node_status, slot_copy};
 use swarm_task_labels::VolumePolicy;
 use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
 
-use super::home::is_down;
 use super::search::{Finding, Found, contradicts};
-use super::slot::{Slot, has_started, is_running};
+use super::slot::{Slot, has_started};
 use super::state::{Event, SlotState, has_data};
 use super::{has_label, names, report};
 use crate::task::is_placed;
@@ -64,7 +63,7 @@ impl Slot<'_, '_> {
     /// Ends the tie when the label is gone, and a task without it runs on the data or has no use for it.
     fn untie(&self) -> Option<Events> {
         let is_free = |task: &Task| {
-            !has_label(task) && is_running(task) && (self.is_at_home(task) || !self.is_tied(task))
+            !has_label(task) && task.is_running() && (self.is_at_home(task) || !self.is_tied(task))
         };
         let task = self.wanted().next_back().filter(|task| names::has_volumes(task))?;
         (self.policy().is_none() && self.wanted().all(is_free)).then(|| self.ran(task))?
@@ -74,7 +73,7 @@ impl Slot<'_, '_> {
     fn follow(&self) -> Option<Events> {
         let newest = self.wanted().rfind(|task| is_placed(task)).filter(|task| has_started(task));
         // The update that adds the label may be stopping the task that has the data.
-        let stopping = self.tasks.iter().copied().rfind(|task| is_running(task));
+        let stopping = self.tasks.iter().copied().rfind(|task| task.is_running());
         let task = newest.or(stopping.filter(|_| !has_data(self.data)))?;
         let is_known = self.is_at_home(task) && self.has_names(&names::mounted(task));
         (!is_known && !has_label(task) && names::has_volumes(task)).then(|| self.ran(task))?
@@ -93,13 +92,13 @@ impl Slot<'_, '_> {
     fn claim(&self) -> Option<Events> {
         let task = self.wanted().rfind(|task| {
             let node = self.scene.node(&task.node_id).filter(|_| is_placed(task));
-            node.is_some_and(|node| !is_down(node) && self.suits(node))
+            node.is_some_and(|node| !node.is_down() && self.suits(node))
         })?;
         if !self.is_at_home(task) {
             return self.only(Event::Claimed(self.site(&task.node_id)));
         }
         // It has started without the order to mark its volumes.
-        (is_running(task) && !names::mounted(task).is_empty()).then(|| self.ran(task))?
+        (task.is_running() && !names::mounted(task).is_empty()).then(|| self.ran(task))?
     }
 
     fn record_marks(&self) -> Option<Events> {
@@ -107,7 +106,7 @@ impl Slot<'_, '_> {
         let names = completed(task, &self.data.copy_id)?;
         // The report of a task that runs may be older than the record.
         let has_names =
-            if is_running(task) { self.has_names(names) } else { names == self.data.volume_names };
+            if task.is_running() { self.has_names(names) } else { names == self.data.volume_names };
         let is_known = self.data.is_marked && self.data.service_id == task.service_id && has_names;
         self.only(Event::Marked(self.site(&task.node_id), names.to_vec())).filter(|_| !is_known)
     }
@@ -153,7 +152,7 @@ impl Slot<'_, '_> {
     }
 
     pub(super) fn rejoin(&self) -> Option<Events> {
-        if self.home().is_some_and(|node| !is_down(node)) {
+        if self.home().is_some_and(|node| !node.is_down()) {
             return None;
         }
         self.adopt(self.scene.census().rejoined(self.data)?)

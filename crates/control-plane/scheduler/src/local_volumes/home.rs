@@ -1,7 +1,6 @@
 //! The one node that a task may get, because that node has the task's data.
 
 use swarm_proto::v1::node_spec::Availability;
-use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{Node, SlotData, Task};
 use swarm_task_labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
 
@@ -37,7 +36,7 @@ impl Home {
             give_up_hint("elsewhere without the data", &format!("{}{ANYWAY}", self.copy_id));
         let mut why = match (node, refusal) {
             (None, _) => format!("the node was removed; {give_up}"),
-            (Some(node), _) if is_down(node) => format!("the node is down; {give_up}"),
+            (Some(node), _) if node.is_down() => format!("the node is down; {give_up}"),
             (Some(node), _) if is_drained(node) => {
                 format!("the node is drained; make it active, or set the label {VOLUMES}=move")
             }
@@ -64,7 +63,7 @@ impl Home {
 pub(super) fn with_news(task: &Task, data: &SlotData, node: Option<&Node>) -> Option<Task> {
     let mut status = task.status.clone()?;
     let home = Home::new(task, data);
-    if node.is_none_or(is_down) {
+    if node.is_none_or(Node::is_down) {
         // The task's node names the label too when it has failed to connect.
         if status.err.contains(GIVE_UP) {
             return None;
@@ -88,20 +87,12 @@ pub(super) fn takes_census(node: &Node) -> bool {
     node.description.as_ref().is_some_and(|description| description.volume_census.is_some())
 }
 
-pub(super) fn hostname(node: &Node) -> &str {
-    node.description.as_ref().map_or("", |description| &description.hostname)
-}
-
 /// Whether a node follows the orders for local volumes.
 pub(super) fn tracks_volumes(node: &Node) -> bool {
-    let policy = node.description.as_ref().and_then(|it| it.task_policy.as_ref());
+    let policy = node.task_policy();
     policy.is_some_and(|policy| policy.tracks_volumes)
 }
 
 pub(super) fn is_drained(node: &Node) -> bool {
-    node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
-}
-
-pub(super) fn is_down(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+    node.availability() == Availability::Drain
 }

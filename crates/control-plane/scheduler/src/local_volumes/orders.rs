@@ -9,9 +9,9 @@ use swarm_proto::v1::{SlotData, Task, TaskState, TaskStatus, VolumeOrder};
 use swarm_store::{Object as _, Write};
 
 use super::departure::{Obstacle, is_stuck};
-use super::home::{is_down, with_news};
+use super::home::with_news;
 use super::names;
-use super::slot::{Slot, constraints, is_running, meets};
+use super::slot::{Slot, constraints, meets};
 use super::state::{SlotState, has_data};
 use crate::task::{is_active, is_placed};
 
@@ -40,20 +40,20 @@ impl Slot<'_, '_> {
 
     fn verdict(&self, task: &Task) -> Verdict {
         if !self.is_tied(task) {
-            let lacks_record = !is_running(task) && needs_record(task, self.data);
+            let lacks_record = !task.is_running() && needs_record(task, self.data);
             return if lacks_record { Verdict::Order(Step::Observe) } else { Verdict::Unchanged };
         }
         match self.state() {
-            SlotState::InDoubt if is_running(task) => Verdict::Unchanged,
+            SlotState::InDoubt if task.is_running() => Verdict::Unchanged,
             SlotState::InDoubt => Verdict::Wait(self.search().explain(self.data)),
             _ if !is_placed(task) => self.verdict_without_node(task),
             _ if self.is_at_home(task) => self.verdict_at_home(task),
             SlotState::HandingOver(receiver_id) if receiver_id == task.id => {
                 Verdict::Order(Step::TakeOver)
             }
-            _ if !is_running(task) && self.may_copy(task) => Verdict::Order(Step::Copy),
+            _ if !task.is_running() && self.may_copy(task) => Verdict::Order(Step::Copy),
             SlotState::Vacant => Verdict::Reject("its slot starts on another node".to_owned()),
-            _ if !is_running(task) => Verdict::Reject(
+            _ if !task.is_running() => Verdict::Reject(
                 self.obstacle()
                     .map_or_else(|| "its move was cancelled".to_owned(), |it| it.to_string()),
             ),
@@ -66,7 +66,7 @@ impl Slot<'_, '_> {
             return Verdict::Order(Step::PlaceAnywhere);
         }
         // If the node is down, the task names that and the way out instead.
-        let is_home_up = self.home().is_some_and(|node| !is_down(node));
+        let is_home_up = self.home().is_some_and(|node| !node.is_down());
         if let Some(carrier) = self.carrier().filter(|_| is_home_up) {
             return Verdict::Wait(Obstacle::CompanionMoves(&carrier.slot).to_string());
         }
@@ -104,7 +104,7 @@ impl Slot<'_, '_> {
             Verdict::Reject(format!("{} is moving a volume that they share", carrier.slot))
         } else if matches!(self.state(), SlotState::HandingOver(_)) {
             Verdict::Reject("its data is moving to another node".to_owned())
-        } else if is_running(task) {
+        } else if task.is_running() {
             Verdict::Unchanged
         } else if has_data(self.data) {
             Verdict::Order(Step::Use)
@@ -180,7 +180,7 @@ impl Slot<'_, '_> {
 
     fn rejected(&self, task: &Task, reason: &str) -> Task {
         let status = TaskStatus {
-            state: TaskState::Rejected as i32,
+            state: TaskState::Rejected.into(),
             timestamp: Some(from_system_time(self.scene.moment.now)),
             err: format!("{reason}; {}", Interruption::DataElsewhere.text()),
             ..task.status.clone().unwrap_or_default()
@@ -190,7 +190,7 @@ impl Slot<'_, '_> {
 }
 
 fn own_constraints(task: &Task) -> &[String] {
-    let placement = task.spec.as_ref().and_then(|spec| spec.placement.as_ref());
+    let placement = task.placement();
     placement.map_or(&[], |placement| &placement.constraints)
 }
 

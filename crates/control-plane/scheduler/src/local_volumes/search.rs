@@ -10,7 +10,7 @@ use swarm_proto::v1::{Node, SlotCopy, SlotData};
 use swarm_slot_copies::is_same_copy;
 use swarm_store::Tables;
 
-use super::home::{give_up_hint, hostname, is_down, takes_census, tracks_volumes};
+use super::home::{give_up_hint, takes_census, tracks_volumes};
 
 /// A node can list any number, and epochs must be able to grow beyond it.
 const EPOCH_MAX: u64 = u64::MAX / 2;
@@ -61,14 +61,14 @@ impl<'a> Census<'a> {
                 census.by_slot.entry(&copy.slot).or_default().push(Found { node, copy });
             }
         }
-        census.silent.retain(|node| !(is_down(node) && heard.contains(&machine(node))));
+        census.silent.retain(|node| !(node.is_down() && heard.contains(&machine(node))));
         census
     }
 
     /// Searches a slot's data. Any node could claim to have data for a slot that the record knows nothing about, so only
     /// nodes that `may_run` the slot are believed then.
     pub(super) fn search(&self, data: &SlotData, may_run: impl Fn(&Node) -> bool) -> Finding<'a> {
-        if let Some(node) = self.silent.iter().find(|node| !is_down(node)) {
+        if let Some(node) = self.silent.iter().find(|node| !node.is_down()) {
             return Finding::Pending(node);
         }
         let successors = self.of(data).filter(|found| is_successor(data, found.copy));
@@ -103,15 +103,15 @@ impl<'a> Census<'a> {
             .or(latest)
             .or_else(|| self.twin(data));
         let fallback =
-            fallback.filter(|it| it.copy.state() != State::Displaced && !is_down(it.node));
+            fallback.filter(|it| it.copy.state() != State::Displaced && !it.node.is_down());
         Finding::Lost { fallback, suspect }
     }
 
     /// The record's copy on its machine, if that has become a new node. The machine of a restore always does.
     pub(super) fn rejoined(&self, data: &SlotData) -> Option<Found<'a>> {
         self.twin(data).filter(|found| match self.tables.get::<Node>(&data.node_id) {
-            Some(old) => is_down(old) && machine(old) == machine(found.node),
-            None => hostname(found.node) == data.hostname,
+            Some(old) => old.is_down() && machine(old) == machine(found.node),
+            None => found.node.hostname() == data.hostname,
         })
     }
 
@@ -119,7 +119,7 @@ impl<'a> Census<'a> {
     pub(super) fn twin(&self, data: &SlotData) -> Option<Found<'a>> {
         self.of(data).find(|Found { node, copy }| {
             node.id != data.node_id
-                && !is_down(node)
+                && !node.is_down()
                 && is_same_copy(&copy.copy_id, &data.copy_id)
                 // The marks of a running task may lack the latest generation, or the latest suffix of the ID.
 && (copy.generation == data.generation || copy.copy_id == data.copy_id)
@@ -138,17 +138,17 @@ impl Finding<'_> {
         let (fallback, suspect) = match self {
             Self::Lost { fallback, suspect } => (fallback, suspect),
             Self::Pending(node) => {
-                let node = hostname(node);
+                let node = node.hostname();
                 return format!("waiting for node {node} to list its volumes after a restore");
             }
             Self::Current(_) | Self::AsRecorded => return String::new(),
         };
         let what = if data.volume_names.is_empty() { "any earlier data" } else { "its data" };
-        let why = match suspect.map(hostname) {
+        let why = match suspect.map(Node::hostname) {
             Some(node) => format!("node {node} is down and may have it"),
             None => "no node has a copy that is known to be current".to_owned(),
         };
-        let start = match fallback.map(|found| hostname(found.node)) {
+        let start = match fallback.map(|found| found.node.hostname()) {
             Some(node) => format!("from the copy on {node}, which may be outdated"),
             None => "without the data".to_owned(),
         };
@@ -170,7 +170,7 @@ pub(super) fn contradicts(home: &Node, data: &SlotData) -> bool {
 
 /// The host name and the address, by which a machine is recognised when it has joined again.
 fn machine(node: &Node) -> (&str, &str) {
-    (hostname(node), node.status.as_ref().map_or("", |status| &status.addr))
+    (node.hostname(), node.address())
 }
 
 fn copies(node: &Node) -> impl Iterator<Item = &SlotCopy> {

@@ -6,13 +6,12 @@ use swarm_proto::v1::{Node, Service, SlotData, Task, TaskState};
 use swarm_store::{Object as _, Tables};
 use swarm_task_labels::VolumePolicy;
 
-use super::home::hostname;
 use super::ledger::Ledger;
 use super::search::{Census, Finding};
 use super::state::{Moment, Site, SlotState};
 use super::{is_tied, names, record};
 use crate::constraint;
-use crate::task::{is_active, is_placed, observed};
+use crate::task::{is_active, is_placed};
 
 /// What all slots of a plan see.
 pub(super) struct Scene<'a> {
@@ -64,7 +63,7 @@ impl<'a> Scene<'a> {
         let mut tasks: Vec<&Task> = all.map(|task| &**task).collect();
         // A task that should stop stays in the list, since it can write to the volumes until it has ended. The tasks of
         // jobs have slot numbers too, but are never tied to data.
-        tasks.retain(|it| observed(it) <= TaskState::Running as i32 && it.job_iteration.is_none());
+        tasks.retain(|it| !it.has_ended() && it.job_iteration.is_none());
         tasks.sort_by_key(|task| {
             let created_at = task.meta().and_then(|meta| meta.created_at);
             created_at.map(|at| (at.seconds, at.nanos))
@@ -106,7 +105,7 @@ impl<'a, 't> Slot<'a, 't> {
 
     /// The tasks that should run and do not yet.
     pub(super) fn starting(&self) -> impl DoubleEndedIterator<Item = &'t Task> {
-        self.wanted().filter(|task| !is_running(task))
+        self.wanted().filter(|task| !task.is_running())
     }
 
     pub(super) fn is_tied(&self, task: &Task) -> bool {
@@ -138,18 +137,22 @@ impl<'a, 't> Slot<'a, 't> {
     pub(super) fn site(&self, node_id: &str) -> Site {
         Site {
             node_id: node_id.to_owned(),
-            hostname: self.scene.node(node_id).map_or(&*self.data.hostname, hostname).to_owned(),
+            hostname: self
+                .scene
+                .node(node_id)
+                .map_or(&*self.data.hostname, Node::hostname)
+                .to_owned(),
             service_id: self.service.map_or(&self.data.service_id, |service| &service.id).clone(),
         }
     }
 }
 
 pub(super) fn policy(service: &Service) -> Option<VolumePolicy> {
-    VolumePolicy::of(service.spec.as_ref()?.annotations.as_ref())
+    VolumePolicy::of(service.annotations())
 }
 
 pub(super) fn constraints(service: &Service) -> &[String] {
-    let spec = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
+    let spec = service.task_spec();
     spec.and_then(|spec| spec.placement.as_ref()).map_or(&[], |placement| &placement.constraints)
 }
 
@@ -158,9 +161,5 @@ pub(super) fn meets(constraints: &[String], node: &Node) -> bool {
 }
 
 pub(super) fn has_started(task: &Task) -> bool {
-    observed(task) >= TaskState::Starting as i32
-}
-
-pub(super) fn is_running(task: &Task) -> bool {
-    observed(task) == TaskState::Running as i32
+    task.state() >= TaskState::Starting
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::task::{is_active, is_placed, observed};
+use crate::task::{is_active, is_placed};
 
 fn service(id: &str, label: &str, placement: &Placement) -> Service {
     let labels = [("tier".to_owned(), label.to_owned())].into();
@@ -62,7 +62,7 @@ impl World {
     }
 
     fn stop(&mut self, id: &str) {
-        let desired_state = TaskState::Shutdown as i32;
+        let desired_state = TaskState::Shutdown.into();
         let task = Task { desired_state, ..Task::clone(self.task(id)) };
         self.apply(Write::UpdateTask(Box::new(task)));
     }
@@ -271,8 +271,8 @@ fn a_global_task_waits_for_the_service_it_must_run_beside() {
     assert_eq!(world.err("agent-n1"), "not beside service db on 1 node");
     world.tasks("db", 1);
     world.settle_all();
-    assert_eq!(observed(world.task("agent-n1")), TaskState::Assigned as i32);
-    assert_eq!(observed(world.task("agent-n2")), TaskState::Pending as i32);
+    assert_eq!(world.task("agent-n1").state(), TaskState::Assigned);
+    assert_eq!(world.task("agent-n2").state(), TaskState::Pending);
 }
 
 /// An optional rule about services, by name or by label; it may select the service itself.

@@ -146,7 +146,7 @@ fn apply_event(world: &mut World, event: &Event, requests: &[Request], next: &mu
         Event::Stop(place) => {
             let tasks = placed(world);
             if let Some(task) = tasks.get(place % tasks.len().max(1)) {
-                let desired_state = TaskState::Shutdown as i32;
+                let desired_state = TaskState::Shutdown.into();
                 world.apply(Write::UpdateTask(Box::new(Task { desired_state, ..task.clone() })));
             }
         }
@@ -204,7 +204,7 @@ fn overcommitted(world: &World, old: &dyn Fn(&Task) -> bool) -> Option<String> {
                 }
             }
             ports.extend(task.endpoint.iter().flat_map(host_ports));
-            if task.desired_state <= TaskState::Complete as i32 {
+            if task.desired_state() <= TaskState::Complete {
                 let count = of_service.entry(&task.service_id).or_default();
                 *count += 1;
                 let limit = Demand::new(task, false).max_replicas;
@@ -292,8 +292,8 @@ let most = counts.iter().max();
 
 fn is_waiting(task: &Task) -> bool {
     task.node_id.is_empty()
-        && task.desired_state <= TaskState::Complete as i32
-        && crate::task::observed(task) == TaskState::Pending as i32
+        && task.desired_state() <= TaskState::Complete
+        && task.state() == TaskState::Pending
 }
 
 /// The nodes, counted from scratch.

@@ -109,7 +109,7 @@ fn name(annotations: Option<v1::Annotations>) -> String {
 }
 
 fn node_name(node: &v1::Node) -> String {
-    let own = node.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    let own = node.annotations();
     let own = own.map(|annotations| &annotations.name).filter(|name| !name.is_empty());
     let hostname = node.description.as_ref().map(|description| &description.hostname);
     own.or(hostname).cloned().unwrap_or_default()
@@ -117,13 +117,9 @@ fn node_name(node: &v1::Node) -> String {
 
 fn node_differences(old: &v1::Node, new: &v1::Node) -> Differences {
     let lower = |name: &str| Some(name.to_lowercase());
-    let availability = |node: &v1::Node| {
-        lower(node.spec.as_ref().map(v1::NodeSpec::availability).unwrap_or_default().as_str_name())
-    };
+    let availability = |node: &v1::Node| lower(node.availability().as_str_name());
     let role = |node: &v1::Node| lower(node.role().as_str_name());
-    let state = |node: &v1::Node| {
-        lower(node.status.as_ref().map(v1::NodeStatus::state).unwrap_or_default().as_str_name())
-    };
+    let state = |node: &v1::Node| lower(node.state().as_str_name());
     let mut differences = vec![
         ("availability", availability(old), availability(new)),
         ("role", role(old), role(new)),
@@ -141,12 +137,11 @@ fn node_differences(old: &v1::Node, new: &v1::Node) -> Differences {
 }
 
 fn service_differences(old: &v1::Service, new: &v1::Service) -> Differences {
-    let image =
-        |service: &v1::Service| match service.spec.as_ref()?.task.as_ref()?.runtime.as_ref()? {
-            Runtime::Container(container) => Some(container.image.clone()),
-            _ => None,
-        };
-    let replicas = |service: &v1::Service| match service.spec.as_ref()?.mode.as_ref()? {
+    let image = |service: &v1::Service| match service.task_spec()?.runtime.as_ref()? {
+        Runtime::Container(container) => Some(container.image.clone()),
+        _ => None,
+    };
+    let replicas = |service: &v1::Service| match service.mode()? {
         Mode::Replicated(replicated) => Some(replicated.replicas.to_string()),
         _ => None,
     };

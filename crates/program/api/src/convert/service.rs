@@ -216,7 +216,7 @@ fn update_status_json(status: &v1::UpdateStatus) -> wire::UpdateStatus {
 
 /// The name of a service's mode in the filter `mode`.
 pub(crate) fn mode_name(service: &v1::Service) -> &'static str {
-    match service.spec.as_ref().and_then(|spec| spec.mode.as_ref()) {
+    match service.mode() {
         Some(Mode::Global(_)) => "global",
         Some(Mode::ReplicatedJob(_)) => "replicated-job",
         Some(Mode::GlobalJob(_)) => "global-job",

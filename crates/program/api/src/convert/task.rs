@@ -62,7 +62,7 @@ pub(crate) fn task_json_with_build(task: &v1::Task) -> wire::Task {
 }
 
 fn build_of(task: &v1::Task) -> Option<&v1::LocalImage> {
-    match task.spec.as_ref()?.runtime.as_ref()? {
+    match task.runtime()? {
         Runtime::Container(container) => container.local_image.as_ref(),
         _ => None,
     }

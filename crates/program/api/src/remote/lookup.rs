@@ -101,7 +101,7 @@ fn in_slot(tasks: &[Task], rest: &str) -> Option<Found> {
         number => slot.parse() == Ok(number),
     };
     let rank = |task: &&Task| {
-        let is_running = task.status.as_ref().is_some_and(|it| it.state() == TaskState::Running);
+        let is_running = task.is_running();
         let created = task.meta.as_ref().and_then(|meta| meta.created_at);
         (
             is_running && task.desired_state() <= TaskState::Complete,

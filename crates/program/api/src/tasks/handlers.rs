@@ -99,7 +99,7 @@ pub(super) async fn logs(
 ) -> Result<Response, ApiError> {
     let options = read_cluster_logs(&params)?;
     let task = state.control()?.find_task(&id).await?;
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let runtime = task.runtime();
     let Some(Runtime::Container(container)) = runtime else {
         return Err(ApiError::invalid("logs only supported on container tasks"));
     };

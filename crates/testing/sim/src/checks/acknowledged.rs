@@ -107,7 +107,7 @@ impl Key {
         match self {
             Self::Node(id) => {
                 let node = tables.get::<Node>(id)?;
-                Some(revision(node.spec.as_ref().and_then(|spec| spec.annotations.as_ref())))
+                Some(revision(node.annotations()))
             }
             Self::Config(name) => {
                 let config = tables.by_name::<Config>(name)?;
@@ -115,7 +115,7 @@ impl Key {
             }
             Self::Service(name) => {
                 let service = tables.by_name::<Service>(name)?;
-                Some(revision(service.spec.as_ref().and_then(|spec| spec.annotations.as_ref())))
+                Some(revision(service.annotations()))
             }
         }
     }

@@ -44,9 +44,9 @@ fn check_service(tables: &Tables, service: &str) -> Result<(), String> {
 }
 
 fn is_to_run(task: &Task) -> bool {
-    let on_node = TaskState::Assigned as i32..=TaskState::Running as i32;
+    let on_node = TaskState::Assigned..=TaskState::Running;
     // A successor may wait on the node of its predecessor.
     link(task).is_none_or(|link| link.node_id != task.node_id)
-        && task.desired_state <= TaskState::Running as i32
-        && task.status.as_ref().is_some_and(|status| on_node.contains(&status.state))
+        && task.desired_state() <= TaskState::Running
+        && on_node.contains(&task.state())
 }

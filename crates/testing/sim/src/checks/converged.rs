@@ -92,19 +92,17 @@ fn is_of_schedule(tables: &Tables, task: &str) -> bool {
 
 /// The missing completions of a job.
 fn incomplete(tables: &Tables, service: &Service) -> Option<String> {
-    let expected_count = match service.spec.as_ref()?.mode.as_ref()? {
+    let expected_count = match service.mode()? {
         Mode::ReplicatedJob(job) => job.total_completions,
         Mode::GlobalJob(_) => active(tables) as u64,
         _ => return None,
     };
     let newest = service.job_status.as_ref().and_then(|status| status.job_iteration);
-    let complete = |task: &Task| {
-        let state = task.status.as_ref().map(|status| status.state);
-        task.job_iteration == newest && state == Some(TaskState::Complete as i32)
-    };
+    let complete =
+        |task: &Task| task.job_iteration == newest && task.state() == TaskState::Complete;
     // A slot may complete twice if its task was given up and replaced.
     let tasks = tables.tasks_by_service(&service.id).filter(|task| complete(task));
-    let is_global = matches!(service.spec.as_ref()?.mode.as_ref()?, Mode::GlobalJob(_));
+    let is_global = matches!(service.mode()?, Mode::GlobalJob(_));
     let slot = |task: &std::sync::Arc<Task>| {
         if is_global { task.node_id.clone() } else { task.slot.to_string() }
     };
@@ -115,9 +113,9 @@ fn incomplete(tables: &Tables, service: &Service) -> Option<String> {
 
 /// Describes a service and its tasks, to help find the cause.
 fn describe(tables: &Tables, service: &Service) -> String {
-    let name = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref()).map(|of| &of.name);
+    let name = service.annotations().map(|of| &of.name);
     let tasks = tables.tasks_by_service(&service.id).map(|task| {
-        let state = task.status.as_ref().map_or(TaskState::New, |status| status.state());
+        let state = task.state();
         format!(
             "\n  task {} in slot {} on {:?}: {} of {}, current: {}, error: {:?}",
             task.id,
@@ -126,7 +124,7 @@ fn describe(tables: &Tables, service: &Service) -> String {
             state.as_str_name(),
             task.desired_state().as_str_name(),
             is_current(service, task),
-            task.status.as_ref().map_or("", |status| &status.err),
+            task.error(),
         )
     });
     let update = service.update_status.as_ref().map(|status| status.state().as_str_name());
@@ -134,21 +132,18 @@ fn describe(tables: &Tables, service: &Service) -> String {
 }
 
 fn is_ready(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state == node_status::State::Ready as i32)
+    node.state() == node_status::State::Ready
 }
 
 fn active(tables: &Tables) -> usize {
     let is_active = |node: &&std::sync::Arc<Node>| {
-        is_ready(node)
-            && node.spec.as_ref().is_none_or(|spec| spec.availability() == Availability::Active)
+        is_ready(node) && node.availability() == Availability::Active
     };
     tables.iter::<Node>().filter(is_active).count()
 }
 
 fn runs(task: &Task) -> bool {
-    let running = TaskState::Running as i32;
-    task.desired_state == running
-        && task.status.as_ref().is_some_and(|status| status.state == running)
+    task.desired_state() == TaskState::Running && task.is_running()
 }
 
 /// The expected number of replicas. A service that publishes a port on the node runs at most one replica per node.
@@ -174,7 +169,7 @@ fn is_current(service: &Service, task: &Task) -> bool {
 }
 
 fn has_host_port(service: &Service) -> bool {
-    let endpoint = service.spec.as_ref().and_then(|spec| spec.endpoint.as_ref());
+    let endpoint = service.endpoint_spec();
     endpoint.is_some_and(|it| it.ports.iter().any(|port| port.publish_mode() == PublishMode::Host))
 }
 

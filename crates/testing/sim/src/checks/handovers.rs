@@ -21,31 +21,27 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
 
 /// Checks the moment at which `new` stops waiting.
 fn check_release(tables: &Tables, old: &Task, new: &Task) -> Result<(), String> {
-    if state(old) != TaskState::Running {
+    if old.state() != TaskState::Running {
         return Ok(());
     }
     if old.desired_state() <= TaskState::Running {
         return Err(format!("a successor runs alone: {} may start beside {}", new.id, old.id));
     }
     // After a failure, the update may go on.
-    if has_absent_image(new) && state(new) < TaskState::Running && is_on_active_node(tables, old) {
+    if has_absent_image(new) && new.state() < TaskState::Running && is_on_active_node(tables, old) {
         return Err(format!("the image comes first: {} was told to stop for {}", old.id, new.id));
     }
     Ok(())
 }
 
 fn has_absent_image(task: &Task) -> bool {
-    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let runtime = task.runtime();
     matches!(runtime, Some(Runtime::Container(it)) if it.image.starts_with("absent:"))
 }
 
 fn is_on_active_node(tables: &Tables, task: &Task) -> bool {
     tables.get::<Node>(&task.node_id).is_some_and(|node| {
         node.status.as_ref().is_some_and(|it| it.state() != node_status::State::Down)
-            && node.spec.as_ref().is_none_or(|spec| spec.availability() == Availability::Active)
+            && node.availability() == Availability::Active
     })
-}
-
-fn state(task: &Task) -> TaskState {
-    task.status.as_ref().map_or(TaskState::New, |status| status.state())
 }

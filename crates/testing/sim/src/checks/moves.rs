@@ -44,19 +44,17 @@ fn within_budget(tables: &Tables, started: &Task) -> Result<(), String> {
 /// Checks that a running task is not told to stop before its replacement is running.
 fn is_replaced(tables: &Tables, old: &Task) -> Result<(), String> {
     let node = tables.get::<Node>(&old.node_id);
-    let is_lost = node.is_none_or(|node| {
-        node.status.as_ref().is_some_and(|it| it.state == node_status::State::Down as i32)
-    });
+    let is_lost = node.is_none_or(|node| node.is_down());
     let service = tables.get::<Service>(&old.service_id);
     let state = service.and_then(|it| it.update_status.as_ref()).map(UpdateStatus::state);
     let is_not_updating =
         matches!(state, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
-    if is_lost || !is_not_updating || !is_up(old) {
+    if is_lost || !is_not_updating || !old.is_running() {
         return Ok(());
     }
     let early = tables.tasks_by_slot(&old.service_id, old.slot).find(|new| {
         let replaces_old = moved(new).is_some_and(|moved| moved.task_id == old.id);
-        replaces_old && is_runnable(new) && !is_up(new)
+        replaces_old && is_runnable(new) && !new.is_running()
     });
     match early {
         Some(new) => Err(format!(
@@ -70,12 +68,11 @@ fn is_replaced(tables: &Tables, old: &Task) -> Result<(), String> {
 /// How unevenly a service's tasks are distributed over the available nodes; `None` if it did not request rebalancing,
 /// or if there is no such node.
 pub(crate) fn unevenness(tables: &Tables, service: &Service) -> Option<usize> {
-    let labels = &service.spec.as_ref()?.annotations.as_ref()?.labels;
+    let labels = &service.annotations()?.labels;
     labels.get(REBALANCE_LABEL)?;
     let is_open = |node: &&std::sync::Arc<Node>| {
         let spec = node.spec.as_ref();
-        let is_ready =
-            node.status.as_ref().is_some_and(|it| it.state == node_status::State::Ready as i32);
+        let is_ready = node.state() == node_status::State::Ready;
         is_ready && spec.is_none_or(|spec| spec.availability() == Availability::Active)
     };
     let count = |node: &std::sync::Arc<Node>| {
@@ -92,9 +89,5 @@ fn moved(task: &Task) -> Option<&TaskMove> {
 }
 
 fn is_runnable(task: &Task) -> bool {
-    task.desired_state <= TaskState::Running as i32
-}
-
-fn is_up(task: &Task) -> bool {
-    task.status.as_ref().is_some_and(|status| status.state == TaskState::Running as i32)
+    task.desired_state() <= TaskState::Running
 }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::v1::port_config::PublishMode;
-use swarm_proto::v1::{Node, Service, Task, TaskState, node_status};
+use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::Tables;
 
 use crate::client::networks::INGRESS;
@@ -36,19 +36,15 @@ pub(super) fn ingress_ports(service: &Service) -> impl Iterator<Item = u32> {
 /// Whether a task has not ended, and is on a node or may still get one.
 pub(super) fn holds_addresses(task: &Task) -> bool {
     let is_given_up =
-        observed(task) < TaskState::Assigned && task.desired_state() >= TaskState::Shutdown;
-    observed(task) <= TaskState::Running && !is_given_up
-}
-
-fn observed(task: &Task) -> TaskState {
-    task.status.as_ref().map_or(TaskState::New, |status| status.state())
+        task.state() < TaskState::Assigned && task.desired_state() >= TaskState::Shutdown;
+    !task.has_ended() && !is_given_up
 }
 
 /// The state of a task's endpoints; `None` if it has none.
 pub(super) fn endpoint_state(tables: &Tables, task: &Task) -> Option<State> {
     let node = tables.get::<Node>(&task.node_id)?;
-    let is_wanted = task.desired_state() < TaskState::Shutdown && !is_down(node);
-    match observed(task) {
+    let is_wanted = task.desired_state() < TaskState::Shutdown && !node.is_down();
+    match task.state() {
         state if state < TaskState::Assigned || state > TaskState::Running => None,
         _ if !is_wanted => Some(State::Draining),
         TaskState::Running => Some(State::Serving),
@@ -68,7 +64,7 @@ pub(super) fn followers(tables: &Tables) -> BTreeSet<(String, String)> {
         followers.extend(tables.iter::<Node>().map(|node| (node.id.clone(), INGRESS.to_owned())));
     }
     followers.retain(|(node, _)| {
-        tables.get::<Node>(node).is_some_and(|node| node.number != 0 && !is_down(node))
+        tables.get::<Node>(node).is_some_and(|node| node.number != 0 && !node.is_down())
     });
     followers
 }
@@ -76,10 +72,6 @@ pub(super) fn followers(tables: &Tables) -> BTreeSet<(String, String)> {
 /// An address as people write it.
 pub(super) fn show((network, address): &Address) -> String {
     format!("{} on {network}", Ipv4Addr::from(*address))
-}
-
-pub(super) fn is_down(node: &Node) -> bool {
-    node.status.as_ref().is_some_and(|status| status.state() == node_status::State::Down)
 }
 
 fn number(cidr: &str) -> Option<u32> {

@@ -21,10 +21,10 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
 }
 
 fn check_node(tables: &Tables, node: &str) -> Result<(), String> {
-    let holds = TaskState::Assigned as i32..=TaskState::Running as i32;
+    let holds = TaskState::Assigned..=TaskState::Running;
     let mut holders = BTreeMap::new();
     for task in tables.tasks_by_node(node) {
-        if !task.status.as_ref().is_some_and(|status| holds.contains(&status.state)) {
+        if !holds.contains(&task.state()) {
             continue;
         }
         for port in published(task) {

@@ -46,14 +46,14 @@ fn step(now: Duration, old: &Service, new: &Service) -> Result<(), String> {
 
 /// Whether a service has too few replicas for the load after the faults.
 pub(crate) fn is_overloaded(service: &Service) -> bool {
-    let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    let annotations = service.annotations();
     annotations.is_some_and(|it| it.labels.contains_key(MEASURED_LABEL))
         && replicas(service) > 0
         && replicas(service) as f64 * TOLERANCE < FINAL
 }
 
 fn replicas(service: &Service) -> u64 {
-    match service.spec.as_ref().and_then(|spec| spec.mode.as_ref()) {
+    match service.mode() {
         Some(Mode::Replicated(replicated)) => replicated.replicas,
         _ => 0,
     }

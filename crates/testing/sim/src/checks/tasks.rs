@@ -13,18 +13,14 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
 /// Whether the orchestrator lets a task continue because its node came back and no replacement was placed meanwhile.
 /// This is the only allowed step back, and only for tasks that have not ended.
 fn is_resumed(old: &Task, new: &Task) -> bool {
-    let running = TaskState::Running as i32;
-    let shutdown = TaskState::Shutdown as i32;
-    let observed = new.status.as_ref().map_or(0, |status| status.state);
-    old.desired_state == shutdown && observed <= running
+    old.desired_state() == TaskState::Shutdown && !new.has_ended()
 }
 
 fn step(old: &Task, new: &Task) -> Result<(), String> {
     let id = &new.id;
-    let observed = |task: &Task| task.status.as_ref().map_or(0, |status| status.state);
-    if observed(new) < observed(old) {
-        let from = observed(old);
-        let to = observed(new);
+    if new.state() < old.state() {
+        let from = old.state().as_str_name();
+        let to = new.state().as_str_name();
         return Err(format!("task states move forward: task {id} goes from {from} to {to}"));
     }
     if new.desired_state < old.desired_state && !is_resumed(old, new) {

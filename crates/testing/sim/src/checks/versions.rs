@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_orchestrator::versions::is_hidden;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{Config, ConfigReference, Service, Task, TaskSpec, TaskState};
+use swarm_proto::v1::{Config, ConfigReference, Service, Task, TaskSpec};
 use swarm_store::{Change, Commit, Delta, Object as _, Tables};
 
 /// Returns the number of new versions in the commit.
@@ -33,7 +33,7 @@ pub(crate) fn leaked(tables: &Tables) -> Option<String> {
 fn followed(tables: &Tables, name: &str) -> Result<(), String> {
     let newest = tables.by_name::<Config>(name).map(|config| &config.id);
     let is_behind = |service: &Service| {
-        let references = references(service.spec.as_ref().and_then(|spec| spec.task.as_deref()));
+        let references = references(service.task_spec());
         references.iter().any(|it| it.config_name == name && Some(&it.config_id) != newest)
     };
     match tables.iter::<Service>().find(|service| is_behind(service)) {
@@ -44,8 +44,7 @@ fn followed(tables: &Tables, name: &str) -> Result<(), String> {
 
 fn needed(tables: &Tables) -> BTreeSet<&str> {
     let specs = tables.iter::<Service>().flat_map(|it| it.spec.iter().chain(&it.previous_spec));
-    let is_live =
-        |task: &Task| task.status.as_ref().is_none_or(|it| it.state() <= TaskState::Running);
+    let is_live = |task: &Task| !task.has_ended();
     let tasks = tables.iter::<Task>().filter(|task| is_live(task)).map(|task| task.spec.as_deref());
     let all = specs.map(|spec| spec.task.as_deref()).chain(tasks);
     all.flat_map(references).map(|it| it.config_id.as_str()).collect()

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_proto::v1::{Node, Service, Task};
 use swarm_store::Tables;
 
-use super::overlay::{
-    addresses, endpoint_state, followers, ingress_ports, is_down, show, virtual_ips,
-};
+use super::overlay::{addresses, endpoint_state, followers, ingress_ports, show, virtual_ips};
 use crate::client::networks::INGRESS;
 use crate::follower::FollowerView;
 
@@ -18,7 +16,7 @@ pub(crate) fn outdated_view(
 ) -> Option<String> {
     let followers = followers(tables);
     let empty = FollowerView::default();
-    tables.iter::<Node>().filter(|node| node.number != 0 && !is_down(node)).find_map(|node| {
+    tables.iter::<Node>().filter(|node| node.number != 0 && !node.is_down()).find_map(|node| {
         let own = followers.iter().filter(|(follower, _)| *follower == node.id);
         let expected = expected(tables, node, &own.map(|(_, network)| network.as_str()).collect());
         let known = known(views.get(&node.id).unwrap_or(&empty));
@@ -34,7 +32,7 @@ fn expected(tables: &Tables, own: &Node, networks: &BTreeSet<&str>) -> BTreeSet<
     facts.extend(peers.map(|node| format!("peer {} at {}", node.number, peer_address(node))));
     let others = tables.iter::<Node>().filter(|node| node.number != 0 && !networks.is_empty());
     facts.extend(
-        others.filter(|node| !is_down(node)).map(|node| format!("the key of {}", node.number)),
+        others.filter(|node| !node.is_down()).map(|node| format!("the key of {}", node.number)),
     );
     facts.extend((!networks.is_empty()).then(|| format!("number {}", own.number)));
     for task in tables.iter::<Task>() {

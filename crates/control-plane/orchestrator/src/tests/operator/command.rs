@@ -8,7 +8,6 @@ use swarm_proto::v1::{Node, Task, TaskState};
 use super::Operator;
 use super::shape::Kind;
 use crate::options::scale::set_replicas;
-use crate::task::is_down;
 use crate::tests::properties::{Event, NODES, apply_event};
 use crate::tests::world::is_running;
 
@@ -135,6 +134,6 @@ impl Operator {
     }
 
     fn answers(&self, node_id: &str) -> bool {
-        self.world.tables.get::<Node>(node_id).is_some_and(|node| !is_down(node))
+        self.world.tables.get::<Node>(node_id).is_some_and(|node| !node.is_down())
     }
 }

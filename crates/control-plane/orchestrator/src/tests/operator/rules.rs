@@ -14,9 +14,8 @@ use super::SERVICE;
 use super::command::Command;
 use super::shape::{Kind, Shape};
 use crate::options::scale::replicas;
-use crate::task::{availability, is_down};
 use crate::tests::properties::{Event, NODES};
-use crate::tests::world::{CRASHING, build, build_of, is_running, state};
+use crate::tests::world::{CRASHING, build, build_of, is_running};
 
 /// The name of a slot in `docker service ps`: its number, or the node of a global service.
 type Slot = String;
@@ -146,8 +145,8 @@ impl Rules {
         let waits =
             self.shape.parallelism > 0 && self.shape.failure_action != FailureAction::Continue;
         let was_stopped = |task: &Arc<Task>| {
-            task.desired_state == TaskState::Shutdown as i32
-                && state(task) == TaskState::Running as i32
+            task.desired_state() == TaskState::Shutdown
+                && task.is_running()
                 && self.last.get::<Task>(&task.id).is_some_and(|before| is_working(before))
         };
         if !waits
@@ -282,7 +281,7 @@ fn a_label_keeps_the_version_to_roll_back_to(before: &Tables, after: &Tables) {
 fn scaling_keeps_the_running_tasks(before: &Tables, after: &Tables) {
     let working = || containers(before).filter(|task| is_running(task));
     let is_removed = |task: &Arc<Task>| {
-        after.get::<Task>(&task.id).is_none_or(|it| it.desired_state == TaskState::Remove as i32)
+        after.get::<Task>(&task.id).is_none_or(|it| it.desired_state() == TaskState::Remove)
     };
     // A task that has a successor may be about to stop anyway.
     let is_alone = |task: &Arc<Task>| {
@@ -306,16 +305,16 @@ fn imbalance(tables: &Tables) -> usize {
 
 /// The tasks whose containers run on nodes that answer, including those that are stopping.
 fn containers(tables: &Tables) -> impl Iterator<Item = &Arc<Task>> {
-    let answers = |id: &str| tables.get::<Node>(id).is_some_and(|node| !is_down(node));
+    let answers = |id: &str| tables.get::<Node>(id).is_some_and(|node| !node.is_down());
     tables.iter::<Task>().filter(move |task| runs(task) && answers(&task.node_id))
 }
 
 fn runs(task: &Task) -> bool {
-    state(task) == TaskState::Running as i32
+    task.is_running()
 }
 
 fn is_wanted(task: &Task) -> bool {
-    task.desired_state <= TaskState::Complete as i32
+    task.desired_state() <= TaskState::Complete
 }
 
 fn is_working(task: &Task) -> bool {
@@ -328,7 +327,7 @@ fn is_crashing(image: &str) -> bool {
 
 fn is_active(tables: &Tables, node_id: &str) -> bool {
     let node = tables.get::<Node>(node_id);
-    node.is_some_and(|node| !is_down(node) && availability(node) == Availability::Active)
+    node.is_some_and(|node| !node.is_down() && node.availability() == Availability::Active)
 }
 
 fn service(tables: &Tables) -> &Service {

@@ -156,7 +156,7 @@ impl Model {
 }
 
 fn error_of(task: &Task) -> &str {
-    task.status.as_ref().map_or("", |status| &status.err)
+    task.error()
 }
 
 proptest! {

@@ -12,7 +12,7 @@ use swarm_task_labels::volumes::{GIVE_UP, local_mounts};
 use super::machine::{Container, Link, Stored};
 use super::{Model, error_of};
 use crate::task::is_runnable;
-use crate::tests::world::{node, state};
+use crate::tests::world::node;
 
 /// Why a task gets no further.
 enum Failure {
@@ -76,9 +76,9 @@ impl Model {
     }
 
     fn follow_assignments(&mut self, index: usize) {
-        let unfinished = TaskState::Assigned as i32..=TaskState::Running as i32;
+        let unfinished = TaskState::Assigned..=TaskState::Running;
         let tasks = self.world.tables.tasks_by_node(&self.machines[index].node_id);
-        let tasks: Vec<_> = tasks.filter(|it| unfinished.contains(&state(it))).cloned().collect();
+        let tasks: Vec<_> = tasks.filter(|it| unfinished.contains(&it.state())).cloned().collect();
         self.machines[index]
             .containers
             .retain(|id, _| tasks.iter().any(|it| it.id == *id && is_runnable(it)));
@@ -98,10 +98,10 @@ impl Model {
         if !is_runnable(task) {
             self.set_state(task, Some(TaskState::Shutdown), "");
         } else if self.machines[index].containers.contains_key(&task.id) {
-            if state(task) < TaskState::Running as i32 {
+            if task.state() < TaskState::Running {
                 self.set_state(task, Some(TaskState::Running), "");
             }
-        } else if state(task) == TaskState::Running as i32 {
+        } else if task.is_running() {
             return Err(fatal("the container is gone"));
         } else {
             match order.step {
@@ -150,7 +150,7 @@ impl Model {
     }
 
     fn start(&mut self, index: usize, task: &Task, may_start: bool) {
-        if state(task) < TaskState::Ready as i32
+        if task.state() < TaskState::Ready
             || !may_start
             || task.desired_state() != TaskState::Running
         {
@@ -224,14 +224,14 @@ impl Model {
     }
 
     fn set_state(&mut self, task: &Task, new: Option<TaskState>, err: &str) {
-        let new = new.map_or(state(task), i32::from);
-        if new == state(task) && err == error_of(task) {
+        let new = new.unwrap_or(task.state());
+        if new == task.state() && err == error_of(task) {
             return;
         }
         let now = from_system_time(self.world.now);
         self.world.change::<Task>(&task.id, |task| {
             let status = task.status.get_or_insert_default();
-            status.state = new;
+            status.set_state(new);
             status.err = err.to_owned();
             status.timestamp = Some(now);
             status.image.get_or_insert_default();

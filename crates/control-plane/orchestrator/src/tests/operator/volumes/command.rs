@@ -17,7 +17,6 @@ use super::machine::Link;
 use super::{MACHINES, Model, error_of};
 use crate::options::scale::set_replicas;
 use crate::revise;
-use crate::task::is_down;
 
 pub(super) const SERVICES: [Name; 2] = ["db", "web"];
 
@@ -297,7 +296,7 @@ impl Model {
             let is_there = machine.map(|machine| machine.link = Link::Connecting).is_some();
             if !is_there {
                 self.world.down(&node.id);
-            } else if !is_down(node) {
+            } else if !node.is_down() {
                 self.world.change::<Node>(&node.id, |node| {
                     node.status.get_or_insert_default().set_state(node_status::State::Unknown);
                 });
