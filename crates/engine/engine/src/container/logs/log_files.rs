@@ -140,15 +140,16 @@ impl LogFiles {
 
     fn read_block(&mut self) -> io::Result<Option<Vec<LogEntry>>> {
         let Some(file) = &mut self.file else { return Ok(None) };
-        if file.metadata()?.len() < file.stream_position()? {
-            file.rewind()?;
+        let length = file.metadata()?.len();
+        let position = file.stream_position()?;
+        if length < position {
+            // On a full disk, the shim removes the entry that it could not finish. Only a user removes whole lines.
+            let line_start = position.saturating_sub(self.partial.len() as u64);
+            file.seek(SeekFrom::Start(if length < line_start { 0 } else { line_start }))?;
             self.partial.clear();
         }
         let limit = self.left.unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES);
         let read = file.take(limit).read_to_end(&mut self.partial)?;
-        if read == 0 {
-            return Ok(None);
-        }
         self.left = self.left.map(|left| left.saturating_sub(read as u64));
         let complete = self.partial.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
         // Finding only the time is cheaper than parsing a line.
@@ -159,7 +160,14 @@ impl LogFiles {
         if self.partial.len() > LINE_BYTES_MAX {
             self.partial.clear();
         }
-        Ok(Some(entries))
+        let is_at_end = self.left.is_none() && (read as u64) < limit;
+        if is_at_end {
+            // The shim may replace an unfinished entry at the end of the file, so a follower reads it again later.
+            file.seek_relative(-(self.partial.len() as i64))?;
+            self.partial.clear();
+        }
+        let is_exhausted = read == 0 || (is_at_end && complete == 0);
+        Ok((!is_exhausted).then_some(entries))
     }
 
     /// The next plain file, and the compressed ones before it. A reader that fell behind continues with the oldest file
@@ -402,6 +410,33 @@ mod tests {
         check(LogOptions { until_nanos: Some(2), ..all() }, "ab");
         check(LogOptions { until_nanos: Some(2), tail: Some(1), ..all() }, "b");
         check(LogOptions { stdout: false, ..all() }, "");
+    }
+
+    #[test]
+    fn a_follower_repeats_nothing_if_an_unfinished_entry_is_removed() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("log");
+        let write = |text: &str| std::fs::write(&path, text).expect("write");
+        let all = LogOptions::default();
+        let unfinished = "{\"log\":\"cut";
+        // The second unfinished entry ends exactly where a block ends.
+        for length in [1, BLOCK_BYTES as usize - line(1, "").len() - unfinished.len()] {
+            for is_read_between in [false, true] {
+                let first = line(1, &"a".repeat(length));
+                write(&(first.clone() + unfinished));
+                let mut files = LogFiles::open(path.clone(), true).expect("open");
+                assert_eq!(files.next_block().expect("read").map(|it| it.len()), Some(1));
+                if is_read_between {
+                    write(&first);
+                }
+                assert_eq!(read(&mut files, &all), "");
+                write(&(first + &line(2, "b")));
+                assert_eq!(read(&mut files, &all), "b");
+                // A user empties the log.
+                write(&line(3, "c"));
+                assert_eq!(read(&mut files, &all), "c");
+            }
+        }
     }
 
     #[test]
