@@ -272,7 +272,7 @@ fn service_ps_names_the_source_if_a_node_has_another_image_under_the_name() {
 
 #[test]
 #[ignore = "long: waits for a slow transfer"]
-fn service_ps_shows_the_progress_and_a_stalled_holder_is_passed_over() {
+fn service_ps_shows_the_progress_and_a_silent_holder_is_passed_over() {
     if !(can_run() && require_command("tc")) {
         return;
     }
@@ -291,7 +291,7 @@ fn service_ps_shows_the_progress_and_a_stalled_holder_is_passed_over() {
     await_task_error(manager, "web", " MB from node2");
     cluster[2].host().deafen(&[cluster[1].host().address()]);
     await_image(&cluster[2], "web", &id);
-    assert!(cluster[2].log().contains("has stalled for 15 s"));
+    assert!(cluster[2].log().contains("has not answered for 10 s"));
     await_output(manager, &["service", "ps", "--format", "{{.Error}}", "web"], |errors| {
         errors.trim().is_empty()
     });
