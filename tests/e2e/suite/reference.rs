@@ -7,3 +7,4 @@ pub(crate) mod docker_py;
 pub(crate) mod documents;
 mod guide;
 mod like_docker;
+mod structure;

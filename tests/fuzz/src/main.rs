@@ -24,6 +24,7 @@ const CRATES: &[&[(&str, Target)]] = &[
     swarm_standalone::fuzzing::TARGETS,
     swarm_takeover::fuzzing::TARGETS,
     swarm_template::fuzzing::TARGETS,
+    swarm_tls::fuzzing::TARGETS,
 ];
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {

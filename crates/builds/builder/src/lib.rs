@@ -20,6 +20,7 @@
 mod builder;
 mod built;
 mod cache;
+mod changes;
 mod client;
 mod copy;
 mod failure;
@@ -43,6 +44,7 @@ pub use builder::Builder;
 pub use built::Built;
 pub use cache::prune::Prune;
 pub use cache::usage::Usage;
+pub use changes::apply_changes;
 pub use client::{Client, Selection};
 pub use failure::{Failure, Location};
 pub use files::DirectoryView;

@@ -15,7 +15,7 @@
 //! | `search`, `search_order` | ask all managers concurrently for one that reaches the leader |
 //! | `session`, `failure_detector`, `last_error` | keep the session, interpret a manager's silence, and tell `docker info` why there is no session |
 //! | `announcer` | tells the managers of a restart or a shutdown |
-//! | `worker`, `task_manager`, `reporter` | take each task through the steps of the crate `lifecycle`, and report its status |
+//! | `worker`, `task_manager`, `reporter` | take each task through the steps of `task_rules::lifecycle`, and report its status |
 //! | `container` | the controller: a task's image, files, volumes, endpoints, readiness check, privileges and devices |
 //! | `database`, `dependencies` | keep task records on disk, and secrets and configs in memory |
 //! | `next_image` | fetches the image of a task's successor while the task runs |

@@ -1,4 +1,4 @@
-//! Runs one task. It asks `swarm_lifecycle` for the next step, lets the controller execute it, and records and reports
+//! Runs one task. It asks `swarm_task_rules::lifecycle` for the next step, lets the controller execute it, and records and reports
 //! the result.
 
 mod stop_delay;
@@ -21,7 +21,7 @@ use crate::database::Database;
 use crate::next_image::{NextImage, Outcome};
 use crate::remarks::Remarks;
 use crate::reporter::Reporter;
-use swarm_lifecycle::{Operation, Step, failure, next};
+use swarm_task_rules::lifecycle::{Operation, Step, failure, next};
 
 /// The first delay before a retry after a temporary failure. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(200);

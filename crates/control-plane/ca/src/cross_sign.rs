@@ -6,10 +6,10 @@
 
 use rcgen::{Issuer, KeyPair, SigningKey as _};
 use rustls_pki_types::CertificateDer;
+use swarm_tls::der::{self, EXTENSIONS, Element, VERSION};
 use x509_parser::asn1_rs::Tag;
 
 use crate::CaError;
-use crate::der::{self, EXTENSIONS, Element, VERSION};
 
 /// Extension 2.5.29.35 names the issuer's key, which is a different one here.
 const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];

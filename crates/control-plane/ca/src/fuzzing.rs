@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 
 use rustls_pki_types::CertificateDer;
+use swarm_tls::certificate_expiry;
 
-use crate::foreign::restated::{Chain, key_only};
 use crate::grace::{GRACE_MAX, remaining_time};
 use crate::key_file::KeyFile;
-use crate::{Identity, JoinToken, Role, RootCa, certificate_expiry, normalize_pem, pem};
+use crate::{Identity, JoinToken, Role, RootCa, normalize_pem, pem};
 
 /// Panics if an invariant does not hold for these bytes.
 pub type Target = fn(&[u8]);
@@ -17,7 +17,6 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("certificate", certificate),
     ("certificate_chain", certificate_chain),
     ("certificate_request", certificate_request),
-    ("foreign_certificate", foreign_certificate),
     ("join_token", join_token),
     ("key_file", key_file),
 ];
@@ -51,17 +50,6 @@ fn certificate_request(text: &[u8]) {
         let issued = pem::certificates(&chain).expect("a chain");
         assert_eq!(Identity::from_certificate(&issued[0]).ok(), Some(identity));
     }
-}
-
-/// A certificate that a user has made, in DER: restating it twice changes nothing.
-fn foreign_certificate(der: &[u8]) {
-    let certificate = CertificateDer::from(der);
-    let once = Chain::new(&certificate, std::slice::from_ref(&certificate));
-    let twice = Chain::new(&once.end_entity, &once.intermediates);
-    assert_eq!(twice.end_entity, once.end_entity);
-    assert_eq!(twice.intermediates, once.intermediates);
-    let key = key_only(&certificate);
-    assert_eq!(key_only(&key), key);
 }
 
 /// A parsed join token survives a round trip through text.

@@ -7,19 +7,16 @@
 //! [`UnlockKey`] may lock.
 //!
 //! The crate `transport` provides gRPC over these. The CA service, which writes to the store, is `node_ca` in `manager`.
+//! The crate `tls` handles the certificates that users have made.
 
-mod any_certificate;
 mod chain;
 mod cipher;
-mod client_files;
 pub mod clock;
 mod cross_sign;
-mod der;
 mod disk;
 mod error;
 mod external;
 mod files;
-mod foreign;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod grace;
@@ -29,7 +26,6 @@ mod materials;
 mod new_root;
 mod number;
 mod pem;
-mod pinned;
 mod request;
 mod root;
 mod rotation_blockers;
@@ -37,26 +33,20 @@ mod signer;
 pub mod tls;
 mod token;
 mod unlock_key;
-mod validity_warning;
 
-pub use any_certificate::AnyCertificate;
-pub use chain::{NodeCertificate, certificate_expiry};
+pub use chain::NodeCertificate;
 pub use cipher::{Cipher, SEALED_FORM, SecretKey};
-pub use client_files::{ClientFiles, ClientFilesError};
 pub use error::{CaError, rpc_error_text};
 pub use external::{ExternalCa, is_external_url};
 pub use files::CertificateFiles;
-pub use foreign::{ClientCertificates, key_pair, provider};
 pub use grace::{GRACE_MAX, is_expired, remaining_time};
 pub use identity::{CA_NAME, Identity, PeerIdentity, Role};
 pub use key_file::RaftKeys;
 pub use materials::{Changes, TlsMaterials};
 pub use new_root::check_new_root;
-pub use pinned::Pinned;
 pub use request::SigningRequest;
 pub use root::{Issuer, RootCa, RootDigest, normalize_pem};
 pub use rotation_blockers::awaited_nodes;
 pub use signer::{DEFAULT_NODE_CERTIFICATE_EXPIRY, MIN_NODE_CERTIFICATE_EXPIRY, Validity};
 pub use token::JoinToken;
 pub use unlock_key::{Lock, UnlockKey};
-pub use validity_warning::{Purpose, warn_of_invalid};

@@ -3,11 +3,12 @@
 use ::pem::{EncodeConfig, LineEnding, Pem};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use swarm_tls::der;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::oid_registry::{OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::{CaError, der};
+use crate::CaError;
 
 /// Writes one PEM block.
 pub(crate) fn encode(label: &str, der: &[u8]) -> Vec<u8> {

@@ -13,7 +13,9 @@ use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
 use rustls_pki_types::PrivateKeyDer;
 
 use crate::grace::WithGrace;
-use crate::{AnyCertificate, CaError, NodeCertificate, RootCa};
+use swarm_tls::AnyCertificate;
+
+use crate::{CaError, NodeCertificate, RootCa};
 
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));

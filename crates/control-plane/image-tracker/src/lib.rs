@@ -22,4 +22,4 @@ mod want;
 pub use claims::Ticket;
 pub use named::{named_images, tag_of};
 pub use tracker::Tracker;
-pub use want::{Refusal, grant, image_request};
+pub use want::Refusal;

@@ -4,8 +4,7 @@ use std::borrow::Cow;
 
 use swarm_docker_values::reference::Reference;
 use swarm_proto::v1::{NamedImage, Service};
-
-use crate::want::image_request;
+use swarm_task_rules::image::image_request;
 
 /// The name of an image in one spelling, and without its digest unless it has no tag.
 pub fn tag_of(image: &str) -> String {

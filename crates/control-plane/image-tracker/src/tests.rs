@@ -12,8 +12,9 @@ use swarm_proto::v1::{
     TaskSpec, TaskState, TaskStatus,
 };
 use swarm_store::Tables;
+use swarm_task_rules::image::grant;
 
-use crate::{Refusal, Ticket, Tracker, grant};
+use crate::{Refusal, Ticket, Tracker};
 
 const PINNED: &str =
     "registry.test/app@sha256:1111111111111111111111111111111111111111111111111111111111111111";

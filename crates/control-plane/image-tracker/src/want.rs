@@ -4,9 +4,9 @@ use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use swarm_proto::images::LocateRequest;
 use swarm_proto::images::locate_request::Purpose;
-use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ImageRequest, Node, Service, Task, TaskSpec};
 use swarm_store::Tables;
+use swarm_task_rules::image::{grant, image_request};
 
 use crate::named::{named_images, tag_of};
 
@@ -38,25 +38,6 @@ pub enum Refusal {
     /// The node has too many requests open.
     #[error("the node fetches too many images at once")]
     TooMany,
-}
-
-/// The fingerprint of a task's encoded credentials; empty if there are none.
-pub fn grant(registry_auth: &str) -> String {
-    if registry_auth.is_empty() {
-        return String::new();
-    }
-    Digest::of(registry_auth.as_bytes()).hex().to_owned()
-}
-
-/// What a node needs to get the image of a specification; `None` if that has no container.
-pub fn image_request(spec: &TaskSpec) -> Option<ImageRequest> {
-    let Runtime::Container(container) = spec.runtime.as_ref()? else { return None };
-    let auth = container.pull_options.as_ref().map(|options| options.registry_auth.clone());
-    Some(ImageRequest {
-        reference: container.image.clone(),
-        registry_auth: auth.unwrap_or_default(),
-        local_image: container.local_image.clone(),
-    })
 }
 
 /// The digest with which the service of a task last named the task's tag. A client removes the digest if it updates the

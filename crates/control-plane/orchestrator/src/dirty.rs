@@ -100,7 +100,7 @@ impl Difference {
             order::keep_in_endpoint(endpoint, old);
         }
         difference.in_substance |= endpoint.as_ref() != old.endpoint
-            || swarm_task_labels::differ(old.annotations, new.annotations);
+            || swarm_task_rules::labels::differ(old.annotations, new.annotations);
         difference
     }
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Resources, Service, Task, TaskState, TaskStatus};
 use swarm_scheduler::generic::Pool;
 use swarm_store::{Change, ControlLoop, Tables, Write};
+use swarm_task_rules::lifecycle::Interruption;
 
 use crate::dirty::suits;
 use crate::stop_delay;

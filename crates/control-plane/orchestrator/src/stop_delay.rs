@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use swarm_proto::v1::{Service, Task};
-use swarm_task_labels::stop_delay::{self, STOP_DELAY};
+use swarm_task_rules::labels::stop_delay::{self, STOP_DELAY};
 
 /// The delay of a task that was told to stop.
 pub(crate) fn of_task(task: &Task) -> Duration {

@@ -2,12 +2,12 @@
 
 use std::time::SystemTime;
 
-use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{
     Cluster, Driver, Endpoint, Node, Service, ServiceSpec, Task, TaskState, TaskStatus,
 };
+use swarm_task_rules::lifecycle::Interruption;
 
 use crate::slot::SlotKey;
 

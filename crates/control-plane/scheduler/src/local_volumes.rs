@@ -31,7 +31,7 @@ use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Service, SlotData, Task, VolumeOrder, VolumeReport};
 use swarm_store::{Object as _, Tables};
-use swarm_task_labels::VolumePolicy;
+use swarm_task_rules::labels::VolumePolicy;
 
 pub use custody::Custody;
 pub(crate) use needs::{Place, VolumeNeeds};

@@ -1,7 +1,7 @@
 //! Which nodes can take a task whose labels ask for a readiness check, a stop delay, privileges or devices.
 
 use swarm_proto::v1::{Node, Task, TaskPolicy};
-use swarm_task_labels::{Access, Readiness, stop_delay};
+use swarm_task_rules::labels::{Access, Readiness, stop_delay};
 
 use crate::local_volumes::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};

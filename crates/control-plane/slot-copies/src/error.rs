@@ -1,6 +1,6 @@
 //! Why a node's volumes don't allow what an order asks for. Users see these texts.
 
-use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
+use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP};
 
 /// A conflict between an order and a node's volumes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,7 +12,6 @@ use swarm_docker_values::pattern::Pattern;
 use swarm_docker_values::reference::AnyReference;
 use tar::Header;
 
-use crate::changes;
 use crate::outgoing::Hashing;
 use crate::progress::Progress;
 use crate::store::ImageStore;
@@ -23,7 +22,6 @@ pub type Target = fn(&[u8]);
 /// The targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("image_archive", image_archive),
-    ("image_changes", image_changes),
     ("image_pattern", image_pattern),
     ("image_reference", image_reference),
     ("layer", unpacked_layer),
@@ -39,11 +37,6 @@ fn image_archive(data: &[u8]) {
     for image in loaded.into_iter().flatten() {
         assert!(reopened.resolve(&image.id.to_string()).is_ok(), "{} is missing", image.id);
     }
-}
-
-/// The input is the instructions of `docker commit --change`.
-fn image_changes(data: &[u8]) {
-    let _ = changes::apply(Default::default(), &[String::from_utf8_lossy(data).into_owned()]);
 }
 
 /// The input's first line is a pattern, the second a name.

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::sync::Arc;
 
+use bollard_stubs::models::ImageConfig;
 use swarm_archive::decompress;
 use swarm_base::error::{Error, Result};
 use swarm_docker_values::reference::Reference;
@@ -10,7 +11,6 @@ use swarm_docker_values::timestamp;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 
-use super::changes;
 use super::config::{ConfigFile, History, Image, RootFs};
 use super::lease::Lease;
 use super::platform::Platform;
@@ -21,8 +21,8 @@ use super::store::ImageStore;
 pub struct ImportOptions {
     /// The image's name, if it gets one.
     pub name: Option<Reference>,
-    /// Dockerfile instructions to apply.
-    pub changes: Vec<String>,
+    /// The settings of the image's containers.
+    pub config: ImageConfig,
     /// The commit message.
     pub message: Option<String>,
     /// The platform that the content was built for; by default this machine's.
@@ -51,7 +51,6 @@ impl ImageStore {
         if options.name.as_ref().is_some_and(|name| name.digest().is_some()) {
             return Err(Error::invalid("cannot import digest reference"));
         }
-        let config = changes::apply(Default::default(), &options.changes)?;
 
         let mut lease = Lease::new(self);
         let tar = decompress(tar).map_err(|e| Error::invalid(e.to_string()).with_source(e))?;
@@ -69,7 +68,7 @@ impl ImageStore {
             created,
             author: String::new(),
             comment,
-            config: Some(config),
+            config: Some(options.config),
             rootfs: RootFs { kind: "layers".to_owned(), diff_ids: vec![diff_id] },
             history: Some(vec![history]),
         };

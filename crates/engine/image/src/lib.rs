@@ -12,7 +12,6 @@ mod add;
 mod adopt;
 mod archive;
 mod assembly;
-pub mod changes;
 mod child;
 mod config;
 mod find;

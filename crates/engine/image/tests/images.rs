@@ -551,7 +551,8 @@ fn filters_lists_and_inspects_images() {
     let (_root, store) = store();
     let options = ImportOptions {
         name: Some(Reference::parse("imported").expect("valid")),
-        changes: vec!["CMD [\"/a\"]".into(), "LABEL kind=test".into(), "ENV A=b".into()],
+        config: serde_json::from_str(r#"{"Cmd":["/a"],"Labels":{"kind":"test"},"Env":["A=b"]}"#)
+            .expect("a config"),
         message: Some("made by hand".into()),
         platform: None,
     };

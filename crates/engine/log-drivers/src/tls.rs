@@ -8,7 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::{Deserialize, Serialize};
-use swarm_ca::{AnyCertificate, Pinned};
+use swarm_tls::{AnyCertificate, Pinned};
 
 /// The paths of PEM files on the node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn config(&self) -> io::Result<Arc<ClientConfig>> {
-        let provider = swarm_ca::provider();
+        let provider = swarm_tls::provider();
         let verifier: Arc<dyn ServerCertVerifier> = if self.skips_verification {
             Arc::new(AnyCertificate::new(&provider))
         } else {
@@ -43,7 +43,7 @@ impl Tls {
             (Some(certificate), Some(path)) => {
                 let key =
                     PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|e| unreadable(path, e))?;
-                let own = swarm_ca::key_pair(certificates(certificate)?, key);
+                let own = swarm_tls::key_pair(certificates(certificate)?, key);
                 builder.with_client_cert_resolver(own.map_err(io::Error::other)?)
             }
             (None, None) => builder.with_no_client_auth(),

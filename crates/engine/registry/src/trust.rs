@@ -12,7 +12,7 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use swarm_base::error::{Error, Result};
-use swarm_ca::{AnyCertificate, ClientCertificates, Pinned};
+use swarm_tls::{AnyCertificate, ClientCertificates, Pinned};
 
 use super::endpoint::Endpoint;
 
@@ -21,7 +21,7 @@ pub(super) fn config(endpoint: &Endpoint, directory: &Path) -> Result<ClientConf
     let failed = |error: &dyn Display| {
         Error::system(format!("prepare for registry {}: {error}", endpoint.host))
     };
-    let provider = swarm_ca::provider();
+    let provider = swarm_tls::provider();
 
     // A registry reached in plain text may redirect to TLS, which can't be trusted more than the registry itself.
     let verifier: Arc<dyn ServerCertVerifier> = if endpoint.tls && endpoint.verify {

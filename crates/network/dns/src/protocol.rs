@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-pub(crate) use swarm_sidecar_client::{Reply, send};
+pub(crate) use swarm_network::sidecar::{Reply, send};
 
 /// The server's address in every container.
 pub const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));

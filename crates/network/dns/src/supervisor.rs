@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use swarm_sidecar_client::Launch;
+use swarm_network::sidecar::Launch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -176,13 +176,13 @@ impl Driver {
     async fn connect(&self) -> io::Result<Option<Connection>> {
         let launch = Some(&self.launch).filter(|_| !self.sandboxes.is_empty());
         let server =
-            swarm_sidecar_client::Connection::open(&self.directory, SOCKET_FILE, launch).await?;
+            swarm_network::sidecar::Connection::open(&self.directory, SOCKET_FILE, launch).await?;
         Ok(server.map(|server| Connection { server, refused: Default::default() }))
     }
 }
 
 struct Connection {
-    server: swarm_sidecar_client::Connection,
+    server: swarm_network::sidecar::Connection,
     refused: retry::Refused,
 }
 

@@ -7,7 +7,7 @@
 //! Links, addresses and routes are managed through netlink ([`netlink`]), packet rules through scripts for the `nft`
 //! command ([`nft`]). [`ipam`] and [`ports`] choose a container's address and ports, but configure nothing. A process
 //! per container copies the traffic of ports published on IPv6 ([`proxy`]). The crate `overlay` builds
-//! networks that span nodes from the same parts.
+//! networks that span nodes from the same parts. [`sidecar`] connects the daemon to the DNS and WireGuard processes.
 //!
 //! `lan` attaches containers with macvlan and ipvlan links, and `firewall` protects our interfaces from other firewalls.
 //! All our bridges are in one link group, by which the rules of each bridge keep the other bridges out.
@@ -34,6 +34,7 @@ pub mod packet;
 pub mod ports;
 pub mod proxy;
 pub mod resolv;
+pub mod sidecar;
 pub mod subnet;
 pub mod sysctl;
 

@@ -35,5 +35,5 @@ pub use device::{DEVICE, SupportError, check_support};
 pub use key::PrivateKey;
 pub use server::serve;
 pub use supervisor::Supervisor;
-pub use swarm_sidecar_client::Launch;
+pub use swarm_network::sidecar::Launch;
 pub use tunnel::Preference;

@@ -1,7 +1,7 @@
 //! What the daemon tells the process: one line of JSON for each [`Request`], answered by one line with a [`Reply`].
 
 use serde::{Deserialize, Serialize};
-pub(crate) use swarm_sidecar_client::{Reply, send};
+pub(crate) use swarm_network::sidecar::{Reply, send};
 
 use crate::Config;
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use swarm_base::Backoff;
-use swarm_sidecar_client::{Connection, Launch};
+use swarm_network::sidecar::{Connection, Launch};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 

@@ -11,7 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use swarm_ca::Pinned;
+use swarm_tls::Pinned;
 
 /// Whether clients have to authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub fn server_config(
     files: &TlsFiles,
     clients: ClientCertificates,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = swarm_ca::provider();
+    let provider = swarm_tls::provider();
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Configure)?;
@@ -98,7 +98,7 @@ pub fn server_config(
             builder.with_client_cert_verifier(Arc::new(Pinned::new(pinned, verifier)))
         }
     };
-    let own = swarm_ca::key_pair(certificates(&files.cert)?, private_key(&files.key)?);
+    let own = swarm_tls::key_pair(certificates(&files.cert)?, private_key(&files.key)?);
     let mut config = builder.with_cert_resolver(own.map_err(TlsError::Configure)?);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
-use swarm_ca::ClientFiles;
+use swarm_tls::ClientFiles;
 
 use crate::{Endpoint, Error};
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use swarm_ca::ClientFiles;
+use swarm_tls::ClientFiles;
 
 use crate::address::Address;
 use crate::{Error, context};

@@ -18,7 +18,7 @@ pub enum Error {
     #[error("can't read {}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error(transparent)]
-    Certificates(#[from] swarm_ca::ClientFilesError),
+    Certificates(#[from] swarm_tls::ClientFilesError),
     #[error("can't connect to the daemon at {host}")]
     Connect { host: String, source: io::Error },
     #[error(

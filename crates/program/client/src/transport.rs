@@ -5,8 +5,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarm_ca::certificate_expiry;
 use swarm_http_client::{Stream, dial, secure, within};
+use swarm_tls::certificate_expiry;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::process::{Child, Command};
 

@@ -36,6 +36,7 @@ use swarm_api::engine_backend::{
     ProgressStream, ReadLogs, WaitUntil,
 };
 use swarm_api::{ApiError, Filters};
+use swarm_builder::apply_changes;
 use swarm_engine::volume::CreateVolume;
 use swarm_engine::{
     AttachOptions, Engine, ExecStreams, ListOptions, LogEntry, LogOptions, Output, StopOptions,
@@ -409,7 +410,7 @@ impl EngineBackend for EmbeddedEngine {
         let message = Some(options.message).filter(|message| !message.is_empty());
         let options = ImportOptions {
             name,
-            changes: options.changes,
+            config: apply_changes(Default::default(), &options.changes).map_err(refused)?,
             message: message.or(Some(format!("Imported from {source}"))),
             platform: platform(options.platform)?,
         };

@@ -213,7 +213,7 @@ fn boolean(text: &str) -> Result<bool, &'static str> {
 }
 
 fn device_pattern(text: &str) -> Result<String, &'static str> {
-    swarm_task_labels::access::check_pattern(text).map(|()| text.to_owned())
+    swarm_task_rules::labels::access::check_pattern(text).map(|()| text.to_owned())
 }
 
 /// Parses a path that may be quoted, as docker-machine writes it.

@@ -13,8 +13,8 @@ use http_body_util::Empty;
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
-use swarm_ca::{ClientFiles, ClientFilesError};
 use swarm_http_client::{Stream, dial, open, read_body, secure};
+use swarm_tls::{ClientFiles, ClientFilesError};
 use thiserror::Error;
 use tokio::net::UnixStream;
 

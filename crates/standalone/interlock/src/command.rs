@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use swarm_base::log;
-use swarm_ca::ClientFiles;
+use swarm_tls::ClientFiles;
 
 use crate::client::{Address, Client};
 use crate::settings::Settings;

@@ -13,7 +13,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use swarm_ca::{AnyCertificate, Pinned, Purpose, warn_of_invalid};
+use swarm_tls::{AnyCertificate, Pinned, Purpose, warn_of_invalid};
 use thiserror::Error;
 
 use engine_verifier::EngineVerifier;
@@ -56,7 +56,7 @@ impl Tls {
         };
         let (chain, key) =
             read_key_pair(&files.cert, &files.key).map_err(|error| key_pair(error.to_string()))?;
-        let provider = swarm_ca::provider();
+        let provider = swarm_tls::provider();
         let roots = files.ca.as_deref().map(read_roots).transpose()?;
         warn_of_invalid(&files.cert, &chain, Purpose::Own);
         if let (Some(path), Some(roots)) = (&files.ca, &roots) {
@@ -89,7 +89,7 @@ impl Tls {
                     .with_custom_certificate_verifier(Arc::new(AnyCertificate::new(&provider))),
             ),
         };
-        let own = swarm_ca::key_pair(chain, key).map_err(|error| key_pair(error.to_string()))?;
+        let own = swarm_tls::key_pair(chain, key).map_err(|error| key_pair(error.to_string()))?;
         let mut server = server.with_cert_resolver(own.clone());
         server.alpn_protocols = vec![b"http/1.1".to_vec()];
         let client = client.with_client_cert_resolver(own);

@@ -1,13 +1,13 @@
-//! Simulates the agent's task handling: `swarm_lifecycle` decides the next step, and each operation takes time and
+//! Simulates the agent's task handling: `swarm_task_rules::lifecycle` decides the next step, and each operation takes time and
 //! sometimes fails.
 
 use std::collections::BTreeSet;
 
-use swarm_lifecycle::{Operation, Step, failure, next};
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::assignments_message::Type;
 use swarm_proto::v1::{AssignmentsMessage, Task, TaskState, task_spec};
+use swarm_task_rules::lifecycle::{Operation, Step, failure, next};
 
 use crate::checks::ports::published;
 use crate::env::{Env, Timer};

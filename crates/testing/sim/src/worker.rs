@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_lifecycle::Operation;
 use swarm_proto::endpoints::Frame;
 use swarm_proto::id::SessionId;
 use swarm_proto::v1::assignments_message::Type;
 use swarm_proto::v1::{Task, TaskState, TaskStatus};
+use swarm_task_rules::lifecycle::Operation;
 
 use crate::engine::Engine;
 use crate::env::{Answer, Call, Effect, Env, Timer};

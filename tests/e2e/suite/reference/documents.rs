@@ -40,12 +40,12 @@ pub(crate) fn guide_pages() -> Vec<(String, PathBuf)> {
     pages
 }
 
-fn read(path: impl AsRef<Path>) -> String {
+pub(crate) fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(repository().join(path)).expect("read a file")
 }
 
 /// Returns the first group of each match.
-fn find(pattern: &str, text: &str) -> Vec<String> {
+pub(crate) fn find(pattern: &str, text: &str) -> Vec<String> {
     let pattern = Regex::new(pattern).expect("a pattern");
     pattern.captures_iter(text).map(|found| found[1].to_owned()).collect()
 }
@@ -141,7 +141,7 @@ fn every_label_is_listed() {
         "crates/control-plane/orchestrator/src/options",
         "crates/shared/proto/src",
         "crates/control-plane/scheduler/src",
-        "crates/control-plane/task-labels/src",
+        "crates/control-plane/task-rules/src",
     ];
     let known = find_in_code(r#"const \w+: &str = "(swarm\.[\w.-]+)";"#, &directories);
     let listed = find(r"(?m)^\| `(swarm\.[\w.-]+)` \|", &read("docs/guide/reference/labels.md"));

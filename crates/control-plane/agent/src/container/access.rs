@@ -3,8 +3,8 @@
 use bollard_stubs::models::{DeviceMapping, DeviceRequest, HostConfig};
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_proto::v1::{Task, TaskPolicy};
-use swarm_task_labels::Access;
-use swarm_task_labels::access::{Device, Gpus, is_gpu};
+use swarm_task_rules::labels::Access;
+use swarm_task_rules::labels::access::{Device, Gpus, is_gpu};
 
 /// Why a task can't have what its labels ask for.
 #[derive(Debug, thiserror::Error)]

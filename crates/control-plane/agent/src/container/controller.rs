@@ -16,8 +16,6 @@ use swarm_csi::NodeVolumes;
 use swarm_engine::{
     Engine, LogOptions, LogSource, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition,
 };
-use swarm_image_tracker::image_request;
-use swarm_lifecycle::Interruption;
 use swarm_overlay::Overlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
@@ -26,6 +24,8 @@ use swarm_proto::v1::{
     ContainerStatus, ImageRequest, LogAttr, LogMessage, LogStream, LogSubscriptionOptions,
     PortConfig, PortStatus, Task, TaskPolicy, VolumeReport,
 };
+use swarm_task_rules::image::image_request;
+use swarm_task_rules::lifecycle::Interruption;
 use tokio::sync::{Mutex, OnceCell};
 use tracing::{debug, info};
 

@@ -1,8 +1,8 @@
 //! Tells the engine what a live task needs on its node, so that prunes leave it alone.
 
 use swarm_engine::{Engine, Need, TaskNeeds};
-use swarm_image_tracker::image_request;
 use swarm_proto::v1::{ImageRequest, Task, mount};
+use swarm_task_rules::image::image_request;
 
 use super::spec::container_name;
 

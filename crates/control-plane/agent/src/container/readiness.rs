@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use swarm_engine::{Engine, ProbeError};
 use swarm_proto::v1::Task;
-use swarm_task_labels::Readiness;
-use swarm_task_labels::readiness::Probe;
+use swarm_task_rules::labels::Readiness;
+use swarm_task_rules::labels::readiness::Probe;
 
 /// The first pause between the probes of a task that starts. It doubles up to the interval.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);

@@ -5,10 +5,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_lifecycle::Operation;
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::{Task, TaskState, TaskStatus};
-use swarm_task_labels::stop_delay::{self, STOP_DELAY};
+use swarm_task_rules::labels::stop_delay::{self, STOP_DELAY};
+use swarm_task_rules::lifecycle::Operation;
 
 use super::Driver;
 use crate::controller::{Controller, Progress};

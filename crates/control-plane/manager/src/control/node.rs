@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_ca::{DEFAULT_NODE_CERTIFICATE_EXPIRY, GRACE_MAX, certificate_expiry};
+use swarm_ca::{DEFAULT_NODE_CERTIFICATE_EXPIRY, GRACE_MAX};
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{
@@ -12,6 +12,7 @@ use swarm_proto::v1::{
     issuance_status, list_nodes_request::Filters,
 };
 use swarm_store::{Tables, Transaction};
+use swarm_tls::certificate_expiry;
 use tonic::Status;
 
 use super::membership::{RaftMember, annotate};

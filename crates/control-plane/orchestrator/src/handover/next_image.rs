@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use swarm_image_tracker::image_request;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{ImageRequest, Node, Service, Task};
 use swarm_scheduler::successor::link;
 use swarm_store::{PORTION, Tables};
+use swarm_task_rules::image::image_request;
 
 use super::may_keep;
 use crate::dirty::suits;

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
-use swarm_task_labels::VolumePolicy;
+use swarm_task_rules::labels::VolumePolicy;
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};

@@ -1,7 +1,7 @@
 //! All labels with a meaning, by the kind of object that they belong to, and the check of each feature.
 
 use swarm_proto::v1::ServiceSpec;
-use swarm_task_labels::{access, readiness, stop_delay, volumes};
+use swarm_task_rules::labels::{access, readiness, stop_delay, volumes};
 
 use super::label::{Labels, OptionError};
 use super::{after, backoff, cron, drain, loss, node_history, rebalance, scale};

@@ -1,9 +1,9 @@
-//! Checks the labels that nodes apply to tasks. The crate `task-labels` parses them.
+//! Checks the labels that nodes apply to tasks. `task_rules::labels` parses them.
 
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
-use swarm_task_labels::access::{GPUS, Gpus, is_gpu};
-use swarm_task_labels::{Access, Invalid, LabelProblem, Readiness, stop_delay};
+use swarm_task_rules::labels::access::{GPUS, Gpus, is_gpu};
+use swarm_task_rules::labels::{Access, Invalid, LabelProblem, Readiness, stop_delay};
 
 use super::label::{Labels, OptionError};
 

@@ -2,8 +2,8 @@
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Service, ServiceSpec};
-use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::{GIVE_UP, VOLUMES, has_lasting_name, local_mounts};
+use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::{GIVE_UP, VOLUMES, has_lasting_name, local_mounts};
 
 use super::label::{Labels, OptionError};
 use super::value::{refused, value};

@@ -10,7 +10,7 @@ use swarm_proto::v1::{
     Node, Placement, ReplicatedService, Service, ServiceSpec, Task, TaskPolicy, TaskState,
     UpdateConfig,
 };
-use swarm_task_labels::stop_delay::STOP_DELAY;
+use swarm_task_rules::labels::stop_delay::STOP_DELAY;
 
 use super::world::{World, is_running, set_image};
 use crate::stop_delay;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarm_lifecycle::Interruption;
 use swarm_proto::id::{IdSource, format_id};
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::node_spec::Availability;
@@ -17,6 +16,7 @@ use swarm_proto::v1::{
     node_status,
 };
 use swarm_store::{Change, ControlLoop, Stored, Tables, Write};
+use swarm_task_rules::lifecycle::Interruption;
 
 use crate::{Reports, revise};
 

@@ -9,8 +9,8 @@ use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{SlotData, Task};
-use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::VOLUMES;
+use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::home::{is_drained, takes_census, tracks_volumes};
 use super::names;

@@ -3,8 +3,8 @@
 use swarm_proto::v1::slot_data::Tie;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{EmptyStart, SlotData, Task, node_status, slot_copy};
-use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::{ANYWAY, GIVE_UP};
+use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP};
 
 use super::search::{Finding, Found, contradicts};
 use super::slot::{Slot, has_started};

@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, SlotData, Task};
-use swarm_task_labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
+use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
 
 use crate::refusal::Refusal;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_proto::v1::{ContainerSpec, Mount, Task};
-use swarm_task_labels::volumes::{has_lasting_name, local_mounts};
+use swarm_task_rules::labels::volumes::{has_lasting_name, local_mounts};
 use swarm_template::{Context, expand_container};
 
 /// Whether a task mounts a volume that outlives it.

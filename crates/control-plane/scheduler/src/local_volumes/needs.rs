@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{Node, Task};
-use swarm_task_labels::volumes::VOLUMES;
+use swarm_task_rules::labels::volumes::VOLUMES;
 
 use super::has_label;
 use super::home::{Home, is_drained, takes_census, tracks_volumes};

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_lifecycle::Interruption;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::{SlotData, Task, TaskState, TaskStatus, VolumeOrder};
 use swarm_store::{Object as _, Write};
+use swarm_task_rules::lifecycle::Interruption;
 
 use super::departure::{Obstacle, is_stuck};
 use super::home::with_news;

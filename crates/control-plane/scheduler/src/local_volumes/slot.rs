@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 
 use swarm_proto::v1::{Node, Service, SlotData, Task, TaskState};
 use swarm_store::{Object as _, Tables};
-use swarm_task_labels::VolumePolicy;
+use swarm_task_rules::labels::VolumePolicy;
 
 use super::ledger::Ledger;
 use super::search::{Census, Finding};

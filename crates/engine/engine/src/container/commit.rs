@@ -14,7 +14,7 @@ use swarm_archive::transfer::{Cancellable, blocking};
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
-use swarm_image::{Child, Digest, Image, Reference, StagedLayer, changes};
+use swarm_image::{Child, Digest, Image, Reference, StagedLayer};
 
 use super::lifecycle::create::merge;
 use super::{Container, Record, Status};
@@ -34,15 +34,20 @@ pub struct CommitOptions {
     pub comment: String,
     /// Settings that replace the container's.
     pub config: ContainerConfig,
-    /// Dockerfile instructions to apply.
-    pub changes: Vec<String>,
+
     /// Whether a running container is paused while its files are read.
     pub pause: bool,
 }
 
 impl Engine {
-    /// Makes an image of a container's files and settings, without its mounts. The future must run to its end.
-    pub async fn commit(&self, reference: &str, options: CommitOptions) -> Result<Arc<Image>> {
+    /// Makes an image of a container's files and settings, without its mounts. `change` has the last word on the
+    /// settings. The future must run to its end.
+    pub async fn commit(
+        &self,
+        reference: &str,
+        options: CommitOptions,
+        change: impl FnOnce(ImageConfig) -> Result<ImageConfig>,
+    ) -> Result<Arc<Image>> {
         if options.name.as_ref().is_some_and(|name| name.digest().is_some()) {
             return Err(Error::invalid("cannot import digest reference"));
         }
@@ -55,7 +60,7 @@ impl Engine {
             )));
         }
         let child = Child {
-            config: settings(options.config, &options.changes, &record)?,
+            config: settings(options.config, change, &record)?,
             name: options.name.map(Reference::or_latest),
             author: options.author,
             comment: options.comment,
@@ -158,11 +163,11 @@ impl Engine {
 /// The settings of the image: those that the client gave, the container's for the rest, and then the changes.
 fn settings(
     mut given: ContainerConfig,
-    changes: &[String],
+    change: impl FnOnce(ImageConfig) -> Result<ImageConfig>,
     record: &Record,
 ) -> Result<ImageConfig> {
     merge(&mut given, for_image(&record.config)?);
-    let mut config = changes::apply(for_image(&given)?, changes)?;
+    let mut config = change(for_image(&given)?)?;
     config.entrypoint.take_if(|words| words.is_empty());
     // As in Docker, changes can't leave the image without anything to run.
     if config.entrypoint.is_none() && config.cmd.as_ref().is_none_or(Vec::is_empty) {

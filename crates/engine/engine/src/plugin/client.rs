@@ -18,8 +18,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_archive::tarball::inside;
 use swarm_base::error::Error;
-use swarm_ca::AnyCertificate;
 use swarm_files::root::{Root, through_proc};
+use swarm_tls::AnyCertificate;
 
 use super::discovery::{Address, Tls};
 
@@ -217,7 +217,7 @@ fn decode<T: DeserializeOwned>(method: &str, is_success: bool, body: &[u8]) -> R
 }
 
 fn tls_config(tls: &Tls) -> Result<ClientConfig, Cause> {
-    let provider = swarm_ca::provider();
+    let provider = swarm_tls::provider();
     let certificates = |file| CertificateDer::pem_file_iter(file)?.collect::<Result<Vec<_>, _>>();
     let verifier: Arc<dyn ServerCertVerifier> =
         if tls.insecure_skip_verify || tls.ca_file.is_empty() {
@@ -235,7 +235,7 @@ fn tls_config(tls: &Tls) -> Result<ClientConfig, Cause> {
         return Ok(builder.with_no_client_auth());
     }
     let key = PrivateKeyDer::from_pem_file(&tls.key_file)?;
-    Ok(builder.with_client_cert_resolver(swarm_ca::key_pair(certificates(&tls.cert_file)?, key)?))
+    Ok(builder.with_client_cert_resolver(swarm_tls::key_pair(certificates(&tls.cert_file)?, key)?))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use swarm_api::engine_backend::files::ArchiveStream;
 use swarm_api::engine_backend::transfer::{CommitContainer, Credentials, ImageTransfer};
 use swarm_api::engine_backend::{EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters};
+use swarm_builder::apply_changes;
 use swarm_engine::CommitOptions;
 use swarm_image::Reference;
 use swarm_registry::{AuthConfig, PushRequest};
@@ -19,8 +20,9 @@ impl ImageTransfer for EmbeddedEngine {
         let CommitContainer { reference, author, comment, config, changes, pause } = options;
         let name = (!reference.is_empty()).then(|| Reference::parse(&reference));
         let name = name.transpose().map_err(refused)?;
-        let options = CommitOptions { name, author, comment, config, changes, pause };
-        Ok(self.engine.commit(id, options).await.map_err(refused)?.id.to_string())
+        let options = CommitOptions { name, author, comment, config, pause };
+        let image = self.engine.commit(id, options, |config| apply_changes(config, &changes));
+        Ok(image.await.map_err(refused)?.id.to_string())
     }
 
     async fn save_images(

@@ -22,7 +22,7 @@ pub(super) fn expiring(snapshot: &Snapshot) -> Vec<Finding> {
         (left < WARNING_BEFORE).then(|| finding.critical_if(left < CRITICAL_BEFORE))
     };
     let root =
-        swarm_ca::certificate_expiry(snapshot.info.swarm.cluster.tls_info.trust_root.as_bytes());
+        swarm_tls::certificate_expiry(snapshot.info.swarm.cluster.tls_info.trust_root.as_bytes());
     let root = examine("the swarm's root certificate", root).map(|finding| {
         finding
             .because("without it, nodes refuse each other")

@@ -12,7 +12,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::VerifierBuilderError;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use swarm_ca::Pinned;
+use swarm_tls::Pinned;
 use x509_parser::parse_x509_certificate;
 
 /// Verifier for the certificates of engines.

@@ -11,9 +11,9 @@ use futures::FutureExt as _;
 use swarm_archive::transfer::blocking;
 use swarm_base::error::Error;
 use swarm_image::{Digest, Platform, Reference};
-use swarm_image_tracker::grant;
 use swarm_proto::v1::{ImageRequest, ImageStatus, LocalImage};
 use swarm_registry::{PullRequest, parse_auth};
+use swarm_task_rules::image::grant;
 use tracing::warn;
 
 use super::progress::Shown;

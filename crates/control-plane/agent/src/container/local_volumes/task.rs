@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use swarm_proto::v1::volume_order::Step;
 use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Task, VolumeOrder, VolumeReport};
-use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::{GIVE_UP, local_mounts};
+use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::{GIVE_UP, local_mounts};
 use swarm_volume_copy::CopyError;
 
 use super::error::VolumeError;

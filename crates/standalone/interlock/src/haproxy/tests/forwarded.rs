@@ -2,7 +2,7 @@
 
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use rustls_pki_types::ServerName;
-use swarm_ca::AnyCertificate;
+use swarm_tls::AnyCertificate;
 
 use super::*;
 

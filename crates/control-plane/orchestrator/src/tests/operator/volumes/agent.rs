@@ -6,8 +6,8 @@ use swarm_proto::v1::volume_report::Stage;
 use swarm_proto::v1::{Node, Task, TaskState, VolumeReport, node_status};
 use swarm_scheduler::local_volumes::{has_caught_up, permit};
 use swarm_slot_copies::{Conflict, Order, census};
-use swarm_task_labels::VolumePolicy;
-use swarm_task_labels::volumes::{GIVE_UP, local_mounts};
+use swarm_task_rules::labels::VolumePolicy;
+use swarm_task_rules::labels::volumes::{GIVE_UP, local_mounts};
 
 use super::machine::{Container, Link, Stored};
 use super::{Model, error_of};

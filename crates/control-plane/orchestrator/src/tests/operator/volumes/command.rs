@@ -10,7 +10,7 @@ use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{
     Cluster, Mount, Node, Service, ServiceSpec, TaskState, UpdateConfig, mount, node_status,
 };
-use swarm_task_labels::volumes::{GIVE_UP, VOLUMES};
+use swarm_task_rules::labels::volumes::{GIVE_UP, VOLUMES};
 
 use super::agent::slot_of;
 use super::machine::Link;

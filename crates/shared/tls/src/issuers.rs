@@ -10,7 +10,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::VerifiedPath;
 use x509_parser::x509::X509Version;
 
-use crate::pem;
+use crate::certificate::parse;
 
 /// Why a certificate may not issue the next one of a chain.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +24,7 @@ enum Unfit {
 }
 
 /// Checks the intermediate authorities, and the root if it is in `listed`. The system's roots are taken as they are.
-pub(super) fn check(
+pub(crate) fn check(
     path: &VerifiedPath<'_>,
     listed: &[CertificateDer<'_>],
     now: UnixTime,
@@ -47,7 +47,7 @@ fn check_issuer(
     below: usize,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
-    let parsed = pem::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let parsed = parse(certificate).ok_or(CertificateError::BadEncoding)?;
     crate::pinned::check_validity(&parsed, now)?;
     let constraints = parsed.basic_constraints().map_err(|_| CertificateError::BadEncoding)?;
     let usage = parsed.key_usage().map_err(|_| CertificateError::BadEncoding)?;

@@ -3,11 +3,10 @@
 use bollard_stubs::models::ImageConfig;
 use serde_json::{Value, json};
 use swarm_base::error::{Error, Result};
-
-use crate::config::CONFIG_BYTES_MAX;
+use swarm_image::CONFIG_BYTES_MAX;
 
 /// Applies instructions to a config.
-pub fn apply(config: ImageConfig, changes: &[String]) -> Result<ImageConfig> {
+pub fn apply_changes(config: ImageConfig, changes: &[String]) -> Result<ImageConfig> {
     let fields = json!(config).as_object().cloned().unwrap_or_default();
     let changed =
         swarm_dockerfile::change(fields, changes).map_err(|it| Error::invalid(it.message))?;
@@ -24,7 +23,7 @@ mod tests {
 
     fn check(changes: &[&str], expect: &str) {
         let changes: Vec<String> = changes.iter().map(|c| (*c).to_owned()).collect();
-        let got = match apply(ImageConfig::default(), &changes) {
+        let got = match apply_changes(ImageConfig::default(), &changes) {
             Ok(config) => serde_json::to_string(&config).expect("JSON"),
             Err(error) => error.to_string(),
         };

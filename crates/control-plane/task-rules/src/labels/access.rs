@@ -2,7 +2,7 @@
 
 use swarm_proto::v1::{Task, TaskPolicy};
 
-use crate::{Invalid, LabelProblem, Labels, value};
+use super::{Invalid, LabelProblem, Labels, value};
 
 const PRIVILEGED: &str = "swarm.privileged";
 const DEVICES: &str = "swarm.devices";
@@ -169,7 +169,7 @@ fn is_permissions(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labels;
+    use crate::labels::labels;
 
     #[test]
     fn reads_devices_as_docker_run_does() {

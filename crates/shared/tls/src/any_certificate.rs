@@ -7,7 +7,7 @@ use rustls::crypto::{
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::foreign::restated::key_only;
+use crate::restated::key_only;
 
 /// Accepts any server that has the key of the certificate it presents. The connection is encrypted, but the server is
 /// not authenticated.

@@ -15,11 +15,11 @@ const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
 /// A private key.
 #[derive(Debug, Clone)]
-pub(super) struct Key(p521::ecdsa::SigningKey);
+pub(crate) struct Key(p521::ecdsa::SigningKey);
 
 /// The key exchange.
 #[derive(Debug)]
-pub(super) struct Group;
+pub(crate) struct Group;
 
 /// Our half of one key exchange.
 struct Exchange {
@@ -29,7 +29,7 @@ struct Exchange {
 
 impl Key {
     /// Reads a key as PKCS #8 or SEC 1.
-    pub(super) fn parse(der: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(der: &[u8]) -> Option<Self> {
         SecretKey::from_der(der).ok().map(|secret| Self(secret.into()))
     }
 }

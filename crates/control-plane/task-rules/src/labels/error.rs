@@ -1,7 +1,7 @@
 //! Why a label is invalid. Users see these texts.
 
-use crate::access::DEVICES_MAX;
-use crate::readiness::{COMMAND, HTTP};
+use super::access::DEVICES_MAX;
+use super::readiness::{COMMAND, HTTP};
 
 /// A label has an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

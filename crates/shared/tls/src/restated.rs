@@ -86,7 +86,7 @@ impl Chain {
         now: UnixTime,
     ) -> Result<bool, CertificateError> {
         let Ok(end_entity) = EndEntityCert::try_from(&self.end_entity) else { return Ok(false) };
-        let supported = super::provider().signature_verification_algorithms.all;
+        let supported = crate::provider().signature_verification_algorithms.all;
         let wrapped: Vec<OnOriginal<'_>> = supported
             .iter()
             .map(|algorithm| OnOriginal { algorithm: *algorithm, contents: &self.contents })
@@ -96,7 +96,7 @@ impl Chain {
         let others = &self.intermediates;
         let refusal = Cell::new(None);
         let check_issuers = |path: &VerifiedPath<'_>| {
-            super::issuers::check(path, listed, now).map_err(|reason| {
+            crate::issuers::check(path, listed, now).map_err(|reason| {
                 refusal.set(Some(reason));
                 // This makes webpki try the other paths.
                 webpki::Error::UnknownIssuer

@@ -1,7 +1,6 @@
 //! The labels of a service that change how a node runs its tasks: readiness, privileges, devices and the stop delay.
 //!
 //! A task has a copy of its service's labels. Managers read them to validate and place it, and its node to run it.
-//! Pure: no I/O, no clock.
 
 pub mod access;
 mod error;

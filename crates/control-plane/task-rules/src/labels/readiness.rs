@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarm_proto::v1::Task;
 
-use crate::{Invalid, LabelProblem, Labels, value};
+use super::{Invalid, LabelProblem, Labels, value};
 
 pub(crate) const COMMAND: &str = "swarm.ready.command";
 pub(crate) const HTTP: &str = "swarm.ready.http";
@@ -118,7 +118,7 @@ fn count(text: &str) -> Result<u32, LabelProblem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labels;
+    use crate::labels::labels;
 
     #[test]
     fn reads_probes() {

@@ -5,26 +5,27 @@
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Header, Length, Tag, ToDer as _};
 
 /// The number of the field of a certificate's body that has its version.
-pub(crate) const VERSION: u32 = 0;
+pub const VERSION: u32 = 0;
 /// The number of the field of a certificate's body that has its extensions.
-pub(crate) const EXTENSIONS: u32 = 3;
+pub const EXTENSIONS: u32 = 3;
 /// A tag, and a length of less than 64 KiB. webpki reads nothing longer.
 const HEADER_BYTES_MAX: usize = 4;
 
 /// An element of DER.
 #[derive(Clone, Copy)]
-pub(crate) struct Element<'a> {
+pub struct Element<'a> {
     class: Class,
     is_constructed: bool,
     tag: Tag,
-    pub(crate) value: &'a [u8],
+    /// The content, without the tag and the length.
+    pub value: &'a [u8],
     /// With the tag and the length.
-    pub(crate) whole: &'a [u8],
+    pub whole: &'a [u8],
 }
 
 impl<'a> Element<'a> {
     /// The element with which `der` begins.
-    pub(crate) fn first(der: &'a [u8]) -> Option<Self> {
+    pub fn first(der: &'a [u8]) -> Option<Self> {
         let (rest, header) = Header::from_der(der).ok()?;
         let start = der.len() - rest.len();
         if start > HEADER_BYTES_MAX {
@@ -41,7 +42,7 @@ impl<'a> Element<'a> {
     }
 
     /// The elements in its value.
-    pub(crate) fn children(self) -> Option<Vec<Self>> {
+    pub fn children(self) -> Option<Vec<Self>> {
         let mut children = Vec::new();
         let mut rest = self.value;
         while !rest.is_empty() {
@@ -53,13 +54,13 @@ impl<'a> Element<'a> {
     }
 
     /// Whether it is the field `[number]`.
-    pub(crate) fn is_field(self, number: u32) -> bool {
+    pub fn is_field(self, number: u32) -> bool {
         self.class == Class::ContextSpecific && self.is_constructed && self.tag == Tag(number)
     }
 }
 
 /// The elements of `der`, which must be exactly one sequence.
-pub(crate) fn read_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
+pub fn read_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
     let outer = Element::first(der).filter(|outer| outer.whole.len() == der.len())?;
     if outer.class != Class::Universal || !outer.is_constructed || outer.tag != Tag::Sequence {
         return None;
@@ -68,17 +69,17 @@ pub(crate) fn read_sequence(der: &[u8]) -> Option<Vec<Element<'_>>> {
 }
 
 /// A sequence of elements that are already encoded.
-pub(crate) fn sequence(elements: &[u8]) -> Vec<u8> {
+pub fn sequence(elements: &[u8]) -> Vec<u8> {
     encode(Class::Universal, true, Tag::Sequence, elements)
 }
 
 /// The field `[number]` around an element that is already encoded.
-pub(crate) fn field(number: u32, element: &[u8]) -> Vec<u8> {
+pub fn field(number: u32, element: &[u8]) -> Vec<u8> {
     encode(Class::ContextSpecific, true, Tag(number), element)
 }
 
 /// An element of a simple type, such as an integer or a string.
-pub(crate) fn primitive(tag: Tag, value: &[u8]) -> Vec<u8> {
+pub fn primitive(tag: Tag, value: &[u8]) -> Vec<u8> {
     encode(Class::Universal, false, tag, value)
 }
 

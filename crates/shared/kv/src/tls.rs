@@ -7,12 +7,12 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
-use swarm_ca::Pinned;
 use swarm_http_client::{Stream, secure};
+use swarm_tls::Pinned;
 use thiserror::Error;
 use tokio::net::TcpStream;
 
-use swarm_ca::{Purpose, warn_of_invalid};
+use swarm_tls::{Purpose, warn_of_invalid};
 
 /// The files of `kv.cacertfile`, `kv.certfile` and `kv.keyfile`, or of Consul's environment variables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -72,7 +72,7 @@ impl TlsFiles {
             warn_of_invalid(file.as_ref(), &listed, Purpose::Authorities);
         }
         let failed = |error: &dyn std::fmt::Display| TlsError::KeyPair(error.to_string());
-        let provider = swarm_ca::provider();
+        let provider = swarm_tls::provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| failed(&error))?;
@@ -97,7 +97,7 @@ impl TlsFiles {
                 warn_of_invalid(certificate.as_ref(), &chain, Purpose::Own);
                 let key = PrivateKeyDer::from_pem_slice(&text(key)?)
                     .map_err(|error| failed(&format_args!("{key}: {error}")))?;
-                let own = swarm_ca::key_pair(chain, key).map_err(|error| failed(&error))?;
+                let own = swarm_tls::key_pair(chain, key).map_err(|error| failed(&error))?;
                 builder.with_client_cert_resolver(own)
             }
         };

@@ -21,8 +21,8 @@ use webpki::KeyUsage;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension};
 
-use crate::foreign::restated::{Chain, key_only};
-use crate::pem;
+use crate::certificate::parse;
+use crate::restated::{Chain, key_only};
 
 /// Checks a peer whose certificate is in the list by its name, validity and purpose, and all others by their chain. The
 /// inner verifier gives the reason for a refusal, and checks the handshake.
@@ -72,7 +72,7 @@ fn check(
     is_for: impl Fn(&ExtendedKeyUsage<'_>) -> bool,
 ) -> Result<(), Error> {
     let refused = |reason| Err(Error::InvalidCertificate(reason));
-    let Ok(parsed) = pem::parse(certificate) else {
+    let Some(parsed) = parse(certificate) else {
         return refused(CertificateError::BadEncoding);
     };
     check_validity(&parsed, now)?;
@@ -112,7 +112,7 @@ pub(crate) fn check_validity(
 fn has_wildcard_for(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let ServerName::DnsName(name) = name else { return false };
     let Some((_, parent)) = name.as_ref().split_once('.') else { return false };
-    let Ok(parsed) = pem::parse(certificate) else { return false };
+    let Some(parsed) = parse(certificate) else { return false };
     let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
     let wildcard = format!("*.{parent}");
     names

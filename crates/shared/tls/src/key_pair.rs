@@ -9,13 +9,13 @@ use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::p521::Key;
-use super::restated::key_only;
-use crate::pem;
+use crate::certificate::parse;
+use crate::p521::Key;
+use crate::restated::key_only;
 
 /// Loads private keys.
 #[derive(Debug)]
-pub(super) struct Keys;
+pub(crate) struct Keys;
 
 /// A client's certificates, of which each server gets one that it asks for.
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl ResolvesClientCert for ClientCertificates {
     /// The first certificate from an authority that the server names, or else the first one.
     fn resolve(&self, authorities: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let is_wanted = |certificate: &CertificateDer<'_>| {
-            pem::parse(certificate).is_ok_and(|it| authorities.contains(&it.issuer().as_raw()))
+            parse(certificate).is_some_and(|it| authorities.contains(&it.issuer().as_raw()))
         };
         let wanted = self.0.iter().find(|pair| pair.cert.iter().any(is_wanted));
         wanted.or(self.0.first()).cloned()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarm_proto::v1::Annotations;
 
-use crate::{Invalid, LabelProblem, Labels, value};
+use super::{Invalid, LabelProblem, Labels, value};
 
 /// The label's name.
 pub const STOP_DELAY: &str = "swarm.stop-delay";
@@ -37,7 +37,7 @@ fn delay(text: &str) -> Result<Duration, LabelProblem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labels;
+    use crate::labels::labels;
 
     #[test]
     fn reads_durations_up_to_an_hour() {

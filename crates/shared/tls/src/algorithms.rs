@@ -34,7 +34,7 @@ enum Hash {
 }
 
 /// Adds these algorithms to ring's. It is called once, so the lists may be leaked.
-pub(super) fn extended(ring: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
+pub(crate) fn extended(ring: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     let added = [P256_SHA512, P384_SHA512, P521_SHA256, P521_SHA384, P521_SHA512];
     let all = [ring.all, &added].concat();
     // In TLS 1.3 a scheme means its first algorithm. In TLS 1.2 it names only the hash, and the curve is the key's.
