@@ -82,7 +82,7 @@ impl Builder {
 
     /// The entries of the cache, most recently used first.
     pub async fn usage(&self) -> Result<Vec<Usage>> {
-        if !self.0.engine.builder_directory().exists() {
+        if !self.0.engine.config().builder_directory().exists() {
             return Ok(Vec::new());
         }
         let cache = self.cache().await?;
@@ -106,7 +106,7 @@ impl Builder {
         self.0.shutdown.cancel();
         self.0.builds.close();
         self.0.builds.wait().await;
-        self.0.engine.finish_scratch_removals().await;
+        self.0.engine.scratch().finish_removals().await;
     }
 
     async fn job(

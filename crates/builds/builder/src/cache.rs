@@ -117,7 +117,7 @@ impl Cache {
     }
 
     pub(crate) fn draft(&self) -> Result<Draft> {
-        self.0.engine.scratch().map(Draft)
+        self.0.engine.scratch().create().map(Draft)
     }
 
     /// Adds an entry. It replaces an older one with its key, which stays until it is pruned.

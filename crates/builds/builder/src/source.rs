@@ -57,7 +57,7 @@ impl Job {
 
     /// A directory with files of the Dockerfile.
     pub(crate) fn write_inline(&self, files: &[InlineFile]) -> Result<Files> {
-        let scratch = self.engine.scratch()?;
+        let scratch = self.engine.scratch().create()?;
         let directory = scratch.path().join("files");
         copy::create_root(&directory)?;
         for file in files {

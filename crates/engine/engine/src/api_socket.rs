@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bollard_stubs::models::MountPoint;
 
-use crate::container::shim_client::{fetch_socket, give_socket};
+use crate::shim_client::{fetch_socket, give_socket};
 
 pub(crate) const KEY_PREFIX: &str = "socket-";
 

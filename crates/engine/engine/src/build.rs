@@ -4,11 +4,10 @@
 
 mod archive;
 mod overlay;
-mod scratch;
 
 pub use archive::{is_archive, pack, receive, unpack};
 pub use overlay::Overlay;
-pub use scratch::Scratch;
 
-pub use crate::container::step::{Step, StepExit};
+pub use crate::engine::step::{Step, StepExit};
+pub use crate::scratch::{Scratch, ScratchSpace};
 pub use crate::volume::copy_up::copy_content;

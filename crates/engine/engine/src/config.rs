@@ -124,6 +124,11 @@ impl EngineConfig {
             || (runtime == DOCKERS_RUNTIME && !self.runtimes.contains_key(runtime))
     }
 
+    /// The builder's directory in the data root. It may not exist yet.
+    pub fn builder_directory(&self) -> PathBuf {
+        self.data_root.join("builder")
+    }
+
     /// Directory of the layer below every image.
     pub(crate) fn base_layer(&self) -> PathBuf {
         self.data_root.join("base-layer")

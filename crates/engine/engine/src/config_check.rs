@@ -3,17 +3,21 @@
 use std::net::IpAddr;
 use std::path::Component;
 
+use bollard_stubs::models::HostConfig;
 use bollard_stubs::models::HostConfigLogConfig;
 use swarm_base::error::{Error, Result};
+use swarm_oci::spec::ulimits;
 
 use crate::config::EngineConfig;
 use crate::container::logs::log_config;
+use crate::container::settings::security::Security;
+use crate::defaults::ContainerDefaults;
 
 impl EngineConfig {
     /// Rejects settings with which no container could start.
     pub fn check(&self) -> Result<()> {
         self.defaults.check()?;
-        crate::container::settings::dns_settings::check(&bollard_stubs::models::HostConfig {
+        crate::container::settings::dns_settings::check(&HostConfig {
             dns_search: Some(self.dns_search.clone()),
             dns_options: Some(self.dns_options.clone()),
             ..Default::default()
@@ -47,6 +51,16 @@ impl EngineConfig {
         } else {
             log_config::check(&log)
         }
+    }
+}
+
+impl ContainerDefaults {
+    /// Rejects defaults with which no container could start.
+    fn check(&self) -> Result<()> {
+        let mut host = HostConfig::default();
+        self.fill_at_start(&mut host);
+        Security::of(&host)?;
+        ulimits::rlimits(&host).map(drop)
     }
 }
 

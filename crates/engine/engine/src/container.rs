@@ -1,8 +1,7 @@
-//! Containers: the operations on a [`Container`], in groups.
+//! What a container is: its [`Record`] on disk, the [`Container`] in memory, and [`Containers`], which has them all.
 //!
-//! `lifecycle` changes its state, and `status` reads it. `settings` checks a new one. For each start, `mounts` and
-//! `network` prepare the host, and `bundle` describes the result to the shim. `logs`, `attach`, `exec`, `copy` and `health`
-//! serve it while it exists.
+//! `settings` checks a new container, and `health` judges the results of its probes. `attach` and `logs` read its
+//! output. Whatever needs networks, volumes or images is in the modules above this one.
 //!
 //! A container has one `operation` lock, held by everything that changes its lifecycle (start, exit, remove, rename).
 //! Stopping and killing only send signals and wait, so they work while others wait for the lock. Reading takes a copy
@@ -11,31 +10,22 @@
 mod api_sockets;
 pub(crate) mod attach;
 pub(crate) mod attacher;
-mod bundle;
-mod changes;
-pub(crate) mod commit;
-pub(crate) mod copy;
-pub(crate) mod exec;
+mod containers;
+mod copies;
 pub(crate) mod health;
-mod id;
 mod instance;
-pub(crate) mod lifecycle;
+pub(crate) mod list_entry;
 pub(crate) mod logs;
-pub(crate) mod mounts;
-pub(crate) mod namespaces;
-mod network;
-mod progress;
-mod record;
-mod registry;
+pub(crate) mod network;
+pub(crate) mod progress;
+pub(crate) mod record;
 pub(crate) mod settings;
-pub(crate) mod shim_client;
-mod shim_launch;
-pub(crate) mod status;
-pub(crate) mod step;
-pub(crate) mod unlisted;
+pub(crate) mod signal;
+pub(crate) mod stopping;
 mod users;
 
-pub use id::ContainerId;
+pub(crate) use containers::Containers;
 pub(crate) use instance::Container;
 pub use record::{ContainerState, Record, Status};
-pub(crate) use registry::Registry;
+
+pub use crate::container_id::ContainerId;

@@ -1,10 +1,6 @@
 //! What the daemon's flags give to containers that do not ask for something else.
 
 use bollard_stubs::models::{HostConfig, HostConfigCgroupnsModeEnum, ResourcesUlimits};
-use swarm_base::error::Result;
-use swarm_oci::spec::ulimits;
-
-use crate::container::settings::security::Security;
 
 /// Defaults of options of `docker run`.
 #[derive(Debug, Clone, Default)]
@@ -28,14 +24,6 @@ pub struct ContainerDefaults {
 }
 
 impl ContainerDefaults {
-    /// Rejects defaults with which no container could start.
-    pub(crate) fn check(&self) -> Result<()> {
-        let mut host = HostConfig::default();
-        self.fill_at_start(&mut host);
-        Security::of(&host)?;
-        ulimits::rlimits(&host).map(drop)
-    }
-
     /// Fills in the defaults that a container keeps from its creation on. With cgroups of version 1, a privileged container
     /// stays in the host's cgroup namespace.
     pub(crate) fn fill_at_create(&self, host: &mut HostConfig, has_cgroup_v2: bool) {

@@ -1,13 +1,11 @@
 //! The interface through which a cluster gives containers their addresses on overlay networks.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
 use bollard_stubs::models::NetworkCreateRequest;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use swarm_base::error::Result;
-use tokio::sync::watch;
 
 /// A container's address on an overlay network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,18 +32,11 @@ pub struct LeaseRequest {
 /// Gives out addresses on overlay networks.
 pub trait Lessor: Send + Sync {
     /// Gets an address, and makes the network and the endpoint reach [`Overlays`](swarm_overlay::Overlays). The container is locked
-    /// meanwhile, so [`Engine::with_lease`](crate::Engine::with_lease) waits for it.
+    /// meanwhile, so `Networking::with_lease` waits for it.
     fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease>>;
 
     /// The settings of a leased network, if each node creates it for itself. Such a lease has no address.
     fn own_network(&self, _network_id: &str) -> Option<NetworkCreateRequest> {
         None
     }
-}
-
-/// The engine's side of leases.
-#[derive(Default)]
-pub(crate) struct Leases {
-    pub(crate) lessor: watch::Sender<Option<Arc<dyn Lessor>>>,
-    pub(crate) changes: watch::Sender<()>,
 }

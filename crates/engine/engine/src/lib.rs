@@ -5,21 +5,30 @@
 //! types of the Docker Engine API (`bollard_stubs::models`), so that the API and the engine need no third set of names
 //! between them. Images are in `swarm-image`, and kernel networking is in `swarm-network`.
 //!
-//! [`Engine`] has the operations on containers and plugins, one file each. The engine hands out `Networks`, `Volumes` and
-//! the `ImageStore`, which know containers only through `NetworkUsers`, `MountedBy` and `ImageUsers`.
+//! [`Engine`] has the lifecycle of containers, and hands out the other parts. Each part owns its state. A module imports
+//! only from the modules after it in this table, and a test checks that. Networks, volumes and images know containers
+//! only through `NetworkUsers`, `MountedBy` and `ImageUsers`.
 //!
 //! | modules | what they do |
 //! |---|---|
-//! | `container` | creates, starts, serves and removes containers; its header lists the groups of operations |
+//! | `build`, `offline` | serve the builder, and let the crate `takeover` write records while no daemon runs |
+//! | `engine` | creates, starts, stops, inspects and removes containers |
+//! | `listing`, `copy`, `exec`, `health_checks` | are `docker ps`, `cp` and `exec`, and probe running containers |
+//! | `plugin_manager`, `log_plugins` | run the managed plugins, and hand the output of containers to plugins |
+//! | `bundle` | describes a container that starts to its shim |
+//! | `mounts`, `networking`, `namespaces` | prepare the host for a container's start, and clean up after its end |
+//! | `config_check` | checks the engine's settings |
+//! | `container` | has the records of containers, and their state in memory |
+//! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
 //! | `network` | keeps the node's networks by name: definitions, subnets and options |
+//! | `plugin` | finds and calls plugins |
 //! | `lessor` | gets addresses on overlay networks for containers that are not tasks; a task comes with its addresses |
 //! | `needs` | keeps prunes away from the containers, images and volumes that live tasks need |
-//! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
-//! | `plugin` | finds plugins, and supervises the managed ones |
-//! | `build` | gives the builder overlays of open directories |
+//! | `machine`, `config`, `defaults` | have the settings and the cgroups, and start the shim and the other applets |
 //! | `api_socket` | keeps a socket of the API alive for the containers that mount it |
 //! | `base_layer` | has the files that Docker adds to every container, such as `/.dockerenv` |
-//! | `offline` | lets the crate `takeover` write records while no daemon runs |
+//! | `scratch`, `propagation` | hand out directories for builds, and read the table of mounts |
+//! | `shim_client`, `container_id`, `blocking` | talk to a shim, name a container, and keep slow work off the runtime |
 //!
 //! # Invariants
 //!
@@ -34,19 +43,33 @@ mod api_socket;
 mod base_layer;
 mod blocking;
 pub mod build;
+mod bundle;
 mod config;
 mod config_check;
 mod container;
+mod container_id;
+mod copy;
 mod defaults;
 mod engine;
+mod exec;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod health_checks;
 mod lessor;
+mod listing;
+mod log_plugins;
+mod machine;
+mod mounts;
+mod namespaces;
 mod needs;
 pub mod network;
+mod networking;
 pub mod offline;
-mod open;
 pub mod plugin;
+mod plugin_manager;
+mod propagation;
+mod scratch;
+mod shim_client;
 pub mod volume;
 
 pub use api_socket::{ApiSocket, KeptSocket};
@@ -55,18 +78,24 @@ pub use config::{EngineConfig, LogDefaults};
 pub use container::ContainerId;
 pub use container::attach::{Attachment, Output};
 pub use container::attacher::AttachOptions;
-pub use container::commit::CommitOptions;
-pub use container::exec::ExecStreams;
-pub use container::health::monitor::Verdict;
-pub use container::health::probe::ProbeError;
-pub use container::lifecycle::prune::PruneReport;
-pub use container::lifecycle::stop::StopOptions;
-pub use container::lifecycle::wait::WaitCondition;
 pub use container::logs::log_entry::{LogEntry, LogOptions, LogSource};
-pub use container::mounts::memory_files::MemoryFile;
-pub use container::status::selection::ListOptions;
-pub use container::status::usage::Usage;
+pub use copy::ContainerFiles;
 pub use defaults::ContainerDefaults;
 pub use engine::Engine;
+pub use engine::commit::CommitOptions;
+pub use engine::lifecycle::prune::PruneReport;
+pub use engine::lifecycle::stop::StopOptions;
+pub use engine::lifecycle::wait::WaitCondition;
+pub use engine::status::usage::Usage;
+pub use exec::ExecStreams;
+pub use exec::Execs;
+pub use health_checks::HealthChecks;
+pub use health_checks::Verdict;
+pub use health_checks::probe::ProbeError;
 pub use lessor::{Lease, LeaseRequest, Lessor};
+pub use listing::Listing;
+pub use listing::selection::ListOptions;
+pub use mounts::memory_files::MemoryFile;
 pub use needs::{Need, TaskNeeds};
+pub use networking::Networking;
+pub use plugin_manager::{InstallRequest, PluginManager};

@@ -8,9 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use swarm_image::{Digest, ImageUser};
-
-use crate::engine::Engine;
 
 /// An object that a task needs. It may not exist yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,33 +65,17 @@ impl Needs {
         self.0.lock().contains_key(need)
     }
 
-    fn of_task(&self) -> TaskNeeds {
+    pub(crate) fn of_task(&self) -> TaskNeeds {
         TaskNeeds { all: self.clone(), own: Mutex::new(Some(BTreeSet::new())) }
     }
 
-    fn images(&self) -> Vec<String> {
+    pub(crate) fn images(&self) -> Vec<String> {
         let all = self.0.lock();
         let names = all.keys().filter_map(|need| match need {
             Need::Image(name) => Some(name.clone()),
             Need::Container(_) | Need::Volume(_) => None,
         });
         names.collect()
-    }
-}
-
-impl Engine {
-    /// The needs of a new task; none so far.
-    pub fn task_needs(&self) -> TaskNeeds {
-        self.inner.needs.of_task()
-    }
-
-    /// Like [`image_users`](Self::image_users), for a prune: live tasks count even if they have no container yet.
-    pub fn image_users_and_tasks(&self, image: &Digest) -> Vec<ImageUser> {
-        let is_it = |name: &String| self.images().resolve(name).is_ok_and(|it| it.id == *image);
-        let is_needed = self.inner.needs.images().iter().any(is_it);
-        let mut users = self.image_users(image);
-        users.extend(is_needed.then(|| ImageUser { container: String::new(), running: false }));
-        users
     }
 }
 

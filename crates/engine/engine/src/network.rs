@@ -1,7 +1,7 @@
 //! The networks of this node: `bridge`, `host`, `none`, user-defined bridges, macvlan and ipvlan networks, and overlay networks.
 //!
 //! [`Networks`] has the operations, one file each.
-//! Names are unique, and containers refer to networks by name. How a container joins one is in `container::network`.
+//! Names are unique, and containers refer to networks by name. How a container joins one is in `networking`.
 
 mod addressing;
 mod adopt;

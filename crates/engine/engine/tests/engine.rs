@@ -83,7 +83,7 @@ impl Drop for Fixture {
         let engine = self.engine.clone();
         let clean = async move {
             let all = swarm_engine::ListOptions { all: true, ..Default::default() };
-            for container in engine.list(&all).unwrap_or_default() {
+            for container in engine.listing().list(&all).unwrap_or_default() {
                 let _ =
                     engine.remove(container.id.as_deref().unwrap_or_default(), true, true).await;
             }
@@ -856,7 +856,8 @@ fn bridge_connects_containers() {
             assert!(Instant::now() < deadline, "no line {line:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let listed = fixture.engine.list(&swarm_engine::ListOptions::default()).expect("list");
+        let listed =
+            fixture.engine.listing().list(&swarm_engine::ListOptions::default()).expect("list");
         assert_eq!(listed[0].ports.as_ref().and_then(|p| p[0].public_port), Some(8080));
         fixture.engine.stop("server", &StopOptions::within(Some(0))).await.expect("stop");
         assert!(
@@ -919,6 +920,7 @@ async fn names_and_prefixes_resolve() {
     let all = swarm_engine::ListOptions { all: true, ..Default::default() };
     let names: Vec<_> = fixture
         .engine
+        .listing()
         .list(&all)
         .expect("list")
         .into_iter()
@@ -976,7 +978,7 @@ async fn filters_show_stopped_containers_only_on_request() {
         let filters = filters.iter().map(|(k, v)| ((*k).to_owned(), strings(&[v]).expect("one")));
         let filters = filters.collect();
         let options = swarm_engine::ListOptions { all, filters, ..Default::default() };
-        let listed = fixture.engine.list(&options).map_err(|error| error.to_string())?;
+        let listed = fixture.engine.listing().list(&options).map_err(|error| error.to_string())?;
         Ok::<_, String>(listed.into_iter().flat_map(|c| c.names).flatten().collect::<String>())
     };
     for (filter, running, all) in [
@@ -1046,7 +1048,8 @@ async fn starts_and_removes_many_containers_at_once() {
     });
     futures::future::join_all(starts).await;
     eprintln!("30 containers started in {:?}", started.elapsed());
-    let running = fixture.engine.list(&swarm_engine::ListOptions::default()).expect("list");
+    let running =
+        fixture.engine.listing().list(&swarm_engine::ListOptions::default()).expect("list");
     assert_eq!(running.len(), 30);
     let ends = (0..30).map(|n| {
         let fixture = &fixture;
@@ -1054,7 +1057,7 @@ async fn starts_and_removes_many_containers_at_once() {
     });
     futures::future::join_all(ends).await;
     let all = swarm_engine::ListOptions { all: true, ..Default::default() };
-    assert!(fixture.engine.list(&all).expect("list").is_empty());
+    assert!(fixture.engine.listing().list(&all).expect("list").is_empty());
     let overlays =
         std::fs::read_dir(fixture.directory.path().join("data/overlay")).expect("overlays");
     assert_eq!(overlays.count(), 0);

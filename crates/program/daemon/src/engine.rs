@@ -213,21 +213,22 @@ impl EngineBackend for EmbeddedEngine {
     ) -> EngineResult<ContainerInspectResponse> {
         let mut found = self.engine.inspect(id).map_err(refused)?;
         if size {
-            let (own, all) = aside(|| self.engine.sizes(id)).map_err(refused)?;
+            let (own, all) = aside(|| self.engine.listing().sizes(id)).map_err(refused)?;
             (found.size_rw, found.size_root_fs) = (Some(own), Some(all));
         }
         Ok(found)
     }
 
     fn chosen_mac_address(&self, id: &str) -> Option<String> {
-        self.engine.chosen_mac_address(id)
+        self.engine.networking().chosen_mac_address(id)
     }
 
     async fn list_containers(&self, options: ListContainers) -> EngineResult<Vec<u8>> {
         let ListContainers { all, limit, size, annotations, filters } = options;
         let filters = filters.into_map();
-        let list =
-            || self.engine.list_json(&ListOptions { all, limit, size, annotations, filters });
+        let list = || {
+            self.engine.listing().list_json(&ListOptions { all, limit, size, annotations, filters })
+        };
         let json = if size { aside(list) } else { list() };
         json.map_err(refused)
     }
@@ -264,7 +265,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn create_exec(&self, container: &str, config: ExecConfig) -> EngineResult<String> {
-        self.engine.create_exec(container, config).map_err(refused)
+        self.engine.execs().create(container, config).map_err(refused)
     }
 
     async fn start_exec(
@@ -273,18 +274,18 @@ impl EngineBackend for EmbeddedEngine {
         size: Option<(u16, u16)>,
         detach: bool,
     ) -> EngineResult<Option<(OutputStream, ContainerInput)>> {
-        let streams = self.engine.start_exec(id, size, detach).await.map_err(refused)?;
+        let streams = self.engine.execs().start(id, size, detach).await.map_err(refused)?;
         Ok(streams.map(|ExecStreams { output, input, end }| {
             (output_stream(output, end), Box::pin(input) as ContainerInput)
         }))
     }
 
     async fn resize_exec(&self, id: &str, rows: u16, columns: u16) -> EngineResult<()> {
-        self.engine.resize_exec(id, rows, columns).await.map_err(refused)
+        self.engine.execs().resize(id, rows, columns).await.map_err(refused)
     }
 
     async fn inspect_exec(&self, id: &str) -> EngineResult<ExecInspectResponse> {
-        self.engine.inspect_exec(id).map_err(refused)
+        self.engine.execs().inspect(id).map_err(refused)
     }
 
     async fn resize_container(&self, id: &str, rows: u16, columns: u16) -> EngineResult<()> {
@@ -481,15 +482,15 @@ impl EngineBackend for EmbeddedEngine {
         container: String,
         settings: EndpointSettings,
     ) -> EngineResult<()> {
-        self.engine.connect_network(id, &container, settings).await.map_err(refused)
+        self.engine.networking().connect(id, &container, settings).await.map_err(refused)
     }
 
     async fn disconnect_network(&self, id: &str, container: String) -> EngineResult<()> {
-        self.engine.disconnect_network(id, &container).await.map_err(refused)
+        self.engine.networking().disconnect(id, &container).await.map_err(refused)
     }
 
     async fn remove_link(&self, name: &str) -> EngineResult<()> {
-        self.engine.remove_link(name).map_err(refused)
+        self.engine.networking().remove_link(name).map_err(refused)
     }
 
     async fn create_volume(&self, request: VolumeCreateRequest) -> EngineResult<Volume> {

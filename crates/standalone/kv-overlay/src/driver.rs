@@ -86,7 +86,7 @@ impl ClusterStore {
             rewatch: Notify::new(),
             writing: Mutex::default(),
         });
-        this.engine.set_lessor(Some(this.clone()));
+        this.engine.networking().set_lessor(Some(this.clone()));
         this
     }
 

@@ -1,8 +1,8 @@
-//! The source code against the order that docs/ARCHITECTURE.md gives it.
+//! The source code against the order that its documentation gives it.
 
 use std::collections::HashMap;
 
-use super::documents::{find, read};
+use super::documents::{files, find, read, repository};
 
 /// A crate may import from its own group, and from the groups after it. Only tests may use the group `testing`.
 const GROUPS: [&str; 8] =
@@ -31,5 +31,31 @@ fn groups_of_crates_import_only_downwards() {
         }
     }
     assert!(groups.len() > 40, "the manifest lists the crates");
+    assert_eq!(upward, [""; 0]);
+}
+
+#[test]
+fn modules_of_the_engine_import_only_downwards() {
+    let source = repository().join("crates/engine/engine/src");
+    // The table in the crate's header gives the order.
+    let cells = find(r"(?m)^//! \| (`.*?) \|", &read(source.join("lib.rs")));
+    let order = find(r"`(\w+)`", &cells.concat());
+    let rank = |module: &str| order.iter().position(|it| it == module);
+
+    let mut upward = Vec::new();
+    for file in files(&source, "rs") {
+        let path = file.strip_prefix(&source).expect("a file of the crate").with_extension("");
+        let module = path.iter().next().expect("a name").to_string_lossy();
+        if ["lib", "fuzzing"].contains(&&*module) {
+            continue;
+        }
+        let own = rank(&module).unwrap_or_else(|| panic!("the table lacks {module}"));
+        // A path through the crate's root, such as `crate::Engine`, has no rank and would hide its module.
+        for imported in find(r"(?m)^[^/\n]*\bcrate::(\w*)", &read(&file)) {
+            if rank(&imported).is_none_or(|other| other < own) {
+                upward.push(format!("{} imports {imported}", path.display()));
+            }
+        }
+    }
     assert_eq!(upward, [""; 0]);
 }

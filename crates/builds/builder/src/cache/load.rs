@@ -27,7 +27,7 @@ impl Cache {
     /// This blocks.
     pub(crate) fn open(engine: Engine, rules: Vec<Prune>) -> Result<Self> {
         let failed = |error| io_error("reading the build cache")(error);
-        let directory = engine.builder_directory().join("cache");
+        let directory = engine.config().builder_directory().join("cache");
         DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(failed)?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(failed)?;
         let boot = boot.trim().to_owned();

@@ -16,7 +16,7 @@ pub(super) struct SecretDirectory(Scratch);
 
 impl SecretDirectory {
     pub(super) fn mount(engine: &Engine) -> Result<Self> {
-        let scratch = engine.scratch()?;
+        let scratch = engine.scratch().create()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("tmpfs"), scratch.path(), Some("tmpfs"), flags, Some("mode=700"))
             .map_err(|error| io_error("mounting a tmpfs for secrets")(error.into()))?;

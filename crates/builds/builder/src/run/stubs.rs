@@ -21,7 +21,7 @@ pub(super) struct Stubs(Vec<PathBuf>);
 
 /// The layer with the usual mount points.
 pub(super) fn layer(engine: &Engine) -> Result<PathBuf> {
-    let layer = engine.builder_directory().join("stubs");
+    let layer = engine.config().builder_directory().join("stubs");
     let create = || -> io::Result<()> {
         for directory in DIRECTORIES.map(|name| layer.join(name)) {
             fs::create_dir_all(&directory)?;

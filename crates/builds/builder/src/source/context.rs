@@ -63,7 +63,7 @@ impl Job {
         what: &str,
         reporter: &Reporter,
     ) -> Result<DirectoryView> {
-        let scratch = self.engine.scratch()?;
+        let scratch = self.engine.scratch().create()?;
         let selection = Selection { name: name.to_owned(), paths, exclude: Vec::new() };
         self.transfer(&selection, scratch.path(), what, reporter).await?;
         Ok(DirectoryView::new(scratch.path().to_owned(), scratch))

@@ -72,7 +72,7 @@ impl Drop for Group {
 impl Job {
     pub(crate) async fn check_out(&self, git: &Git) -> Result<Files> {
         let draft = self.cache.draft()?;
-        let work = self.engine.scratch()?;
+        let work = self.engine.scratch().create()?;
         let directory = work.path().join("repository");
         copy::create_root(&directory)?;
         let Login { url, options, mut variables } = Login::of(&git.remote);

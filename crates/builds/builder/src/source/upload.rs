@@ -25,7 +25,7 @@ impl Upload {
         engine: &Engine,
         body: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Self> {
-        let upload = Self(engine.scratch()?);
+        let upload = Self(engine.scratch().create()?);
         receive(body, move |stream| store(stream, &upload.files()).map(|()| upload)).await
     }
 

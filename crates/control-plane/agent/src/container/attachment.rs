@@ -119,7 +119,7 @@ impl Attachments {
         let id = &request.container_id;
         let mut refused_at = None;
         while self.channel.borrow().is_some()
-            && engine.with_lease(id, &lease, |names| names.is_some()).await
+            && engine.networking().with_lease(id, &lease, |names| names.is_some()).await
             && !self.leases.borrow().values().flatten().any(|held| *held == lease)
         {
             match timeout(ATTACH_MAX, self.attach(&request)).await {
@@ -135,7 +135,7 @@ impl Attachments {
                         "the managers no longer give a container its address"
                     );
                     if status.code() == Code::FailedPrecondition {
-                        engine.end_lease(id, &lease).await;
+                        engine.networking().end_lease(id, &lease).await;
                     }
                     return;
                 }
@@ -211,7 +211,7 @@ impl AttachmentController {
             let mut known = self.names.lock();
             Some(std::mem::replace(&mut *known, names) != *known)
         };
-        self.engine.with_lease(&self.container_id, self.lease.as_ref()?, decide).await
+        self.engine.networking().with_lease(&self.container_id, self.lease.as_ref()?, decide).await
     }
 }
 
@@ -227,7 +227,7 @@ impl Controller for AttachmentController {
     }
 
     async fn wait(&self) -> Result<Progress, ControllerError> {
-        let mut changes = self.engine.lease_changes();
+        let mut changes = self.engine.networking().lease_changes();
         while let Some(has_changed) = self.observe().await {
             if has_changed {
                 return Ok(Progress::Partial);

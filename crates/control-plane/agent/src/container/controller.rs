@@ -213,7 +213,7 @@ impl Controller for ContainerController {
             .await?;
             self.is_started.store(true, Ordering::Relaxed);
         }
-        match self.engine.wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
+        match self.engine.health().wait_healthy(&self.name).await.map_err(|error| fatal(&error))? {
             Verdict::Fit if self.readiness.is_some() => self.watch(true).await,
             Verdict::Fit => self.set_ready(true).await.map(|()| Progress::Done),
             Verdict::Unhealthy => self.stop_unhealthy().await,
@@ -398,7 +398,7 @@ impl ContainerController {
         };
         let verdict = tokio::select! {
             biased;
-            verdict = self.engine.wait_unhealthy(&self.name) => verdict,
+            verdict = self.engine.health().wait_unhealthy(&self.name) => verdict,
             is_ready = readiness => {
                 self.set_ready(is_ready).await?;
                 return Ok(if is_starting && is_ready { Progress::Done } else { Progress::Partial });

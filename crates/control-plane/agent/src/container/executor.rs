@@ -125,7 +125,7 @@ impl ContainerExecutor {
             filters: filters.into_iter().collect(),
             ..ListOptions::default()
         };
-        let containers = match self.engine.list(&options) {
+        let containers = match self.engine.listing().list(&options) {
             Ok(containers) => containers,
             Err(error) => return warn!(%error, "failed to list the tasks' containers"),
         };
@@ -238,7 +238,7 @@ impl Executor for ContainerExecutor {
     async fn configure(&self, _node: &Node) {}
 
     fn join(&self) {
-        self.engine.set_lessor(Some(self.attachments.clone()));
+        self.engine.networking().set_lessor(Some(self.attachments.clone()));
     }
 
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
@@ -266,12 +266,12 @@ impl Executor for ContainerExecutor {
 
     async fn leave(&self) {
         self.peers.leave();
-        self.engine.set_lessor(None);
+        self.engine.networking().set_lessor(None);
         self.attachments.detach_all().await;
         self.remove_tasks().await;
         self.images.release().await;
         self.volumes.leave().await;
-        self.engine.end_leases().await;
+        self.engine.networking().end_leases().await;
         if let Err(error) = self.overlays.clear().await {
             warn!(%error, "failed to remove the overlay networks");
         }

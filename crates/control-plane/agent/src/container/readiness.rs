@@ -59,6 +59,7 @@ impl Monitor {
             let timeout = self.check.timeout;
             let result = match &self.check.probe {
                 Probe::Command(command) => engine
+                    .health()
                     .probe_command(container, command, timeout)
                     .await
                     .map_err(ProbeFailure::Command),

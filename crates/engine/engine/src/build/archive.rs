@@ -15,7 +15,7 @@ use swarm_files::root::open_in_root;
 use tokio::io::AsyncRead;
 use tokio_util::sync::CancellationToken;
 
-use crate::container::copy::extract::extract_below;
+use crate::copy::extract::extract_below;
 
 /// Whether the bytes begin with a tar archive, compressed or not.
 pub fn is_archive(content: impl Read + Send) -> bool {

@@ -30,7 +30,7 @@ impl Overlay {
             let message = format!("max depth exceeded: the kernel stacks {LAYERS_MAX} layers");
             return Err(Error::invalid(message));
         }
-        let scratch = engine.scratch()?;
+        let scratch = engine.scratch().create()?;
         mount_in(scratch.path(), layers).map_err(io_error("mounting the layers"))?;
         Ok(Self { root: scratch.path().join("root"), scratch })
     }

@@ -19,8 +19,8 @@ use tokio::sync::{oneshot, watch};
 use super::attacher::{AttachOptions, Attacher};
 use super::logs::log_entry::LogSource;
 use super::progress::Progress;
-use super::{Container, Record, shim_client};
-use crate::engine::Engine;
+use super::{Container, Record};
+use crate::shim_client;
 
 /// How long a client waits for the exit code after the output has ended. Only a plugin that hangs takes this long.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,42 +38,6 @@ pub struct Attachment {
 enum Connection {
     Open(UnixStream),
     AtNextStart(oneshot::Receiver<UnixStream>),
-}
-
-impl Engine {
-    /// Attaches to a container's streams. If the container does not run, this attaches to its next run.
-    pub async fn attach(&self, reference: &str, options: AttachOptions) -> Result<Attachment> {
-        let container = self.container(reference)?;
-        if container.is_paused() {
-            return Err(Error::conflict(format!(
-                "container {reference} is paused, unpause the container before attach"
-            )));
-        }
-        let progress = container.progress.subscribe();
-        let exits = progress.borrow().exits;
-        let connection = match container.wait_for_start(options) {
-            Some(connection) => Connection::AtNextStart(connection),
-            None => {
-                let failed = |error| io_error(format!("attaching to {reference}"))(error);
-                Connection::Open(connect(&container.bundle, options).await.map_err(failed)?)
-            }
-        };
-        container.publish(&self.inner.events, "attach", &[]);
-        Ok(Attachment { connection, progress, exits })
-    }
-
-    /// Sets the size of a running container's terminal.
-    pub async fn resize(&self, reference: &str, rows: u16, columns: u16) -> Result<()> {
-        let container = self.container(reference)?;
-        let shim = container.shim().filter(|_| container.read(Record::is_running));
-        let shim = shim
-            .ok_or_else(|| Error::conflict(format!("Container {} is not running", container.id)))?;
-        let resized = shim.resize(rows, columns).await;
-        resized.map_err(io_error(format!("resizing the terminal of {reference}")))?;
-        let size = [("height", rows.to_string()), ("width", columns.to_string())];
-        container.publish(&self.inner.events, "resize", &size);
-        Ok(())
-    }
 }
 
 impl Attachment {
@@ -103,7 +67,7 @@ pub struct Output(BufReader<OwnedReadHalf>);
 
 impl Output {
     /// The two directions of a connection.
-    pub(super) fn split(connection: UnixStream) -> (Self, OwnedWriteHalf) {
+    pub(crate) fn split(connection: UnixStream) -> (Self, OwnedWriteHalf) {
         let (read, write) = connection.into_split();
         (Self(BufReader::new(read)), write)
     }
@@ -137,6 +101,31 @@ impl Output {
 }
 
 impl Container {
+    /// Attaches to the streams of the container, which errors call `reference`. If it does not run, this attaches to
+    /// its next run.
+    pub(crate) async fn attach(
+        &self,
+        reference: &str,
+        options: AttachOptions,
+    ) -> Result<Attachment> {
+        if self.is_paused() {
+            return Err(Error::conflict(format!(
+                "container {reference} is paused, unpause the container before attach"
+            )));
+        }
+        let progress = self.progress.subscribe();
+        let exits = progress.borrow().exits;
+        let connection = match self.wait_for_start(options) {
+            Some(connection) => Connection::AtNextStart(connection),
+            None => {
+                let failed = |error| io_error(format!("attaching to {reference}"))(error);
+                Connection::Open(connect(&self.bundle, options).await.map_err(failed)?)
+            }
+        };
+
+        Ok(Attachment { connection, progress, exits })
+    }
+
     /// Registers a client for the container's next start; `None` if the container runs.
     fn wait_for_start(&self, options: AttachOptions) -> Option<oneshot::Receiver<UnixStream>> {
         let mut attachers = self.attachers.lock();
@@ -171,7 +160,7 @@ impl Container {
     }
 }
 
-pub(super) async fn connect(bundle: &Path, options: AttachOptions) -> io::Result<UnixStream> {
+pub(crate) async fn connect(bundle: &Path, options: AttachOptions) -> io::Result<UnixStream> {
     let AttachOptions { stdin, stdout, stderr } = options;
     let [stdin, stdout, stderr] = [stdin, stdout, stderr].map(u8::from);
     shim_client::connect_with_request(bundle, &format!("attach {stdin}{stdout}{stderr}\n")).await

@@ -1,10 +1,6 @@
 //! Health checks: when to probe a container, and what the results mean for its health.
 //!
-//! This module decides without a clock. The loop is in `monitor`, and a single run of the command in `probe`. Mirrors
-//! moby's `daemon/health.go`.
-
-pub(crate) mod monitor;
-pub(crate) mod probe;
+//! This module decides without a clock. The module `health_checks` runs the commands. Mirrors moby's `daemon/health.go`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -130,6 +126,11 @@ pub(crate) struct HealthCheck {
 }
 
 impl HealthCheck {
+    /// A check for a single probe, which needs neither an interval nor retries.
+    pub(crate) fn once(command: Vec<String>, timeout: Duration) -> Self {
+        Self { command, timeout, ..Self::default() }
+    }
+
     /// The check of a container; `None` if it has none or one of an unknown kind.
     pub(crate) fn of(config: &ContainerConfig) -> Option<Self> {
         let check = config.healthcheck.as_ref()?;

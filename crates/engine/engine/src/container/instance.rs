@@ -1,6 +1,6 @@
 //! A container in memory: its record, its locks and the connection to its shim.
 //!
-//! The files of the operations extend [`Container`].
+//! `attach`, `logs` and `api_sockets` extend [`Container`].
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -16,13 +16,13 @@ use swarm_files::overlay::Overlay;
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
-use super::copy::copies::Copies;
-use super::id::ContainerId;
+use super::copies::Copies;
+use super::list_entry::ListedJson;
 use super::progress::Progress;
 use super::record::{Record, Status, created};
-use super::shim_client::ShimClient;
-use super::status::list_entry::ListedJson;
 use crate::config::EngineConfig;
+use crate::container_id::ContainerId;
+use crate::shim_client::ShimClient;
 
 /// How long to wait before retrying to save a record that could not be written.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -38,19 +38,19 @@ pub(crate) struct Container {
     pub(crate) overlay: Overlay,
     pub(crate) cgroup: PathBuf,
     /// When it was created, in nanoseconds since the epoch.
-    pub(super) created: u64,
+    pub(crate) created: u64,
     record: Mutex<Record>,
     /// Its entry in recent lists. Set and cleared only while the record is locked.
     list_entry: Mutex<Weak<ListedJson>>,
     /// Held by everything that changes the container's lifecycle.
     pub(crate) operation: tokio::sync::Mutex<()>,
     /// Held while the container is frozen or thawed.
-    pub(super) freezing: tokio::sync::Mutex<()>,
+    pub(crate) freezing: tokio::sync::Mutex<()>,
     pub(crate) progress: watch::Sender<Progress>,
     shim: Mutex<Option<ShimClient>>,
     /// The clients that attached before the next start.
-    pub(super) attachers: Mutex<Vec<Attacher>>,
-    pub(super) copies: Copies,
+    pub(crate) attachers: Mutex<Vec<Attacher>>,
+    pub(crate) copies: Copies,
     /// The delay before the current run, if a restart policy caused one.
     last_delay: Mutex<Duration>,
     /// Set during a removal, so that the container is not started meanwhile.
@@ -105,6 +105,10 @@ impl Container {
 
     pub(crate) fn is_marked_for_removal(&self) -> bool {
         self.removal.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.read(|record| record.state.paused)
     }
 
     /// A copy of the record.
@@ -167,12 +171,12 @@ impl Container {
     }
 
     /// The entry that was made from the present record, if it still exists. Call this within [`Container::read`].
-    pub(super) fn list_entry(&self) -> Option<Arc<ListedJson>> {
+    pub(crate) fn list_entry(&self) -> Option<Arc<ListedJson>> {
         self.lock_list_entry().upgrade()
     }
 
     /// Call this within the [`Container::read`] that made the entry.
-    pub(super) fn set_list_entry(&self, entry: &Arc<ListedJson>) {
+    pub(crate) fn set_list_entry(&self, entry: &Arc<ListedJson>) {
         *self.lock_list_entry() = Arc::downgrade(entry);
     }
 

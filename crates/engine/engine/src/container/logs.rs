@@ -23,43 +23,34 @@ use tokio::sync::mpsc;
 use self::log_entry::{LogEntry, LogOptions};
 use self::log_files::{LogFiles, SET_BACK_NANOS_MAX};
 use super::Container;
-use crate::engine::Engine;
 
 /// How often a followed log is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(50);
 /// How many blocks are read ahead of a slow reader.
 const BLOCKS_AHEAD_MAX: usize = 1;
 
-impl Engine {
-    /// Reads a container's log as a stream, oldest line first.
-    pub fn logs(
-        &self,
-        reference: &str,
+impl Container {
+    /// Reads the log as a stream, oldest line first.
+    pub(crate) fn logs(
+        self: Arc<Self>,
         options: LogOptions,
     ) -> Result<impl Stream<Item = Result<LogEntry>> + Send + 'static + use<>> {
-        let container = self.container(reference)?;
-        if container.read(|record| log_config::rotation(record.host.log_config.as_ref()))?.is_none()
-        {
+        if self.read(|record| log_config::rotation(record.host.log_config.as_ref()))?.is_none() {
             let message = "configured logging driver does not support reading";
             return Err(Error::new(ErrorClass::NotImplemented, message));
         }
         // Opened before the client gets an answer, since it may remove the container and then read the stream.
-        let path = container.log_path();
+        let path = self.log_path();
         let files =
             LogFiles::open(path.clone(), options.follow).map_err(io_error(path.display()))?;
         let (sender, mut receiver) = mpsc::channel(BLOCKS_AHEAD_MAX);
         tokio::spawn(async move {
-            if let Err(error) = read_all(container, files, options, &sender).await {
+            if let Err(error) = read_all(self, files, options, &sender).await {
                 let _ = sender.send(Err(error)).await;
             }
         });
         let blocks = stream::poll_fn(move |context| receiver.poll_recv(context));
         Ok(blocks.map_ok(|entries| stream::iter(entries.into_iter().map(Ok))).try_flatten())
-    }
-
-    /// The attributes of every line of a container's log, as pairs of key and value.
-    pub fn log_attributes(&self, reference: &str) -> Result<Vec<(String, String)>> {
-        Ok(self.container(reference)?.read(log_attributes::attributes))
     }
 }
 

@@ -14,9 +14,9 @@ use swarm_files::record_file;
 use swarm_network::Attachment;
 
 use super::health::{Health, HealthStatus};
-use super::id::ContainerId;
 use super::network::sandbox::Sandbox;
 use super::network::settings::requested;
+use crate::container_id::ContainerId;
 use crate::network::BRIDGE;
 
 /// Version of the file's format.

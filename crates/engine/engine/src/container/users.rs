@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use parking_lot::Mutex;
-
+use super::Containers;
 use super::record::Record;
-use super::registry::Registry;
 use crate::network::NetworkUsers;
 use crate::volume::MountedBy;
 
-impl NetworkUsers for Mutex<Registry> {
+impl NetworkUsers for Containers {
     fn name_of(&self, container_id: &str) -> Option<String> {
-        let container = self.lock().resolve(container_id).ok()?;
+        let container = self.get(container_id).ok()?;
         Some(container.read(|record| record.name.clone()))
     }
 
@@ -24,16 +22,16 @@ impl NetworkUsers for Mutex<Registry> {
     }
 }
 
-impl MountedBy for Mutex<Registry> {
+impl MountedBy for Containers {
     fn of(&self, volume: &str) -> Vec<String> {
-        let containers = self.lock().all();
+        let containers = self.all();
         let mounts_it = |record: &Record| volume_names(record).any(|name| name == volume);
         let users = containers.iter().filter(|container| container.read(mounts_it));
         users.map(|container| container.id.to_string()).collect()
     }
 
     fn of_all(&self) -> HashMap<String, Vec<String>> {
-        let containers = self.lock().all();
+        let containers = self.all();
         let mut users: HashMap<String, Vec<String>> = HashMap::new();
         for container in containers {
             // A container may mount a volume twice, and is still one user.
@@ -47,10 +45,8 @@ impl MountedBy for Mutex<Registry> {
     }
 }
 
-fn any_record(registry: &Mutex<Registry>, is_wanted: impl Fn(&Record) -> bool) -> bool {
-    // The registry is unlocked again before any record is locked.
-    let containers = registry.lock().all();
-    containers.iter().any(|container| container.read(&is_wanted))
+fn any_record(containers: &Containers, is_wanted: impl Fn(&Record) -> bool) -> bool {
+    containers.all().iter().any(|container| container.read(&is_wanted))
 }
 
 fn volume_names(record: &Record) -> impl Iterator<Item = &str> {

@@ -24,7 +24,7 @@ use swarm_tls::AnyCertificate;
 use super::discovery::{Address, Tls};
 
 /// How long a call may take. Docker gives a volume plugin as long to create or mount a volume.
-pub(super) const CALL_MAX: Duration = Duration::from_secs(120);
+pub(crate) const CALL_MAX: Duration = Duration::from_secs(120);
 /// Enough for a list of 100,000 volumes.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// How much of an answer that is not JSON an error shows.
@@ -41,7 +41,7 @@ pub struct Endpoint {
     /// The directory in which a managed plugin creates its socket. No link leads out of it.
     pub(super) socket_root: Option<PathBuf>,
     /// Directories of a managed plugin, each with its place on the host. The first one that contains a path counts.
-    pub(super) directories: Vec<(PathBuf, PathBuf)>,
+    pub(crate) directories: Vec<(PathBuf, PathBuf)>,
     pub(super) call_max: Duration,
 }
 
@@ -163,7 +163,7 @@ impl Endpoint {
 }
 
 /// Opens a socket's file, following links as if `root` were the root. Its path in `/proc` is short enough to connect to.
-pub(super) fn open_socket(socket: &Path, root: Option<&Path>) -> std::io::Result<OwnedFd> {
+pub(crate) fn open_socket(socket: &Path, root: Option<&Path>) -> std::io::Result<OwnedFd> {
     match root {
         Some(root) => {
             Root::open(root)?.open_in(socket.strip_prefix(root).unwrap_or(socket), OFlag::O_PATH)

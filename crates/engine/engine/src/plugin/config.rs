@@ -21,7 +21,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kind that a capability of a managed plugin, or an interface of another one, stands for.
-    pub(super) fn of(capability: &str) -> Option<Self> {
+    pub(crate) fn of(capability: &str) -> Option<Self> {
         match capability.to_ascii_lowercase().as_str() {
             "volumedriver" => Some(Self::Volume),
             "logdriver" => Some(Self::Log),
@@ -31,7 +31,7 @@ impl Kind {
     }
 
     /// The name of the plugin's interface.
-    pub(super) fn interface(self) -> &'static str {
+    pub(crate) fn interface(self) -> &'static str {
         match self {
             Self::Volume => "VolumeDriver",
             Self::Log => "LogDriver",
@@ -43,90 +43,90 @@ impl Kind {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Config {
-    pub(super) args: Arguments,
+    pub(crate) args: Arguments,
     description: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     docker_version: String,
     documentation: String,
-    pub(super) entrypoint: Option<Vec<String>>,
-    pub(super) env: Option<Vec<Variable>>,
-    pub(super) interface: Interface,
-    pub(super) ipc_host: bool,
-    pub(super) linux: Linux,
-    pub(super) mounts: Option<Vec<Mount>>,
-    pub(super) network: Network,
-    pub(super) pid_host: bool,
-    pub(super) propagated_mount: String,
+    pub(crate) entrypoint: Option<Vec<String>>,
+    pub(crate) env: Option<Vec<Variable>>,
+    pub(crate) interface: Interface,
+    pub(crate) ipc_host: bool,
+    pub(crate) linux: Linux,
+    pub(crate) mounts: Option<Vec<Mount>>,
+    pub(crate) network: Network,
+    pub(crate) pid_host: bool,
+    pub(crate) propagated_mount: String,
     /// Docker shows the user, but runs every plugin as root.
     user: User,
-    pub(super) work_dir: String,
+    pub(crate) work_dir: String,
     #[serde(rename = "rootfs", skip_serializing_if = "Option::is_none")]
-    pub(super) rootfs: Option<Rootfs>,
+    pub(crate) rootfs: Option<Rootfs>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     description: String,
-    pub(super) name: String,
-    pub(super) settable: Option<Vec<String>>,
-    pub(super) value: Option<Vec<String>>,
+    pub(crate) name: String,
+    pub(crate) settable: Option<Vec<String>>,
+    pub(crate) value: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Variable {
+pub(crate) struct Variable {
     description: String,
-    pub(super) name: String,
-    pub(super) settable: Option<Vec<String>>,
-    pub(super) value: Option<String>,
+    pub(crate) name: String,
+    pub(crate) settable: Option<Vec<String>>,
+    pub(crate) value: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Interface {
+pub(crate) struct Interface {
     #[serde(skip_serializing_if = "String::is_empty")]
     protocol_scheme: String,
-    pub(super) socket: String,
+    pub(crate) socket: String,
     /// Each is `PREFIX.CAPABILITY/VERSION`.
     types: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Linux {
-    pub(super) allow_all_devices: bool,
-    pub(super) capabilities: Option<Vec<String>>,
-    pub(super) devices: Option<Vec<Device>>,
+pub(crate) struct Linux {
+    pub(crate) allow_all_devices: bool,
+    pub(crate) capabilities: Option<Vec<String>>,
+    pub(crate) devices: Option<Vec<Device>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Device {
+pub(crate) struct Device {
     description: String,
-    pub(super) name: String,
-    pub(super) path: Option<String>,
-    pub(super) settable: Option<Vec<String>>,
+    pub(crate) name: String,
+    pub(crate) path: Option<String>,
+    pub(crate) settable: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Mount {
+pub(crate) struct Mount {
     description: String,
-    pub(super) destination: String,
-    pub(super) name: String,
-    pub(super) options: Option<Vec<String>>,
-    pub(super) settable: Option<Vec<String>>,
-    pub(super) source: Option<String>,
+    pub(crate) destination: String,
+    pub(crate) name: String,
+    pub(crate) options: Option<Vec<String>>,
+    pub(crate) settable: Option<Vec<String>>,
+    pub(crate) source: Option<String>,
     #[serde(rename = "Type")]
-    pub(super) kind: String,
+    pub(crate) kind: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Network {
+pub(crate) struct Network {
     #[serde(rename = "Type")]
-    pub(super) kind: String,
+    pub(crate) kind: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -140,10 +140,10 @@ struct User {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Rootfs {
-    pub(super) diff_ids: Vec<String>,
+pub(crate) struct Rootfs {
+    pub(crate) diff_ids: Vec<String>,
     #[serde(rename = "type")]
-    pub(super) kind: String,
+    pub(crate) kind: String,
 }
 
 impl Config {
@@ -156,11 +156,11 @@ impl Config {
     }
 
     /// The capabilities of the interface, such as `volumedriver`.
-    pub(super) fn capabilities(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn capabilities(&self) -> impl Iterator<Item = &str> {
         self.interface.types.iter().flatten().filter_map(|kind| capability(kind))
     }
 
-    pub(super) fn provides(&self, kind: Kind) -> bool {
+    pub(crate) fn provides(&self, kind: Kind) -> bool {
         self.capabilities().any(|capability| Kind::of(capability) == Some(kind))
     }
 

@@ -1,5 +1,6 @@
 //! Finds a plugin by its name and kind, and lists the plugins of a kind. A managed plugin comes before a socket.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,10 +11,11 @@ use tokio::sync::watch;
 
 use super::client::{CALL_MAX, Endpoint, Failure};
 use super::config::Kind;
-use super::discovery::{self, Found};
-use super::store::{Managed, Plugins, not_found};
+use super::discovery;
+use super::discovery::Found;
+use super::store::{Activation, Managed, Plugins, not_found};
 use super::supervisor::START_MAX;
-use crate::plugin::store::Activation;
+use crate::container_id::ContainerId;
 
 /// How long a list waits for a plugin's first answer. `docker info` and the node's registration wait as long.
 const LIST_ACTIVATION_MAX: Duration = Duration::from_secs(1);
@@ -73,6 +75,15 @@ impl Plugins {
     /// The name that a plugin shows, which has a tag if the plugin is managed.
     pub(crate) fn full_name(&self, name: &str) -> String {
         self.resolve(name).map_or_else(|_| name.to_owned(), |plugin| plugin.name.clone())
+    }
+
+    /// The host's path of the pipe from a container to this log plugin.
+    pub(crate) fn log_pipe(&self, driver: &str, container: &ContainerId) -> PathBuf {
+        let directory = match self.resolve(driver) {
+            Ok(plugin) => plugin.exec_directory.join("logging"),
+            Err(_) => self.plugin_dir.with_file_name("logging"),
+        };
+        directory.join(container.as_str())
     }
 
     /// Reports when a plugin was enabled, disabled or newly found.

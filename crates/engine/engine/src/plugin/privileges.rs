@@ -15,7 +15,7 @@ pub struct Privilege {
 }
 
 /// The privileges of a config, in Docker's order and words.
-pub(super) fn required(config: &Config) -> Vec<Privilege> {
+pub(crate) fn required(config: &Config) -> Vec<Privilege> {
     let mut all = Vec::new();
     let mut add = |name: &str, description: &str, value: &[String]| {
         let name = name.to_owned();
@@ -48,7 +48,7 @@ pub(super) fn required(config: &Config) -> Vec<Privilege> {
 
 /// Fails unless the user granted exactly what the config asks for. The plugin may have changed in the registry since
 /// the user was asked.
-pub(super) fn check(config: &Config, granted: &[Privilege]) -> Result<()> {
+pub(crate) fn check(config: &Config, granted: &[Privilege]) -> Result<()> {
     let sorted = |privileges: &[Privilege]| {
         let mut pairs: Vec<_> =
             privileges.iter().map(|one| (one.name.clone(), one.value.clone())).collect();

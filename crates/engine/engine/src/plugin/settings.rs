@@ -9,10 +9,10 @@ use super::config::{Config, Device, Mount};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Settings {
-    pub(super) args: Vec<String>,
-    pub(super) devices: Vec<Device>,
-    pub(super) env: Vec<String>,
-    pub(super) mounts: Vec<Mount>,
+    pub(crate) args: Vec<String>,
+    pub(crate) devices: Vec<Device>,
+    pub(crate) env: Vec<String>,
+    pub(crate) mounts: Vec<Mount>,
 }
 
 impl Settings {
@@ -64,7 +64,7 @@ impl Settings {
     }
 
     /// The settings after an upgrade: the new defaults, and the user's values where the new config still takes them.
-    pub(super) fn upgraded(&self, old: &Config, new: &Config) -> Self {
+    pub(crate) fn upgraded(&self, old: &Config, new: &Config) -> Self {
         let defaults = Self::of(old).assignments(old);
         let mut settings = Self::of(new);
         for assignment in self.assignments(old).iter().filter(|one| !defaults.contains(one)) {

@@ -22,12 +22,12 @@ use super::discovery::Found;
 use super::settings::Settings;
 use super::supervisor::Supervisor;
 use crate::config::EngineConfig;
-use crate::container::ContainerId;
+use crate::container_id::ContainerId;
 
-pub(super) const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 1;
 const FILE: &str = "plugin.json";
 /// What the name of a directory with content starts with.
-pub(super) const CONTENT: &str = "content-";
+pub(crate) const CONTENT: &str = "content-";
 
 /// The plugins of one engine.
 pub struct Plugins {
@@ -38,53 +38,49 @@ pub struct Plugins {
     managed: Mutex<BTreeMap<String, Arc<Managed>>>,
     /// What the other plugins said they provide, by name.
     pub(super) activations: Mutex<HashMap<String, Activation>>,
-    /// The pipes to log plugins, by container. They stay open from the start of a run to its end.
-    pub(super) log_pipes: Mutex<HashMap<ContainerId, fs::File>>,
-    /// Wakes the task that watches the sockets of log plugins.
-    pub(super) log_started: Arc<tokio::sync::Notify>,
-    pub(super) changes: watch::Sender<()>,
+    pub(crate) changes: watch::Sender<()>,
 }
 
 /// A managed plugin.
-pub(super) struct Managed {
-    pub(super) id: ContainerId,
-    pub(super) name: String,
-    pub(super) directory: PathBuf,
+pub(crate) struct Managed {
+    pub(crate) id: ContainerId,
+    pub(crate) name: String,
+    pub(crate) directory: PathBuf,
     /// Its bundle and its socket.
-    pub(super) exec_directory: PathBuf,
+    pub(crate) exec_directory: PathBuf,
     record: Mutex<Record>,
     /// Held by everything that changes the plugin.
-    pub(super) operation: tokio::sync::Mutex<Option<Supervisor>>,
+    pub(crate) operation: tokio::sync::Mutex<Option<Supervisor>>,
     /// Whether it listens on its socket.
-    pub(super) is_ready: watch::Sender<bool>,
+    pub(crate) is_ready: watch::Sender<bool>,
 }
 
 /// A plugin's `plugin.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Record {
-    pub(super) version: u32,
+pub(crate) struct Record {
+    pub(crate) version: u32,
     pub name: String,
     /// Where it came from.
-    pub(super) reference: String,
-    pub(super) is_enabled: bool,
+    pub(crate) reference: String,
+    pub(crate) is_enabled: bool,
     /// The `--timeout` of `docker plugin enable`; 0 is the default.
-    pub(super) timeout_seconds: u64,
+    pub(crate) timeout_seconds: u64,
     pub config: Config,
-    pub(super) settings: Settings,
-    pub(super) content: Content,
+    pub(crate) settings: Settings,
+    pub(crate) content: Content,
 }
 
 /// One version of a plugin's files.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Content {
+pub(crate) struct Content {
     #[serde(rename = "folder")]
-    pub(super) directory: String,
+    pub(crate) directory: String,
     /// The blobs, which a push sends.
-    pub(super) config: Digest,
-    pub(super) layer: Digest,
+    pub(crate) config: Digest,
+    pub(crate) layer: Digest,
     /// The layers on top of that one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) upper_layers: Vec<Digest>,
+    pub(crate) upper_layers: Vec<Digest>,
 }
 
 impl Plugins {
@@ -96,8 +92,6 @@ impl Plugins {
             plugin_dir: config.plugin_dir.clone(),
             managed: Mutex::default(),
             activations: Mutex::default(),
-            log_pipes: Mutex::default(),
-            log_started: Arc::default(),
             changes: watch::Sender::new(()),
         };
         let Ok(entries) = fs::read_dir(&plugins.root) else { return Ok(plugins) };
@@ -116,16 +110,16 @@ impl Plugins {
         Ok(plugins)
     }
 
-    pub(super) fn scratch(&self) -> PathBuf {
+    pub(crate) fn scratch(&self) -> PathBuf {
         self.root.join(".tmp")
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Managed>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Managed>> {
         self.managed.lock().values().cloned().collect()
     }
 
     /// The plugin with this name or ID, or with the only ID that starts like this.
-    pub(super) fn resolve(&self, reference: &str) -> Result<Arc<Managed>> {
+    pub(crate) fn resolve(&self, reference: &str) -> Result<Arc<Managed>> {
         let managed = self.managed.lock();
         let name = Reference::parse(reference).map(|name| name.or_latest().familiar());
         if let Some(plugin) = name.ok().and_then(|name| managed.get(&name)) {
@@ -140,12 +134,12 @@ impl Plugins {
         }
     }
 
-    pub(super) fn check_free(&self, name: &str) -> Result<()> {
+    pub(crate) fn check_free(&self, name: &str) -> Result<()> {
         if self.managed.lock().contains_key(name) { Err(taken(name)) } else { Ok(()) }
     }
 
     /// Adds a plugin whose content is in `scratch`, which becomes its directory.
-    pub(super) fn add(&self, scratch: &Path, record: Record) -> Result<Arc<Managed>> {
+    pub(crate) fn add(&self, scratch: &Path, record: Record) -> Result<Arc<Managed>> {
         record.save(scratch)?;
         let plugin = self.plugin(ContainerId::random(), record);
         let failed = || io("store plugin");
@@ -164,7 +158,7 @@ impl Plugins {
     }
 
     /// Removes a plugin that neither runs nor has mounts.
-    pub(super) fn remove(&self, plugin: &Managed) -> Result<()> {
+    pub(crate) fn remove(&self, plugin: &Managed) -> Result<()> {
         durable::remove_directory(&self.scratch(), &plugin.directory)
             .map_err(io("remove plugin"))?;
         self.managed.lock().remove(&plugin.name);
@@ -186,16 +180,16 @@ impl Plugins {
 }
 
 impl Managed {
-    pub(super) fn record(&self) -> Record {
+    pub(crate) fn record(&self) -> Record {
         self.record.lock().clone()
     }
 
-    pub(super) fn read<T>(&self, read: impl FnOnce(&Record) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Record) -> T) -> T {
         read(&self.record.lock())
     }
 
     /// Changes the record on disk, then in memory. The caller holds the operation lock.
-    pub(super) fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
         let mut record = self.record();
         change(&mut record);
         record.save(&self.directory)?;
@@ -203,12 +197,12 @@ impl Managed {
         Ok(())
     }
 
-    pub(super) fn content(&self) -> PathBuf {
+    pub(crate) fn content(&self) -> PathBuf {
         self.read(|record| self.directory.join(&record.content.directory))
     }
 
     /// Removes the content before an upgrade, or that of an upgrade that was interrupted.
-    pub(super) fn remove_other_content(&self) {
+    pub(crate) fn remove_other_content(&self) {
         let own = self.content();
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(CONTENT) && entry.path() != own {
@@ -237,7 +231,7 @@ pub(crate) fn is_installed(config: &EngineConfig, name: &str) -> bool {
         || matches!(super::discovery::find(&config.plugin_dir, name), Ok(Some(_)))
 }
 
-pub(super) fn not_found(name: &str) -> Error {
+pub(crate) fn not_found(name: &str) -> Error {
     Error::not_found(format!("plugin {name:?} not found"))
 }
 

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) const START_MAX: Duration = Duration::from_secs(15);
 
 /// The task that keeps a plugin running.
-pub(super) struct Supervisor {
-    pub(super) stop: CancellationToken,
-    pub(super) task: JoinHandle<()>,
+pub(crate) struct Supervisor {
+    pub(crate) stop: CancellationToken,
+    pub(crate) task: JoinHandle<()>,
 }

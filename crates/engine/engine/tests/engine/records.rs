@@ -13,7 +13,7 @@ const KILLS: u64 = 8;
 /// The names of all containers, sorted.
 fn names(engine: &Engine) -> Vec<String> {
     let all = ListOptions { all: true, ..ListOptions::default() };
-    let containers = engine.list(&all).expect("list").into_iter();
+    let containers = engine.listing().list(&all).expect("list").into_iter();
     let mut names: Vec<String> = containers.flat_map(|c| c.names.unwrap_or_default()).collect();
     names.sort();
     names
@@ -139,7 +139,7 @@ async fn a_kill_at_any_moment_leaves_no_orphans() {
 
         let engine = open(directory).await;
         let all = ListOptions { all: true, ..ListOptions::default() };
-        let containers = engine.list(&all).expect("list");
+        let containers = engine.listing().list(&all).expect("list");
         let known: BTreeSet<String> = containers.iter().filter_map(|c| c.id.clone()).collect();
         let running: BTreeSet<String> =
             known.iter().filter(|id| pid(&engine, id) > 0).cloned().collect();

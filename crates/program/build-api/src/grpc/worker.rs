@@ -25,7 +25,7 @@ const BUILDKIT_VERSION: &str = "v0.25.2";
 pub(super) fn list(shared: &Shared) -> ListWorkersResponse {
     // Without this label, the plugin refuses `--output type=docker,dest=`. With it, the plugin leaves pushes to us.
     let mut labels = HashMap::from([(format!("{LABEL}.snapshotter"), "overlayfs".to_owned())]);
-    if let Some(address) = shared.engine.host_gateways().first() {
+    if let Some(address) = shared.engine.networking().host_gateways().first() {
         labels.insert(format!("{LABEL}.moby.host-gateway-ip"), address.to_string());
     }
     let Platform { os, architecture, variant, .. } = Platform::host();

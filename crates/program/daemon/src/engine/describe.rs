@@ -52,7 +52,7 @@ pub(crate) fn engine_id(data_root: &Path) -> String {
 
 pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<SystemInfo> {
     let containers =
-        engine.list(&ListOptions { all: true, ..Default::default() }).map_err(refused)?;
+        engine.listing().list(&ListOptions { all: true, ..Default::default() }).map_err(refused)?;
     let running = count(
         &containers,
         &[ContainerSummaryStateEnum::RUNNING, ContainerSummaryStateEnum::RESTARTING],

@@ -11,11 +11,11 @@ use super::error::refused;
 #[async_trait]
 impl ContainerFiles for EmbeddedEngine {
     async fn stat_path(&self, id: &str, path: &str) -> EngineResult<PathStat> {
-        self.engine.stat_path(id, path).await.map_err(refused)
+        self.engine.files().stat_path(id, path).await.map_err(refused)
     }
 
     async fn archive_path(&self, id: &str, path: &str) -> EngineResult<(PathStat, ArchiveStream)> {
-        let (stat, archive) = self.engine.archive_path(id, path).await.map_err(refused)?;
+        let (stat, archive) = self.engine.files().archive_path(id, path).await.map_err(refused)?;
         Ok((stat, archive.map_err(refused).boxed()))
     }
 
@@ -26,10 +26,10 @@ impl ContainerFiles for EmbeddedEngine {
         options: ExtractOptions,
         archive: BodyReader,
     ) -> EngineResult<()> {
-        self.engine.extract_archive(id, path, options, archive).await.map_err(refused)
+        self.engine.files().extract_archive(id, path, options, archive).await.map_err(refused)
     }
 
     async fn export_container(&self, id: &str) -> EngineResult<ArchiveStream> {
-        Ok(self.engine.export(id).await.map_err(refused)?.map_err(refused).boxed())
+        Ok(self.engine.files().export(id).await.map_err(refused)?.map_err(refused).boxed())
     }
 }

@@ -8,7 +8,8 @@ use serde_json::{Map, Value, json};
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters, PluginBackend, PullPlugin};
 use swarm_engine::Engine;
-use swarm_engine::plugin::{InstallRequest, Kind};
+use swarm_engine::plugin::Kind;
+use swarm_engine::{InstallRequest, PluginManager};
 use swarm_image::Reference;
 
 use super::error::refused;
@@ -25,24 +26,24 @@ impl PluginBackend for EmbeddedEngine {
     }
 
     async fn create(&self, name: &str, archive: BodyReader) -> EngineResult<()> {
-        self.engine.create_plugin(name, archive).await.map_err(refused)
+        self.engine.plugin_manager().create(name, archive).await.map_err(refused)
     }
 
     async fn privileges(&self, remote: &str, auth: &str) -> EngineResult<Value> {
         let remote = reference(remote)?;
         let auth = credentials(auth);
-        let privileges = Engine::plugin_privileges(&self.registry, &remote, &auth).await;
+        let privileges = PluginManager::privileges(&self.registry, &remote, &auth).await;
         Ok(json!(privileges.map_err(refused)?))
     }
 
     async fn install(&self, pull: PullPlugin) -> EngineResult<(String, ProgressStream)> {
         let request = install_request(&pull)?;
-        let name = Engine::plugin_name(&request.remote, &pull.name).map_err(refused)?;
+        let name = PluginManager::name_for(&request.remote, &pull.name).map_err(refused)?;
         let engine = self.engine.clone();
         let registry = self.registry.clone();
         let own = name.clone();
         let progress = progress::run(|progress| async move {
-            engine.install_plugin(&registry, own, request, &progress).await.map(|()| None)
+            engine.plugin_manager().install(&registry, own, request, &progress).await.map(|()| None)
         });
         Ok((name, progress.await?))
     }
@@ -52,7 +53,11 @@ impl PluginBackend for EmbeddedEngine {
         let engine = self.engine.clone();
         let registry = self.registry.clone();
         progress::run(|progress| async move {
-            engine.upgrade_plugin(&registry, &pull.name, request, &progress).await.map(|()| None)
+            engine
+                .plugin_manager()
+                .upgrade(&registry, &pull.name, request, &progress)
+                .await
+                .map(|()| None)
         })
         .await
     }
@@ -63,25 +68,25 @@ impl PluginBackend for EmbeddedEngine {
         let name = name.to_owned();
         let auth = credentials(auth);
         progress::run(|progress| async move {
-            engine.push_plugin(&registry, &name, &auth, &progress).await.map(|()| None)
+            engine.plugin_manager().push(&registry, &name, &auth, &progress).await.map(|()| None)
         })
         .await
     }
 
     async fn enable(&self, name: &str, timeout_seconds: u64) -> EngineResult<()> {
-        self.engine.enable_plugin(name, timeout_seconds).await.map_err(refused)
+        self.engine.plugin_manager().enable(name, timeout_seconds).await.map_err(refused)
     }
 
     async fn disable(&self, name: &str, force: bool) -> EngineResult<()> {
-        self.engine.disable_plugin(name, force).await.map_err(refused)
+        self.engine.plugin_manager().disable(name, force).await.map_err(refused)
     }
 
     async fn set(&self, name: &str, assignments: Vec<String>) -> EngineResult<()> {
-        self.engine.set_plugin(name, &assignments).await.map_err(refused)
+        self.engine.plugin_manager().set(name, &assignments).await.map_err(refused)
     }
 
     async fn remove(&self, name: &str, force: bool) -> EngineResult<()> {
-        self.engine.remove_plugin(name, force).await.map_err(refused)
+        self.engine.plugin_manager().remove(name, force).await.map_err(refused)
     }
 
     async fn volume_status(&self, volume: &str) -> EngineResult<Map<String, Value>> {

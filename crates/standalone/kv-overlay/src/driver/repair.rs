@@ -32,7 +32,7 @@ enum Usage {
 impl ClusterStore {
     pub(super) async fn repair(&self) {
         let mut worlds = self.world.subscribe();
-        let mut leases = self.engine.lease_changes();
+        let mut leases = self.engine.networking().lease_changes();
         let mut failures = Failures::default();
         // The sender is a field of `self`.
         let _ = worlds.wait_for(|world| world.is_known).await;
@@ -153,6 +153,7 @@ impl ClusterStore {
         let lease = Lease { network_id: network_id.to_owned(), address };
         let usage = self
             .engine
+            .networking()
             .with_lease(container, &lease, |names| names.map_or(Usage::Unused, Usage::Names));
         timeout(BUSY_MAX, usage).await.unwrap_or(Usage::Busy)
     }

@@ -8,7 +8,8 @@ use regex::Regex;
 use swarm_base::error::{Error, Result};
 use swarm_log_drivers::{Options, Origin};
 
-use super::log_choice::{self, JSON_FILE};
+use super::log_choice;
+use super::log_choice::JSON_FILE;
 use crate::container::record::Record;
 
 /// Longer attributes are left out of a log file, since its readers limit the length of lines.
@@ -53,7 +54,7 @@ pub(super) fn origin(record: &Record) -> Result<Origin> {
 }
 
 /// The attributes of every line of a container's log (`docker logs --details`), as pairs of key and value.
-pub(super) fn attributes(record: &Record) -> Vec<(String, String)> {
+pub(crate) fn attributes(record: &Record) -> Vec<(String, String)> {
     let (_, options) = log_choice::parts(record.host.log_config.as_ref());
     let keys = ["labels", "labels-regex", "env", "env-regex", "tag"];
     if keys.iter().all(|key| options.get(key).is_none()) {

@@ -8,8 +8,8 @@ use swarm_base::error::{Error, Result};
 use swarm_log_drivers::{Buffer, Destination, Forwarding, LOG_DRIVERS, Options};
 
 use super::log_attributes;
+use super::log_choice::{JSON_FILE, parts};
 use crate::container::Record;
-use crate::container::logs::log_choice::{JSON_FILE, parts};
 use crate::plugin::Plugins;
 
 /// Docker's default for `max-buffer-size`.
@@ -92,8 +92,8 @@ pub(crate) fn rotation(log: Option<&HostConfigLogConfig>) -> Result<Option<LogRo
 /// Where the output of the next run goes; `None` if the driver has no receiver.
 pub(crate) fn forwarding(record: &Record, plugins: &Plugins) -> Result<Option<Box<Forwarding>>> {
     let (driver, options) = parts(record.host.log_config.as_ref());
-    if log_plugin(&record.host).is_some() {
-        let destination = Destination::Plugin(plugins.log_pipe(record));
+    if let Some(plugin) = log_plugin(&record.host) {
+        let destination = Destination::Plugin(plugins.log_pipe(plugin, &record.id));
         let origin = Default::default();
         let buffer = buffer(&options)?;
         return Ok(Some(Box::new(Forwarding { destination, origin, buffer })));

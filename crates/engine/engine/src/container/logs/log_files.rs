@@ -15,7 +15,7 @@ use swarm_docker_values::timestamp;
 
 use super::log_archives::{Archive, Archives};
 use super::log_entry::LogEntry;
-use crate::container::logs::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, lines, parse_line};
+use super::log_lines::{BLOCK_BYTES, LINE_BYTES_MAX, lines, parse_line};
 
 /// How far the clock may be set back between two lines of a log without the search for a time missing any lines.
 pub(super) const SET_BACK_NANOS_MAX: u64 = 60_000_000_000;

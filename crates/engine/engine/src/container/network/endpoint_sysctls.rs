@@ -9,15 +9,15 @@ const OPTION: &str = "com.docker.network.endpoint.sysctls";
 
 /// `net.FAMILY.GROUP.IFNAME.NAME=VALUE`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Setting<'a> {
-    pub(super) family: &'a str,
-    pub(super) group: &'a str,
-    pub(super) name: &'a str,
-    pub(super) value: &'a str,
+pub(crate) struct Setting<'a> {
+    pub(crate) family: &'a str,
+    pub(crate) group: &'a str,
+    pub(crate) name: &'a str,
+    pub(crate) value: &'a str,
 }
 
 /// Reads the settings of an endpoint, which are separated by commas.
-pub(super) fn parse(settings: &EndpointSettings) -> Result<Vec<Setting<'_>>> {
+pub(crate) fn parse(settings: &EndpointSettings) -> Result<Vec<Setting<'_>>> {
     let list = settings.driver_opts.as_ref().and_then(|options| options.get(OPTION));
     let read = |text| {
         setting(text).ok_or_else(|| {
@@ -31,7 +31,7 @@ pub(super) fn parse(settings: &EndpointSettings) -> Result<Vec<Setting<'_>>> {
 }
 
 /// Whether the settings turn IPv6 off on the endpoint.
-pub(super) fn disables_ipv6(settings: &EndpointSettings) -> bool {
+pub(crate) fn disables_ipv6(settings: &EndpointSettings) -> bool {
     let off = Setting { family: "ipv6", group: "conf", name: "disable_ipv6", value: "1" };
     parse(settings).is_ok_and(|all| all.contains(&off))
 }

@@ -17,7 +17,7 @@ const ENTRY_BYTES_MAX: usize = 512;
 const INTERFACE_OPTION: &str = "com.docker.network.endpoint.ifname";
 
 /// The part of a request that the settings determine. The network need not exist yet.
-pub(super) fn parse(
+pub(crate) fn parse(
     name: &str,
     network: Option<&Network>,
     settings: &EndpointSettings,
@@ -73,7 +73,7 @@ pub(super) fn parse(
 }
 
 /// The requested name of the container's interface.
-pub(super) fn interface(settings: &EndpointSettings) -> Option<&String> {
+pub(crate) fn interface(settings: &EndpointSettings) -> Option<&String> {
     settings.driver_opts.as_ref()?.get(INTERFACE_OPTION)
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn requested(settings: EndpointSettings) -> EndpointSettings {
 }
 
 /// Splits `NAME`, `NAME:ALIAS` or `/NAME:/PARENT/ALIAS` into the name and the alias.
-pub(super) fn split_link(link: &str) -> (&str, &str) {
+pub(crate) fn split_link(link: &str) -> (&str, &str) {
     let (name, alias) = link.split_once(':').unwrap_or((link, link));
     (name.trim_start_matches('/'), alias.rsplit('/').next().unwrap_or(alias))
 }

@@ -4,7 +4,7 @@ use bollard_stubs::models::{ContainerConfig, HostConfig, HostConfigCgroupnsModeE
 use swarm_oci::spec;
 
 use crate::config::DOCKERS_RUNTIME;
-use crate::engine::Engine;
+use crate::machine::Machine;
 
 /// The stored limit of processes after `docker update` has lifted it. Docker shows 0 then. Records may have 0 or -1 from
 /// a container's creation, for which Docker shows no value.
@@ -19,8 +19,8 @@ pub(crate) struct Defaults {
 }
 
 impl Defaults {
-    pub(crate) fn of(engine: &Engine) -> Self {
-        let config = engine.current_config();
+    pub(crate) fn of(machine: &Machine) -> Self {
+        let config = machine.current_config();
         // A client may send these options to another engine, so the built-in runtime has the name that all of them know.
         let runtime = match config.default_runtime.as_deref() {
             Some(name) if !config.is_built_in(name) => Some(name),
@@ -28,8 +28,8 @@ impl Defaults {
         };
         Self {
             runtime: runtime.map(str::to_owned),
-            private_cgroup: engine.inner.cgroups.is_unified(),
-            limits_swap: engine.limit_support().swap,
+            private_cgroup: machine.cgroups.is_unified(),
+            limits_swap: machine.limit_support.swap,
         }
     }
 

@@ -13,9 +13,8 @@ use swarm_oci::spec::{capabilities, devices, ulimits};
 use super::security::Security;
 use super::{cpuset, dns_settings};
 use crate::config::EngineConfig;
-use crate::container::health;
-use crate::container::lifecycle::signal;
 use crate::container::logs::log_config;
+use crate::container::{health, signal};
 
 /// The lowest memory limit that a container can have.
 const MEMORY_BYTES_MIN: i64 = 6 * 1024 * 1024;

@@ -1,0 +1,43 @@
+//! The copies into and out of a container that are in progress.
+//!
+//! They keep its root and its volumes mounted, so that a container can stop and start during a copy and its layer is
+//! never part of two overlays. Only a removal ends them.
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+/// How long a removal waits for copies. A container with `--rm` may end because of a file that it has just been given,
+/// and that copy should succeed.
+const REMOVAL_GRACE: Duration = Duration::from_secs(2);
+
+/// The copies of one container.
+#[derive(Debug, Default)]
+pub(crate) struct Copies {
+    active: TaskTracker,
+    /// Tells the copies to give up.
+    pub(crate) removal: CancellationToken,
+    /// Held by a commit that pauses the container, so that it does not end the pause of another one.
+    pub(crate) pausing: tokio::sync::Mutex<()>,
+}
+
+impl Copies {
+    /// Counts a copy until the token is dropped. The caller holds the container's operation lock.
+    pub(crate) fn begin(&self) -> TaskTrackerToken {
+        self.active.token()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.active.is_empty()
+    }
+
+    /// Ends all copies, and waits until none of them touches the container's files.
+    pub(crate) async fn end(&self) {
+        self.active.close();
+        let _ = tokio::time::timeout(REMOVAL_GRACE, self.active.wait()).await;
+        self.removal.cancel();
+        self.active.wait().await;
+    }
+}

@@ -1,0 +1,21 @@
+//! The operations that change a container's state, from its creation to its removal. One file per operation.
+//!
+//! `load`, `adopt` and `incomplete` continue where the previous daemon has ended.
+
+mod adopt;
+mod announce;
+pub(crate) mod create;
+mod exit;
+mod incomplete;
+mod kill;
+mod load;
+mod pause;
+pub(crate) mod prune;
+mod remove;
+mod rename;
+mod restart_policy;
+mod shutdown;
+mod start;
+pub(crate) mod stop;
+mod update;
+pub(crate) mod wait;

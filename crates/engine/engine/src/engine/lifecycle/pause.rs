@@ -1,0 +1,103 @@
+//! `docker pause` and `docker unpause`.
+//!
+//! Only the kernel knows for certain whether a container is paused, so nothing is written to disk, and a new daemon asks
+//! the kernel.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_oci::cgroup::Freezer;
+
+use crate::container::{Container, Record};
+use crate::engine::Engine;
+use crate::exec::require_running;
+
+/// How often to check whether all processes are frozen.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// About ten seconds. A process that waits for a lost file server never freezes.
+const POLLS_MAX: u32 = 4000;
+
+impl Engine {
+    /// Freezes all processes of a running container. A container that is paused already is a conflict.
+    pub async fn pause(&self, reference: &str) -> Result<()> {
+        let container = self.container(reference)?;
+        let _operation = container.operation.lock().await;
+        let _freezing = container.freezing.lock().await;
+        require_running(&container)?;
+        let id = &container.id;
+        if container.is_paused() {
+            return Err(Error::conflict(format!("Container {id} is already paused")));
+        }
+        let failed = format!("cannot pause container {id}");
+        let freezer = self.inner.machine.cgroups.freezer(&container.cgroup);
+        let freezer = freezer
+            .ok_or_else(|| Error::system(format!("{failed}: the host has no freezer cgroup")))?;
+        if let Err(error) = freeze(&freezer).await {
+            // Some processes may be frozen already.
+            let _ = freezer.thaw();
+            return Err(io_error(failed)(error));
+        }
+        set_paused(&container, true);
+        container.publish(&self.inner.events, "pause", &[]);
+        Ok(())
+    }
+
+    /// Lets the processes of a paused container continue.
+    pub async fn unpause(&self, reference: &str) -> Result<()> {
+        let container = self.container(reference)?;
+        if self.resume(&container).await? {
+            Ok(())
+        } else {
+            Err(Error::system(format!("Container {} is not paused", container.id)))
+        }
+    }
+
+    /// Thaws a container; returns whether it was paused.
+    pub(crate) async fn resume(&self, container: &Arc<Container>) -> Result<bool> {
+        let _freezing = container.freezing.lock().await;
+        if !container.is_paused() {
+            return Ok(false);
+        }
+        if let Some(freezer) = self.inner.machine.cgroups.freezer(&container.cgroup) {
+            freezer
+                .thaw()
+                .map_err(io_error(format!("Cannot unpause container {}", container.id)))?;
+        }
+        set_paused(container, false);
+        container.publish(&self.inner.events, "unpause", &[]);
+        Ok(true)
+    }
+
+    /// Finds out whether a container of the previous daemon is paused.
+    pub(super) fn adopt_pause(&self, container: &Arc<Container>) {
+        if self
+            .inner
+            .machine
+            .cgroups
+            .freezer(&container.cgroup)
+            .is_some_and(|freezer| freezer.is_set())
+        {
+            set_paused(container, true);
+        }
+    }
+}
+
+/// Waits until all processes are frozen.
+async fn freeze(freezer: &Freezer) -> io::Result<()> {
+    for _ in 0..POLLS_MAX {
+        if freezer.try_freeze()? {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, "a process does not freeze"))
+}
+
+fn set_paused(container: &Arc<Container>, paused: bool) {
+    container.update_and_save_if(false, |record: &mut Record| {
+        record.state.paused = paused;
+        false
+    });
+}

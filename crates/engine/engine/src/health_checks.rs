@@ -1,0 +1,151 @@
+//! Probes one run of a container in a loop, and lets callers wait for the result.
+
+pub(crate) mod probe;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_base::error::Result;
+use swarm_docker_values::timestamp;
+use swarm_events::EventBus;
+use tokio::sync::watch;
+
+use self::probe::probe;
+use crate::container::health::{Health, HealthCheck, HealthStatus, ProbeResult};
+use crate::container::progress::Progress;
+use crate::container::{Container, Containers};
+use crate::machine::Machine;
+
+/// The result of waiting for a container's health.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// It runs, and is healthy or has no check.
+    Fit,
+    /// It runs, but its check fails.
+    Unhealthy,
+    /// It ended.
+    Ended,
+}
+
+/// Runs the health checks of containers, and other probes.
+#[derive(Clone)]
+pub struct HealthChecks {
+    machine: Arc<Machine>,
+    containers: Containers,
+    events: EventBus,
+}
+
+impl HealthChecks {
+    pub(crate) fn new(machine: Arc<Machine>, containers: Containers, events: EventBus) -> Self {
+        Self { machine, containers, events }
+    }
+
+    /// Waits until a started container is known to be healthy or not. Without a check it is [`Verdict::Fit`] at once.
+    pub async fn wait_healthy(&self, reference: &str) -> Result<Verdict> {
+        self.wait_verdict(reference, |progress| match progress.health {
+            Some(HealthStatus::Starting) => None,
+            Some(HealthStatus::Unhealthy) => Some(Verdict::Unhealthy),
+            Some(HealthStatus::Healthy) | None => Some(Verdict::Fit),
+        })
+        .await
+    }
+
+    /// Waits until a container is [`Verdict::Unhealthy`] or has [`Verdict::Ended`].
+    pub async fn wait_unhealthy(&self, reference: &str) -> Result<Verdict> {
+        self.wait_verdict(reference, |progress| {
+            (progress.health == Some(HealthStatus::Unhealthy)).then_some(Verdict::Unhealthy)
+        })
+        .await
+    }
+
+    async fn wait_verdict(
+        &self,
+        reference: &str,
+        judge: impl Fn(&Progress) -> Option<Verdict>,
+    ) -> Result<Verdict> {
+        let container = self.containers.get(reference)?;
+        let mut progress = container.progress.subscribe();
+        drop(container);
+        let verdict = |progress: &Progress| match (progress.running, progress.has_ended()) {
+            (true, _) => judge(progress),
+            (false, true) if !progress.is_restarted() => Some(Verdict::Ended),
+            // A restart policy or a user will start it again.
+            (false, _) => None,
+        };
+        let reached = progress.wait_for(|progress| verdict(progress).is_some()).await;
+        // The container is no longer in memory, so it was removed.
+        Ok(reached.ok().and_then(|progress| verdict(&progress)).unwrap_or(Verdict::Ended))
+    }
+
+    /// Probes the container's current run, which has this PID, until it ends. Does nothing if the container has no
+    /// check.
+    pub(crate) fn monitor(&self, container: &Arc<Container>, pid: i32) {
+        let Some(check) = container.read(|record| HealthCheck::of(&record.config)) else { return };
+        let checks = self.clone();
+        let container = container.clone();
+        tokio::spawn(async move { checks.probe_until_ended(&container, pid, &check).await });
+    }
+
+    async fn probe_until_ended(&self, container: &Arc<Container>, pid: i32, check: &HealthCheck) {
+        let mut progress = container.progress.subscribe();
+        loop {
+            let Some(delay) = container.read(|record| delay(record, check)) else { return };
+            if !keeps_running(&mut progress, pid, delay).await {
+                return;
+            }
+            // A paused container keeps its health, so that the swarm does not replace a paused task.
+            if container.is_paused() {
+                let _ = progress.wait_for(|progress| !progress.paused).await;
+                continue;
+            }
+            let result = tokio::select! {
+                // If the container ends or is paused during a probe, dropping the future kills the probe.
+                _ = progress.wait_for(|progress| progress.pid != pid || progress.paused) => continue,
+                result = probe(&self.machine, container, pid, check) => result,
+            };
+            if let Some(status) = observe(container, pid, check, result) {
+                let action = format!("health_status: {}", status.as_str());
+                container.publish(&self.events, &action, &[]);
+                tracing::debug!(container.id = %container.id, status = status.as_str(), "health");
+            }
+        }
+    }
+}
+
+/// How long to wait for the next probe; `None` if the container has no health because it does not run.
+fn delay(record: &crate::container::Record, check: &HealthCheck) -> Option<Duration> {
+    let ran = timestamp::now_nanos().saturating_sub(record.state.started_at);
+    Some(check.delay(record.health_status()?, Duration::from_nanos(ran)))
+}
+
+/// Whether the run continues for as long as `delay`.
+async fn keeps_running(
+    progress: &mut watch::Receiver<Progress>,
+    pid: i32,
+    delay: Duration,
+) -> bool {
+    let ended = progress.wait_for(|progress| progress.pid != pid);
+    tokio::time::timeout(delay, ended).await.is_err()
+}
+
+/// Applies a result and returns the container's status if it changed. Only a change is written to disk.
+fn observe(
+    container: &Arc<Container>,
+    pid: i32,
+    check: &HealthCheck,
+    result: ProbeResult,
+) -> Option<HealthStatus> {
+    let mut changed = None;
+    container.update_and_save_if(false, |record| {
+        if record.state.pid != pid {
+            return false;
+        }
+        let was = record.health_status();
+        let started_at = record.state.started_at;
+        let health = record.state.health.get_or_insert_with(|| Health::starting(None));
+        health.observe(check, result, started_at);
+        changed = Some(health.status).filter(|now| was != Some(*now));
+        changed.is_some()
+    });
+    changed
+}
