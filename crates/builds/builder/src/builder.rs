@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_engine::Engine;
+use swarm_files::space::Space;
 use swarm_registry::RegistryClient;
 use tokio::io::AsyncRead;
 use tokio::sync::OnceCell;
@@ -97,8 +98,8 @@ impl Builder {
 
     /// The rules that are applied after each build.
     pub fn gc_rules(&self) -> Vec<Prune> {
-        let disk = nix::sys::statvfs::statvfs(&self.0.engine.config().data_root);
-        self.0.settings.gc_rules(disk.map_or(0, |disk| disk.blocks() * disk.fragment_size()))
+        let disk = Space::at(&self.0.engine.config().data_root);
+        self.0.settings.gc_rules(disk.map_or(0, |disk| disk.total_bytes))
     }
 
     /// Ends all builds, and waits until they have removed their containers, mounts and directories.

@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use swarm_archive::transfer::{Archive, blocking};
+use swarm_archive::transfer::Archive;
 use swarm_base::error::Result;
+use swarm_blocking::blocking;
 use swarm_dockerfile::ImageConfig;
 use swarm_engine::build::pack;
 use swarm_image::{Assembly, Digest, Image, Reference};

@@ -21,8 +21,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Result, io as io_error};
+use swarm_blocking::blocking;
 use swarm_docker_values::timestamp;
 use swarm_engine::Engine;
 use swarm_engine::build::Scratch;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::blocking;
 use swarm_dockerfile::graph::{Base, Lines};
 use swarm_dockerfile::{
     DOCKERFILE_BYTES_MAX, Dockerfile, ImageConfig, Options, Patterns, Plan, Planning,

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bollard_stubs::models::{ContainerConfig, DeviceRequest, HostConfig};
-use swarm_archive::transfer::blocking;
 use swarm_base::error::Error;
+use swarm_blocking::blocking;
 use swarm_dockerfile::graph::{Network, Run};
 use swarm_engine::LogSource;
 use swarm_engine::build::Step;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_docker_values::timestamp;
 use swarm_dockerfile::graph::{self, Copy, CopySource, NodeId, Operation, Run, Source};
 use swarm_image::Digest;

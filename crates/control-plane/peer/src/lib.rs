@@ -13,12 +13,10 @@
 //! A stream fails when the other machine is gone: a direct one after 10 s without an answer from its kernel, and a tunnel
 //! after the 15 s in which the connections to managers notice that.
 //!
-//! [`Peers`] is a node's handle. [`BlockingStream`] lets a thread use a stream.
+//! [`Peers`] is a node's handle.
 
-mod blocking;
 mod peers;
 mod port;
 
-pub use blocking::BlockingStream;
 pub use peers::{PeerError, PeerStream, Peers};
 pub use swarm_proto::tunnels::peer_request::Subject;

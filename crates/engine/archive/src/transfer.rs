@@ -5,9 +5,9 @@ use std::io::{self, BufWriter, Read, Write};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use swarm_base::error::{Error, Result};
+use swarm_base::error::Result;
+use swarm_blocking::{Interrupted, Waiter};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -22,29 +22,11 @@ const PIECES_MAX: usize = 4;
 pub type Archive = stream::BoxStream<'static, Result<Bytes>>;
 
 /// Waits for a client on a thread outside the runtime.
-pub struct Transfer {
-    runtime: Handle,
-    removal: CancellationToken,
-}
+pub struct Transfer(Waiter);
 
-struct Download(Transfer, mpsc::Sender<Bytes>);
+struct Download(Waiter, mpsc::Sender<Bytes>);
 
-struct Upload<R>(Transfer, R);
-
-/// Ends a decompression, which may produce gigabytes without ever waiting for the client.
-struct UntilRemoval<R>(CancellationToken, R);
-
-/// A reader that fails once its work is cancelled.
-pub struct Cancellable<R>(pub CancellationToken, pub R);
-
-/// Runs work that blocks. It runs to its end even if the future is dropped.
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|e| Error::system("the work was interrupted").with_source(e))?
-}
+struct Upload<R>(Waiter, R);
 
 /// What `write` writes on a thread that may block, followed by its error.
 pub fn produce(
@@ -53,7 +35,7 @@ pub fn produce(
     let (output, pieces) = Transfer::new(CancellationToken::new()).download();
     let done = tokio::task::spawn_blocking(move || write(Box::new(output)));
     let failure = stream::once(done).filter_map(|done| async {
-        let interrupted = |error| Err(Error::system("the work was interrupted").with_source(error));
+        let interrupted = |error| Err(Interrupted::from(error).into());
         done.unwrap_or_else(interrupted).err().map(Err)
     });
     pieces.map(Ok).chain(failure).boxed()
@@ -62,23 +44,19 @@ pub fn produce(
 impl Transfer {
     /// A transfer that fails once `removal` is cancelled. Call it on the runtime.
     pub fn new(removal: CancellationToken) -> Self {
-        Self { runtime: Handle::current(), removal }
+        Self(Waiter::new(removal, "the container was removed"))
     }
 
     /// A writer for the thread, and what it writes.
     pub fn download(self) -> (impl Write, impl Stream<Item = Bytes>) {
         let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
-        let writer = BufWriter::with_capacity(PIECE_BYTES, Download(self, sender));
+        let writer = BufWriter::with_capacity(PIECE_BYTES, Download(self.0, sender));
         (writer, futures::stream::poll_fn(move |context| pieces.poll_recv(context)))
     }
 
     /// What the client sends, decompressed.
     pub fn upload(self, body: impl AsyncRead + Send + Unpin + 'static) -> io::Result<impl Read> {
-        Ok(UntilRemoval(self.removal.clone(), decompress(Upload(self, body))?))
-    }
-
-    fn wait<T>(&self, client: impl Future<Output = T>) -> io::Result<T> {
-        self.runtime.block_on(self.removal.run_until_cancelled(client)).ok_or_else(removed)
+        Ok(self.0.guard(decompress(Upload(self.0.clone(), body))?))
     }
 }
 
@@ -97,24 +75,4 @@ impl<R: AsyncRead + Unpin> Read for Upload<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.wait(self.1.read(buffer))?
     }
-}
-
-impl<R: Read> Read for UntilRemoval<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.0.is_cancelled() { Err(removed()) } else { self.1.read(buffer) }
-    }
-}
-
-impl<R: Read> Read for Cancellable<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.0.is_cancelled() {
-            Err(io::Error::other("context canceled"))
-        } else {
-            self.1.read(buffer)
-        }
-    }
-}
-
-fn removed() -> io::Error {
-    io::Error::other("the container was removed")
 }

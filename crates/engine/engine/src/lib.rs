@@ -28,7 +28,7 @@
 //! | `api_socket` | keeps a socket of the API alive for the containers that mount it |
 //! | `base_layer` | has the files that Docker adds to every container, such as `/.dockerenv` |
 //! | `scratch`, `propagation` | hand out directories for builds, and read the table of mounts |
-//! | `shim_client`, `container_id`, `blocking` | talk to a shim, name a container, and keep slow work off the runtime |
+//! | `shim_client`, `container_id` | talk to a shim, and name a container |
 //!
 //! # Invariants
 //!
@@ -41,7 +41,6 @@
 
 mod api_socket;
 mod base_layer;
-mod blocking;
 pub mod build;
 mod bundle;
 mod config;
@@ -73,7 +72,6 @@ mod shim_client;
 pub mod volume;
 
 pub use api_socket::{ApiSocket, KeptSocket};
-pub use blocking::aside;
 pub use config::{EngineConfig, LogDefaults};
 pub use container::ContainerId;
 pub use container::attach::{Attachment, Output};

@@ -2,7 +2,7 @@
 //!
 //! Three modules keep the engine's own data whole through a crash or a full disk: [`record_file`] replaces small
 //! records, [`durable`] publishes files and directories, and [`set_aside`] keeps damaged ones for repair. They
-//! [`rename`] in ways that every file system allows.
+//! [`rename`] in ways that every file system allows. [`space`] says how full a disk is.
 //!
 //! Three others handle files whose names and links a container or an image has chosen: [`root`] opens them without
 //! leaving their root, [`tree_removal`] removes them, and [`overlay`] stacks layers to a root file system.
@@ -13,4 +13,5 @@ pub mod record_file;
 pub mod rename;
 pub mod root;
 pub mod set_aside;
+pub mod space;
 pub mod tree_removal;

@@ -1,30 +1,22 @@
-//! Messages on the stream: four bytes of length, and a protocol buffer.
+//! Messages on the stream, and their limits.
 
 use std::io::{Read, Write};
 
 use prost::Message;
 use swarm_base::error::{Error, Result, io};
+use swarm_blocking::frame::{FrameError, Framing};
 
 pub(crate) fn write(stream: &mut impl Write, message: &impl Message) -> Result<()> {
-    let length = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX);
-    let mut bytes = length.to_be_bytes().to_vec();
-    bytes.extend(message.encode_to_vec());
+    let mut bytes = Vec::new();
+    Framing::Plain.encode(message, &mut bytes);
     stream.write_all(&bytes).and_then(|()| stream.flush()).map_err(io("sending"))
 }
 
 pub(crate) fn read<M: Message + Default>(stream: &mut impl Read, bytes_max: usize) -> Result<M> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).map_err(io("receiving"))?;
-    let length = u32::from_be_bytes(length) as usize;
-    if length > bytes_max {
-        return Err(Error::invalid(format!(
-            "the other node's message has more than {bytes_max} bytes"
-        )));
-    }
-    let mut bytes = vec![0; length];
-    stream.read_exact(&mut bytes).map_err(io("receiving"))?;
-    M::decode(bytes.as_slice())
-        .map_err(|error| Error::invalid(format!("invalid message from the other node: {error}")))
+    Framing::Plain.read(stream, bytes_max, &mut Vec::new()).map_err(|error| match error {
+        FrameError::Connection(error) => io("receiving")(error),
+        error => Error::invalid(error.to_string()),
+    })
 }
 
 /// The limit of all messages but the description. They have at most a number for each layer.

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use swarm_archive::decompress;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_docker_values::digest::Digest;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;

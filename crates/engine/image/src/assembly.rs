@@ -11,8 +11,9 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
-use swarm_archive::transfer::{Archive, Cancellable, produce};
+use swarm_archive::transfer::{Archive, produce};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::Cancellable;
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
 use swarm_files::durable;
@@ -124,7 +125,7 @@ impl Assembly {
         cancel: &CancellationToken,
     ) -> Result<(Digest, Digest)> {
         let staged = with_archive(directory, |archive| {
-            let archive = Cancellable(cancel.clone(), archive);
+            let archive = Cancellable::new(cancel.clone(), archive);
             if may_move {
                 self.store.stage_without_files(self.top.as_ref(), archive)
             } else {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bollard_stubs::models::ImageConfig;
 use swarm_archive::decompress;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
 use tokio::io::AsyncRead;
@@ -38,8 +39,7 @@ impl ImageStore {
     ) -> Result<Arc<Image>> {
         let store = self.clone();
         let reader = SyncIoBridge::new(tar);
-        let work = tokio::task::spawn_blocking(move || store.import_blocking(reader, options));
-        work.await.map_err(|e| Error::system("importing was interrupted").with_source(e))?
+        blocking(move || store.import_blocking(reader, options)).await
     }
 
     /// Like [`import`](Self::import), on the calling thread.

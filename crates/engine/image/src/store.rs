@@ -2,7 +2,7 @@
 //!
 //! On disk, in the store's directory: `blobs/sha256/<hex>` (configs), `layers/<chain ID>/{diff,layer.json}` with the
 //! layer's split data and known blobs, `manifests/<image ID>/<hex>`, `index.json` and `tmp`.
-//! All methods block on the disk; callers on an async runtime use `spawn_blocking` where that matters.
+//! All methods block on the disk; callers on an async runtime use `swarm_blocking` where that matters.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;

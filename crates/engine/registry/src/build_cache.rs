@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 
 use futures::future::try_join_all;
 use serde_json::{Map, Value, json};
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_image::{Assembly, Digest, Image, Platform, Progress, Reference};
 
 use super::extraction::install_layers;

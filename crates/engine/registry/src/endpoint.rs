@@ -7,8 +7,8 @@
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
-use swarm_archive::transfer::blocking;
 use swarm_base::error::Result;
+use swarm_blocking::blocking;
 use swarm_docker_values::reference::DEFAULT_DOMAIN;
 use swarm_image::Reference;
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use swarm_archive::transfer::{Cancellable, blocking};
 use swarm_archive::{GZIP, decompress};
 use swarm_base::error::{Result, io};
+use swarm_blocking::{Cancellable, blocking};
 use swarm_files::durable::ScratchDirectory;
 use swarm_image::{
     Bar, Digest, ImageStore, Lease, Progress, Reference, StagedLayer, chain_ids, stagings_at_once,
@@ -138,7 +138,7 @@ impl Extraction {
         let is_gzip = file.read_exact_at(&mut magic, 0).is_ok() && magic == GZIP;
         let bar = Bar::new(self.blob.short(), "Extracting", size, &self.progress);
         let tar = decompress(bar.watch(file)).map_err(io("read layer"))?;
-        let tar = Cancellable(self.stop, tar);
+        let tar = Cancellable::new(self.stop, tar);
         let layer = self.images.stage_layer(self.parent.as_ref(), Some(&self.diff_id), tar)?;
         if is_gzip {
             let blob = KnownBlob::new(&self.repository, (self.blob, size), &self.diff_id);

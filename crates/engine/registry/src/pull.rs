@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_image::{Digest, Image, Message, Origin, Platform, Progress, Reference, check_runnable};
 
 use super::extraction::install_layers;

@@ -9,8 +9,8 @@ use futures::future::try_join_all;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::ser::PrettyFormatter;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_image::{Digest, Image, Message, OutgoingLayer, Platform, Progress, Reference};
 
 use super::failure::Failure;

@@ -9,8 +9,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use reqwest::header::{ACCEPT, ACCEPT_ENCODING, LINK, RANGE};
 use reqwest::{Method, Response};
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_docker_values::reference::DEFAULT_TAG;
 use swarm_image::{CONFIG_BYTES_MAX, Digest, Reference};
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use swarm_base::error::{Result, io};
 use swarm_engine::EngineConfig;
 use swarm_engine::volume::VolumeStore;
+use swarm_files::space::Space;
 use swarm_image::ImageStore;
 
 use crate::options::Options;
@@ -57,8 +58,8 @@ impl Takeover {
             _ => 0,
         });
         let root = &self.target.config.data_root;
-        let disk = rustix::fs::statvfs(root).map_err(|e| io(root.display())(e.into()))?;
-        Ok((needed.fold(0, u64::saturating_add), disk.f_bavail.saturating_mul(disk.f_frsize)))
+        let disk = Space::at(root).map_err(io(root.display()))?;
+        Ok((needed.fold(0, u64::saturating_add), disk.free_bytes))
     }
 
     /// Moves the items, and reports each one that was to move. One that fails stays, and the others go on.

@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt as _;
 
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, fstatvfs, seek};
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
+use swarm_files::space::Space;
 
 use crate::error::{CopyError, Result, at};
 use crate::frame::{Data, Entry, Frame, Range};
@@ -159,7 +160,7 @@ fn read(file: &File, block: Range) -> io::Result<Vec<u8>> {
 }
 
 fn check_space(file: &File) -> io::Result<()> {
-    let disk = fstatvfs(file)?;
-    let reserve = RESERVE_BYTES_MAX.min(disk.f_blocks / 20 * disk.f_frsize);
-    if disk.f_bavail * disk.f_frsize < reserve { Err(Errno::NOSPC.into()) } else { Ok(()) }
+    let disk = Space::of(file)?;
+    let reserve = RESERVE_BYTES_MAX.min(disk.total_bytes / 20);
+    if disk.free_bytes < reserve { Err(Errno::NOSPC.into()) } else { Ok(()) }
 }

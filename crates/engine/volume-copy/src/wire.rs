@@ -1,8 +1,8 @@
 //! Frames on a byte stream: the length, a CRC-32, and the message.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{BufReader, Read, Write};
 
-use prost::Message as _;
+use swarm_blocking::frame::{FrameError, Framing};
 
 use crate::error::{CopyError, Result};
 use crate::frame::{Envelope, Frame, VolumeHeader, Volumes};
@@ -59,11 +59,7 @@ impl<S: Read + Write> Wire<S> {
     }
 
     pub(crate) fn send(&mut self, frame: Frame) -> Result<()> {
-        let body = Envelope { frame: Some(frame) }.encode_to_vec();
-        let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-        self.unsent.extend_from_slice(&length.to_be_bytes());
-        self.unsent.extend_from_slice(&crc32fast::hash(&body).to_be_bytes());
-        self.unsent.extend_from_slice(&body);
+        Framing::Checksummed.encode(&Envelope { frame: Some(frame) }, &mut self.unsent);
         if self.unsent.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -80,20 +76,14 @@ impl<S: Read + Write> Wire<S> {
     /// Sends what was collected, and waits for the next frame.
     pub(crate) fn receive(&mut self) -> Result<Frame> {
         self.flush()?;
-        let length = self.read_number().map_err(CopyError::Connection)? as usize;
-        let checksum = self.read_number().map_err(CopyError::Connection)?;
-        if length > FRAME_BYTES_MAX {
-            return Err(CopyError::Protocol("a frame that is too large"));
-        }
-        if self.received.len() < length {
-            self.received = vec![0; length];
-        }
-        let body = &mut self.received[..length];
-        self.stream.read_exact(body).map_err(CopyError::Connection)?;
-        if crc32fast::hash(body) != checksum {
-            return Err(CopyError::Protocol("a frame with a wrong checksum"));
-        }
-        match Envelope::decode(&*body).ok().and_then(|envelope| envelope.frame) {
+        let read = Framing::Checksummed.read(&mut self.stream, FRAME_BYTES_MAX, &mut self.received);
+        let envelope: Envelope = read.map_err(|error| match error {
+            FrameError::Connection(error) => CopyError::Connection(error),
+            FrameError::TooLarge(_) => CopyError::Protocol("a frame that is too large"),
+            FrameError::Checksum => CopyError::Protocol("a frame with a wrong checksum"),
+            FrameError::Invalid(_) => CopyError::Protocol("an unknown frame"),
+        })?;
+        match envelope.frame {
             Some(Frame::Refusal(mut reason)) => {
                 reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
                 Err(CopyError::Refused(reason))
@@ -101,11 +91,5 @@ impl<S: Read + Write> Wire<S> {
             Some(frame) => Ok(frame),
             None => Err(CopyError::Protocol("an unknown frame")),
         }
-    }
-
-    fn read_number(&mut self) -> io::Result<u32> {
-        let mut bytes = [0; 4];
-        self.stream.read_exact(&mut bytes)?;
-        Ok(u32::from_be_bytes(bytes))
     }
 }

@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 
 use ipnet::Ipv4Net;
 use parking_lot::{Mutex, MutexGuard};
+use swarm_blocking::on_thread;
 
 use crate::firewall::{self, Guard};
 use crate::netlink::{Netlink, delete_link_promptly, link_kind};
@@ -64,14 +65,14 @@ impl Bridge {
     ///
     /// On a host without `nft`, this logs a warning, and containers on the bridge can only reach each other.
     pub async fn open(config: BridgeConfig) -> Result<Self> {
-        let bridge = blocking(move || Self::set_up(config)).await?;
+        let bridge = on_thread(move || Self::set_up(config)).await??;
         bridge.load_rules_or_warn().await;
         bridge.keep_rules().await
     }
 
     /// Like [`Bridge::open`], but fails if the rules can't be loaded, since they isolate the bridge from others.
     pub async fn open_isolated(config: BridgeConfig) -> Result<Self> {
-        let bridge = blocking(move || Self::set_up(config)).await?;
+        let bridge = on_thread(move || Self::set_up(config)).await??;
         bridge.load_rules().await?;
         bridge.keep_rules().await
     }
@@ -149,14 +150,14 @@ impl Bridge {
         };
         let inner = self.inner.clone();
         let container_id = container_id.to_owned();
-        blocking(move || {
+        on_thread(move || {
             let deleted = delete_link_promptly(&attachment.host_interface);
             // The address is free only when neither a rule nor a link leads to it.
             inner.allocations.lock().remove(&container_id);
             inner.save();
             withdrawn.and(deleted)
         })
-        .await
+        .await?
     }
 
     /// After a restart of the daemon, makes exactly these containers connected. Disconnects the others in the state
@@ -164,16 +165,16 @@ impl Bridge {
     pub async fn restore(&self, attached: &[(String, Attachment)]) -> Result<()> {
         self.allocations().keep_only(attached);
         let inner = self.inner.clone();
-        blocking(move || {
+        on_thread(move || {
             let keep = inner.allocations.lock().host_interfaces();
             endpoint::remove_others(&mut inner.netlink.lock(), inner.index, &keep)?;
             // The previous daemon may have connected them with a different setting.
             let attachments = inner.allocations.lock().attachments();
             attachments.iter().try_for_each(|(_, attachment)| inner.isolate(attachment))?;
             inner.save();
-            Ok(())
+            Result::Ok(())
         })
-        .await?;
+        .await??;
         self.load_rules_or_warn().await;
         Ok(())
     }
@@ -185,7 +186,7 @@ impl Bridge {
 
     /// Removes whatever exists of a bridge, even if it could not be opened.
     pub async fn remove(config: BridgeConfig) -> Result<()> {
-        blocking(move || {
+        on_thread(move || {
             let mut netlink = Netlink::open()?;
             let link = netlink.link_by_name(&config.name)?;
             if let Some(link) = link.filter(|link| link_kind(link).as_deref() == Some("bridge")) {
@@ -199,7 +200,7 @@ impl Bridge {
                 deleted => deleted,
             }
         })
-        .await
+        .await?
     }
 
     fn set_up(config: BridgeConfig) -> Result<Self> {
@@ -231,7 +232,7 @@ impl Bridge {
         let publishes = !attachment.published().is_empty();
         let inner = self.inner.clone();
         let request = request.clone();
-        blocking(move || {
+        on_thread(move || {
             let port = endpoint::BridgePort {
                 index: inner.index,
                 mtu: inner.config.mtu,
@@ -240,9 +241,9 @@ impl Bridge {
             };
             endpoint::connect(&inner.netlink, &port, &request, &attachment)?;
             inner.save();
-            Ok(())
+            Result::Ok(())
         })
-        .await?;
+        .await??;
         if publishes {
             self.load_rules().await?;
         }
@@ -277,17 +278,5 @@ impl Inner {
                 "can't save the bridge's state; retrying at the next change"
             );
         }
-    }
-}
-
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            Err(_) => Err(Error::Interrupted),
-        },
     }
 }

@@ -127,6 +127,12 @@ pub enum Error {
     Interrupted,
 }
 
+impl From<swarm_blocking::Interrupted> for Error {
+    fn from(_: swarm_blocking::Interrupted) -> Self {
+        Self::Interrupted
+    }
+}
+
 /// The message includes all causes, since Docker shows them in one line.
 impl From<Error> for swarm_base::error::Error {
     fn from(error: Error) -> Self {

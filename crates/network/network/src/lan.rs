@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use parking_lot::Mutex;
+use swarm_blocking::on_thread;
 
+use crate::bridge::endpoint;
 use crate::bridge::state::{Record, StateFile};
-use crate::bridge::{blocking, endpoint};
 use crate::ipam::{Address, Ipam, is_point_to_point};
 use crate::netlink::{LanKind, Netlink, NewLink};
 use crate::{
@@ -153,11 +154,11 @@ impl Lan {
         work: impl FnOnce(&Self, &mut Netlink) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let lan = self.clone();
-        blocking(move || {
+        on_thread(move || {
             let _changing = lan.0.changing.lock();
             work(&lan, &mut Netlink::open()?)
         })
-        .await
+        .await?
     }
 
     fn parent(&self, netlink: &mut Netlink) -> Result<u32> {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 use tracing::{info, warn};
@@ -140,10 +140,10 @@ fn has_dockerd_data() -> bool {
 }
 
 fn watch_root() -> io::Result<Receiver> {
-    let changes = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
-    inotify::add_watch(&changes, ROOT, WatchFlags::CREATE)?;
+    let changes = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK)?;
+    changes.add_watch(ROOT, AddWatchFlags::IN_CREATE)?;
     // It reads like a pipe.
-    Receiver::from_owned_fd_unchecked(changes)
+    Receiver::from_owned_fd_unchecked(changes.into())
 }
 
 /// Removes the link if it leads to these volumes. Its directory stays, since a dockerd may be about to use it.

@@ -36,11 +36,12 @@ use swarm_api::engine_backend::{
     ProgressStream, ReadLogs, WaitUntil,
 };
 use swarm_api::{ApiError, Filters};
+use swarm_blocking::aside;
 use swarm_builder::apply_changes;
 use swarm_engine::volume::CreateVolume;
 use swarm_engine::{
     AttachOptions, Engine, ExecStreams, ListOptions, LogEntry, LogOptions, Output, StopOptions,
-    WaitCondition, aside,
+    WaitCondition,
 };
 use swarm_image as image;
 use swarm_image::{Digest, ImportOptions, Platform, Reference, RemoveOptions};

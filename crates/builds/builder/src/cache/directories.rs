@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use swarm_archive::transfer::blocking;
 use swarm_base::error::Result;
+use swarm_blocking::blocking;
 use swarm_dockerfile::graph::Sharing;
 use swarm_image::Digest;
 use tokio::sync::RwLock;

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::MutexGuard;
 use swarm_base::error::Result;
+use swarm_files::space::Space;
 use swarm_files::tree_removal::remove_tree;
 use swarm_image::Digest;
 
@@ -38,9 +39,7 @@ impl Cache {
 
     /// Removes the entries that a rule chooses. This blocks.
     pub(crate) fn prune(&self, rule: &Prune) -> Result<Vec<Usage>> {
-        let disk = nix::sys::statvfs::statvfs(&self.0.directory);
-        let free_bytes =
-            disk.map_or(u64::MAX, |disk| disk.blocks_available() * disk.fragment_size());
+        let free_bytes = Space::at(&self.0.directory).map_or(u64::MAX, |disk| disk.free_bytes);
         let mut chosen = choose(self.usage(), rule, SystemTime::now(), free_bytes)?;
         let removed = self.remove(chosen.iter().map(|usage| usage.id.clone()).collect());
         chosen.retain(|usage| removed.binary_search(&usage.id).is_ok());

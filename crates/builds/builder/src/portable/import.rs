@@ -5,8 +5,8 @@
 use std::collections::{HashMap, HashSet};
 
 use futures::future::join_all;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::blocking;
 use swarm_dockerfile::ImageConfig;
 use swarm_image::{Assembly, BaseImage, Digest, Platform, Progress, Reference};
 use swarm_registry::{PullRequest, RemoteCache};

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::MountPoint;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::blocking;
 use swarm_dockerfile::graph::{Access, Mount, Run, Sharing, Source};
 use swarm_engine::build::Overlay;
 use swarm_image::Digest;

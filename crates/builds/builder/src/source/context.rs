@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use swarm_archive::transfer::blocking;
 use swarm_base::error::Result;
+use swarm_blocking::blocking;
 use swarm_dockerfile::Patterns;
 use swarm_dockerfile::graph::Sharing;
 

@@ -1,8 +1,9 @@
 //! How full the disk of the data root is.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use swarm_files::space::Space;
 
 /// Each change takes a new session, so a disk stays nearly full until it is well below the first limit.
 const FULL_FROM_PERCENT: u64 = 95;
@@ -21,15 +22,8 @@ impl Disk {
     pub(super) fn is_nearly_full(&self) -> bool {
         let before = self.was_nearly_full.load(Ordering::Relaxed);
         let limit = if before { FULL_UNTIL_PERCENT } else { FULL_FROM_PERCENT };
-        let now = used_percent(&self.path).map_or(before, |used| used >= limit);
+        let now = Space::at(&self.path).map_or(before, |disk| disk.used_percent() >= limit);
         self.was_nearly_full.store(now, Ordering::Relaxed);
         now
     }
-}
-
-/// The share of a file system that is in use, as `df` computes it, but rounded down.
-pub(super) fn used_percent(path: &Path) -> io::Result<u64> {
-    let status = nix::sys::statvfs::statvfs(path)?;
-    let used = status.blocks().saturating_sub(status.blocks_free());
-    Ok((used * 100).checked_div(used + status.blocks_available()).unwrap_or(0))
 }

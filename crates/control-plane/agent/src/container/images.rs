@@ -13,11 +13,11 @@ mod tracker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::{BlockingStream, blocking};
 use swarm_engine::Engine;
 use swarm_image::{Digest, ImageStore};
-use swarm_peer::{BlockingStream, PeerStream, Peers};
+use swarm_peer::{PeerStream, Peers};
 use swarm_registry::{RegistryClient, RegistryConfig};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;

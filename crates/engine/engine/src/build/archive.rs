@@ -9,8 +9,9 @@ use nix::fcntl::OFlag;
 use swarm_archive::decompress;
 use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::{Member, Tarball};
-use swarm_archive::transfer::{Archive, Cancellable, Transfer, blocking, produce};
+use swarm_archive::transfer::{Archive, Transfer, produce};
 use swarm_base::error::{Result, io as io_error};
+use swarm_blocking::{Cancellable, blocking};
 use swarm_files::root::open_in_root;
 use tokio::io::AsyncRead;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +36,7 @@ pub fn unpack(
     cancel: &CancellationToken,
 ) -> Result<()> {
     let failed = |error| io_error("Error processing tar file")(error);
-    let mut plain = Cancellable(cancel.clone(), decompress(archive).map_err(failed)?);
+    let mut plain = Cancellable::new(cancel.clone(), decompress(archive).map_err(failed)?);
     let root = OwnedFd::from(File::open(directory).map_err(failed)?);
     let is_wanted =
         |member: &Member| !(member.kind.is_dir() && links_to_directory(&root, &member.path));

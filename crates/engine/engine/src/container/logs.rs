@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt as _, stream};
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::on_thread;
 use swarm_docker_values::timestamp;
 use tokio::sync::mpsc;
 
@@ -62,10 +63,11 @@ async fn read_all(
     options: LogOptions,
     out: &Entries,
 ) -> Result<()> {
-    let shown = container.log_path().display().to_string();
+    let path = container.log_path();
+    let failed = move |error| io_error(path.display())(error);
     let wanted = options.clone();
     let reader = out.clone();
-    let opened = blocking(move || {
+    let skip = move || {
         if let Some(since) = wanted.since_nanos {
             files.skip_to_time(since)?;
         }
@@ -73,8 +75,8 @@ async fn read_all(
             files.skip_to_last(tail, |entry| wanted.passes(entry), || !reader.is_closed())?;
         }
         Ok(files)
-    });
-    let mut files = opened.await?.map_err(io_error(&shown))?;
+    };
+    let mut files = on_thread(skip).await?.map_err(&failed)?;
     // No line after one that is later than this can be within the requested time.
     let last_nanos = options.until_nanos.map(|until| until.saturating_add(SET_BACK_NANOS_MAX));
     loop {
@@ -82,13 +84,13 @@ async fn read_all(
         let ended = container.progress.borrow().has_ended();
         // Read only as much as the receiver takes, and nothing once it is gone.
         while !out.is_closed() {
-            let (rest, block) = blocking(move || {
+            let (rest, block) = on_thread(move || {
                 let block = files.next_block();
                 (files, block)
             })
             .await?;
             files = rest;
-            let Some(mut entries) = block.map_err(io_error(&shown))? else { break };
+            let Some(mut entries) = block.map_err(&failed)? else { break };
             let end =
                 last_nanos.and_then(|last| entries.iter().position(|it| it.time_nanos > last));
             entries.truncate(end.unwrap_or(entries.len()));
@@ -106,9 +108,4 @@ async fn read_all(
             () = out.closed() => return Ok(()),
         }
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Error::system("reading the log").with_source(error))
 }

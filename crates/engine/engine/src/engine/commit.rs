@@ -10,9 +10,9 @@ use std::sync::Arc;
 use bollard_stubs::models::{ContainerConfig, ImageConfig};
 use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
-use swarm_archive::transfer::{Cancellable, blocking};
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::{Cancellable, blocking};
 use swarm_files::root::Root;
 use swarm_image::{Child, Digest, Image, Reference, StagedLayer};
 
@@ -96,7 +96,7 @@ impl Engine {
             output.flush().map_err(io_error("packing the container"))
         };
         let images = self.inner.images.clone();
-        let archive = Cancellable(container.copies.removal.clone(), reader);
+        let archive = Cancellable::new(container.copies.removal.clone(), reader);
         let (packed, staged) = tokio::join!(
             self.while_paused(container, pause, || self.inner.files.with_root(container, pack)),
             blocking(move || images.stage_child(&parent, archive)),

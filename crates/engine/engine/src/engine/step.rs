@@ -16,12 +16,12 @@ use bollard_stubs::models::{
 use bytes::Bytes;
 use futures::StreamExt;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_network::netns;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::Engine;
-use crate::blocking::aside;
 use crate::bundle::Attachers;
 use crate::container::attach::{Output, connect};
 use crate::container::attacher::AttachOptions;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::MountPoint;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
@@ -12,7 +13,6 @@ use super::{
     BIND, IMAGE, Mounts, TMPFS, VOLUME, by_tmpfs_flag, default_files, destination, invalid_mount,
     is_anonymous, mount_options, skips_copy_up, subpath,
 };
-use crate::blocking::aside;
 use crate::container::{Container, Record};
 use crate::propagation;
 

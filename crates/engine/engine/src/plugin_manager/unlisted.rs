@@ -10,9 +10,9 @@ use bollard_stubs::models::{ContainerConfig, HostConfig, MountPoint};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_oci::spec::NetworkNamespace;
 
-use crate::blocking::aside;
 use crate::bundle::{Attachers, Bundles};
 use crate::container::{Container, ContainerId, Record};
 use crate::machine::Machine;

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_base::error::{Error, Result, io};
+use swarm_blocking::aside;
 
 use super::mount_options::MountOptions;
 use super::store::{VolumeStore, no_such_volume};
-use crate::blocking::aside;
 
 impl VolumeStore {
     /// Prepares the volume for a container; returns the directory to bind. Repeated calls for the same container are

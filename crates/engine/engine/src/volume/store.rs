@@ -234,7 +234,7 @@ impl VolumeStore {
         volumes.remove(name);
         self.publish("destroy", name, &[]);
         drop(volumes);
-        crate::blocking::aside(|| drop(files));
+        swarm_blocking::aside(|| drop(files));
         Ok(())
     }
 

@@ -1,7 +1,9 @@
 //! Loads a bridge's rules: after a change of its ports, and after another firewall has removed them.
 
+use swarm_blocking::on_thread;
+
 use super::allocations::Allocations;
-use super::{Bridge, DirectAccess, GatewayMode, Inner, blocking};
+use super::{Bridge, DirectAccess, GatewayMode, Inner};
 use crate::firewall::{self, Family, Inbound};
 use crate::nft::{self, Rules};
 use crate::{Protocol, Result, conntrack};
@@ -24,14 +26,14 @@ impl Bridge {
         let mut loaded = self.inner.rules_loaded.lock().await;
         if *loaded < wanted && self.inner.config.has_rules {
             let inner = self.inner.clone();
-            *loaded = blocking(move || inner.load_rules()).await?;
+            *loaded = on_thread(move || inner.load_rules()).await??;
         }
         Ok(())
     }
 
     /// Keeps the rules in place, and other firewalls open, for as long as the bridge is open.
     pub(super) async fn keep_rules(self) -> Result<Self> {
-        blocking(move || {
+        on_thread(move || {
             if !self.inner.config.has_rules {
                 // An earlier daemon may have had them.
                 firewall::remove(self.name())?;
@@ -50,7 +52,7 @@ impl Bridge {
             });
             Ok(self)
         })
-        .await
+        .await?
     }
 }
 

@@ -7,8 +7,8 @@ use bollard_buildkit_proto::moby::buildkit::v1::frontend::{
     ReadFileRequest, ReadFileResponse, StatFileRequest, StatFileResponse,
 };
 use bytes::Bytes;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::blocking;
 use swarm_builder::{DirectoryView, Progress};
 use swarm_registry::web;
 use tokio::io::AsyncReadExt as _;

@@ -8,8 +8,8 @@
 //! An image that the node already has is used whatever its registry does; see `docs/decisions/0003`.
 
 use futures::FutureExt as _;
-use swarm_archive::transfer::blocking;
 use swarm_base::error::Error;
+use swarm_blocking::blocking;
 use swarm_image::{Digest, Platform, Reference};
 use swarm_proto::v1::{ImageRequest, ImageStatus, LocalImage};
 use swarm_registry::{PullRequest, parse_auth};

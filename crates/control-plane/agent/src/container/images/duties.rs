@@ -6,9 +6,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::{Stream, stream};
-use swarm_archive::transfer::blocking;
 use swarm_base::Backoff;
 use swarm_base::error::{Error, io};
+use swarm_blocking::blocking;
+use swarm_files::space::Space;
 use swarm_image::{Digest, ImageStore, Listed};
 use swarm_proto::Channel;
 use swarm_proto::images::images_client::ImagesClient;
@@ -163,7 +164,7 @@ impl TaskImages {
 }
 
 fn used_percent(store: &ImageStore) -> Result<u64, Error> {
-    crate::container::disk::used_percent(&store.scratch()).map_err(io("measuring the disk"))
+    Space::at(&store.scratch()).map(Space::used_percent).map_err(io("measuring the disk"))
 }
 
 fn digests(ids: &[String]) -> BTreeSet<Digest> {

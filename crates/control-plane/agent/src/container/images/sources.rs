@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use swarm_archive::transfer::blocking;
 use swarm_base::ErrorClass;
 use swarm_base::error::Error;
+use swarm_blocking::{BlockingStream, blocking};
 use swarm_image::{Digest, Progress};
 use swarm_image_transfer::{Expected, Receiver};
-use swarm_peer::{BlockingStream, Subject};
+use swarm_peer::Subject;
 use swarm_proto::images::{Holder, LocateRequest};
 use swarm_registry::PullRequest;
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use swarm_peer::{BlockingStream, Subject};
+use swarm_blocking::BlockingStream;
+use swarm_peer::Subject;
 use swarm_volume_copy::{Pass, Wire};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;

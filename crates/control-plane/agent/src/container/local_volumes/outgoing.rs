@@ -4,7 +4,8 @@ use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use swarm_peer::{BlockingStream, PeerStream};
+use swarm_blocking::BlockingStream;
+use swarm_peer::PeerStream;
 use swarm_proto::v1::VolumeOrder;
 use swarm_proto::v1::volume_order::Step;
 use swarm_slot_copies::Shipment;

@@ -4,12 +4,12 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_blocking::aside;
 use swarm_docker_values::timestamp;
 use swarm_shim::ExitRecord;
 
 use super::restart_policy;
 use super::restart_policy::Ended;
-use crate::blocking::aside;
 use crate::container::health::HealthStatus;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;

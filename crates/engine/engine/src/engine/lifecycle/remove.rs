@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 
-use crate::blocking::aside;
 use crate::container::record::FILE;
 use crate::container::{Container, Record, Status};
 use crate::engine::Engine;

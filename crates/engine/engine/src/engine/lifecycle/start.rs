@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_docker_values::timestamp;
 use swarm_shim::LaunchReply;
 
-use crate::blocking::aside;
 use crate::bundle::Attachers;
 use crate::container::health::{Health, HealthCheck};
 use crate::container::network::sandbox::Sandbox;

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use bollard_stubs::models::{ContainerConfig, HostConfig, MountPoint, MountType, Volume};
 use swarm_archive::tarball::inside;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::aside;
 use swarm_image::Digest;
 
 use super::driver::{Driver, Reported};
 use super::records::Mounted;
 use super::verbs::{describe, is_plugin, lookup_failed};
-use crate::blocking::aside;
 use crate::plugin::{Failure, Kind};
 use crate::volume::Volumes;
 use crate::volume::store::ANONYMOUS_LABEL;

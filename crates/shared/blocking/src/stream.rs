@@ -1,37 +1,35 @@
-//! A stream for code that blocks, such as the code that packs and unpacks archives.
+//! A connection to another node for code that blocks, such as the code that packs and unpacks archives.
 
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::runtime::Handle;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::sync::CancellationToken;
 
-use crate::PeerStream;
+use crate::Waiter;
 
 /// A peer that moves less than this within the patience has stalled, so that single bytes keep no transfer alive.
 const PROGRESS_BYTES_MIN: usize = 64 << 10;
 
 /// Reads and writes on a thread that may block. Both fail if the peer stalls, or after a cancellation.
-pub struct BlockingStream {
-    stream: PeerStream,
+pub struct BlockingStream<S> {
+    stream: S,
     limits: Limits,
 }
 
 struct Limits {
-    runtime: Handle,
-    cancel: CancellationToken,
+    waiter: Waiter,
     patience: Duration,
     /// The time spent waiting for the peer, and the bytes moved, since the last [`PROGRESS_BYTES_MIN`].
     waited: Duration,
     moved_bytes: usize,
 }
 
-impl BlockingStream {
+impl<S: AsyncWrite + Unpin> BlockingStream<S> {
     /// `patience` is how long the peer may stall. Must be called within a runtime.
-    pub fn new(stream: PeerStream, patience: Duration, cancel: CancellationToken) -> Self {
-        let runtime = Handle::current();
-        let limits = Limits { runtime, cancel, patience, waited: Duration::ZERO, moved_bytes: 0 };
+    pub fn new(stream: S, patience: Duration, cancel: CancellationToken) -> Self {
+        let waiter = Waiter::new(cancel, "the transfer was cancelled");
+        let limits = Limits { waiter, patience, waited: Duration::ZERO, moved_bytes: 0 };
         Self { stream, limits }
     }
 
@@ -46,20 +44,19 @@ impl Limits {
         let began = Instant::now();
         let left = self.patience.saturating_sub(self.waited);
         let limited = async { tokio::time::timeout(left, work).await };
-        let count = match self.runtime.block_on(self.cancel.run_until_cancelled(limited)) {
+        let count = match self.waiter.wait(limited)? {
             // The TLS library's text for this is written for programmers.
-            Some(Ok(Err(error))) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(io::Error::new(
                     error.kind(),
                     "the other node has closed the connection",
                 ));
             }
-            Some(Ok(outcome)) => outcome?,
-            Some(Err(_)) => {
+            Ok(outcome) => outcome?,
+            Err(_) => {
                 let why = format!("the other node has stalled for {} s", self.patience.as_secs());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, why));
             }
-            None => return Err(io::Error::other("the transfer was cancelled")),
         };
         self.waited += began.elapsed();
         self.moved_bytes += count;
@@ -71,13 +68,13 @@ impl Limits {
     }
 }
 
-impl Read for BlockingStream {
+impl<S: AsyncRead + Unpin> Read for BlockingStream<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.limits.run(self.stream.read(buffer))
     }
 }
 
-impl Write for BlockingStream {
+impl<S: AsyncWrite + Unpin> Write for BlockingStream<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.limits.run(self.stream.write(bytes))
     }
@@ -92,7 +89,7 @@ mod tests {
     use super::*;
 
     async fn read_all(stream: tokio::io::DuplexStream, cancel: CancellationToken) -> String {
-        let mut stream = BlockingStream::new(Box::new(stream), Duration::from_secs(1), cancel);
+        let mut stream = BlockingStream::new(stream, Duration::from_secs(1), cancel);
         let read = tokio::task::spawn_blocking(move || io::copy(&mut stream, &mut io::sink()));
         read.await.expect("no panic").expect_err("it never ends").to_string()
     }
