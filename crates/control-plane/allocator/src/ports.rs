@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use swarm_proto::v1::port_config::PublishMode;
+use swarm_proto::v1::port_config::{Protocol, PublishMode};
 use swarm_proto::v1::{PortConfig, Service};
 use swarm_store::{Delta, Object as _, Tables};
 
@@ -18,6 +18,15 @@ const OPEN_PORTS: RangeInclusive<u32> = 30_000..=32_767;
 
 /// Protocol and number.
 type Port = (i32, u32);
+
+/// Why a service can't have an ingress port.
+#[derive(Debug, thiserror::Error)]
+enum PortError {
+    #[error("no {} port from {} to {} is free", .0.as_str_name(), OPEN_PORTS.start(), OPEN_PORTS.end())]
+    NoneFree(Protocol),
+    #[error("port '{number}' is already in use by service '{name}' ({id}) as an ingress port")]
+    InUse { number: u32, name: String, id: String },
+}
 
 /// The ports of all services.
 #[derive(Debug, Default)]
@@ -82,7 +91,7 @@ impl Ports {
             match self.take(tables, service, port, number) {
                 Ok(published_port) => ports.push(PortConfig { published_port, ..port.clone() }),
                 Err(reason) => {
-                    obstacle.get_or_insert(Obstacle::new(Cause::Port, reason));
+                    obstacle.get_or_insert(Obstacle::new(Cause::Port, reason.to_string()));
                 }
             }
         }
@@ -95,20 +104,15 @@ impl Ports {
         service: &Service,
         port: &PortConfig,
         number: Option<u32>,
-    ) -> Result<u32, String> {
-        let number = number.or_else(|| self.pool(port.protocol).take()).ok_or_else(|| {
-            let protocol = port.protocol().as_str_name();
-            let (first, last) = OPEN_PORTS.into_inner();
-            format!("no {protocol} port from {first} to {last} is free")
-        })?;
+    ) -> Result<u32, PortError> {
+        let number = number.or_else(|| self.pool(port.protocol).take());
+        let number = number.ok_or(PortError::NoneFree(port.protocol()))?;
         let owner = self.owners.entry((port.protocol, number)).or_insert(service.id.clone());
         if *owner == service.id {
             return Ok(number);
         }
         let name = tables.get::<Service>(owner).map_or("", |owner| owner.name());
-        Err(format!(
-            "port '{number}' is already in use by service '{name}' ({owner}) as an ingress port"
-        ))
+        Err(PortError::InUse { number, name: name.to_owned(), id: owner.clone() })
     }
 
     fn add(&mut self, service: &Service) {

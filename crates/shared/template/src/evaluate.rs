@@ -45,13 +45,13 @@ impl<'a> Evaluator<'a> {
         Ok(self.output)
     }
 
-    fn fail(&self, operand: &Operand, what: impl Into<String>) -> Error {
+    fn fail(&self, operand: &Operand, what: impl ToString) -> Error {
         let before = &self.text[..operand.at];
         Error::Execute {
             line: line(self.text, operand.at),
             column: operand.at - before.rfind('\n').map_or(0, |at| at + 1),
             node: self.text[operand.start..operand.end].to_owned(),
-            what: what.into(),
+            what: what.to_string(),
         }
     }
 

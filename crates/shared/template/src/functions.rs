@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use crate::call_error::{CallError, Cause};
 use crate::payload::{self, Sources};
 use crate::printf::{WIDTH_MAX, printf};
 use crate::tag_functions;
@@ -60,18 +61,18 @@ pub(crate) fn cost(name: &str, arguments: &[Value]) -> usize {
 }
 
 /// Calls a function; errors have Go's wording.
-pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
-    let wrong_number = |wanted: &str| {
-        Err(format!("wrong number of args for {name}: want {wanted} got {}", arguments.len()))
-    };
-    let failed = |error: String| format!("error calling {name}: {error}");
+pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, CallError> {
+    let wrong_number = |wanted| Err(CallError::argument_count(name, wanted, arguments.len()));
+    let failed = |cause| CallError::failed(name, cause);
     match (name, arguments) {
         // The evaluator has already returned if an earlier argument decided the result.
         ("and" | "or", [.., last]) => Ok(last.clone()),
-        ("and" | "or" | "index" | "slice" | "printf" | "eq", []) => wrong_number("at least 1"),
+        ("and" | "or" | "index" | "slice" | "printf" | "eq", []) => {
+            Err(CallError::NoArguments { function: name.to_owned() })
+        }
         ("not", [value]) => Ok(Value::Bool(!value.is_true())),
         ("len", [value]) => length(value).map_err(failed),
-        ("not" | "len", _) => wrong_number("1"),
+        ("not" | "len", _) => wrong_number(1),
         ("index", [value, keys @ ..]) => index(value, keys).map_err(failed),
         ("slice", [value, bounds @ ..]) => slice(value, bounds).map_err(failed),
         ("print", _) => Ok(Value::text(print(arguments))),
@@ -81,12 +82,12 @@ pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         }
         ("printf", [Value::Text(format), rest @ ..]) => Ok(Value::text(printf(format, rest))),
         ("printf", [other, ..]) => {
-            Err(format!("wrong type for value; expected string; got {}", other.kind()))
+            Err(CallError::ArgumentType { wanted: "string", got: other.kind() })
         }
         ("html", _) => Ok(Value::text(html(&print(arguments)))),
         ("js", _) => Ok(Value::text(js(&print(arguments)))),
         ("urlquery", _) => Ok(Value::text(url_query(&print(arguments)))),
-        ("eq", [_]) => Err(failed("missing argument for comparison".to_owned())),
+        ("eq", [_]) => Err(failed(Cause::NothingToCompare)),
         ("eq", [first, others @ ..]) => {
             for other in others {
                 if equal(first, other).map_err(failed)? {
@@ -106,40 +107,40 @@ pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
             }))
         }
         ("join", words) => join(words),
-        _ => wrong_number("2"),
+        _ => wrong_number(2),
     }
 }
 
 /// Joins the texts; the first argument is the separator.
-fn join(words: &[Value]) -> Result<Value, String> {
+fn join(words: &[Value]) -> Result<Value, CallError> {
     let mut texts = Vec::new();
     for word in words {
         match word {
             Value::Text(text) => texts.push(&**text),
             other => {
-                return Err(format!("wrong type for value; expected string; got {}", other.kind()));
+                return Err(CallError::ArgumentType { wanted: "string", got: other.kind() });
             }
         }
     }
     match texts.split_first() {
         Some((separator, rest)) => Ok(Value::text(rest.join(separator))),
-        None => Err("error calling join: no separator".to_owned()),
+        None => Err(CallError::failed("join", Cause::NoSeparator)),
     }
 }
 
-fn length(value: &Value) -> Result<Value, String> {
+fn length(value: &Value) -> Result<Value, Cause> {
     let length = match value {
         Value::Text(text) => text.len(),
         Value::List(items) => items.len(),
         Value::Map(map) => map.entries.len(),
-        Value::Nil => return Err("len of nil pointer".to_owned()),
-        other => return Err(format!("len of type {}", other.kind())),
+        Value::Nil => return Err(Cause::LengthOfNil),
+        other => return Err(Cause::NoLength(other.kind())),
     };
     Ok(Value::Int(i64::try_from(length).unwrap_or(i64::MAX)))
 }
 
 /// An entry of a map (empty if missing), an item of a list, or a byte of a text.
-fn index(value: &Value, keys: &[Value]) -> Result<Value, String> {
+fn index(value: &Value, keys: &[Value]) -> Result<Value, Cause> {
     let mut value = value.clone();
     for key in keys {
         value = match (&value, key) {
@@ -147,50 +148,50 @@ fn index(value: &Value, keys: &[Value]) -> Result<Value, String> {
                 map.entries.get(key).cloned().map_or_else(|| Value::text(""), Value::Text)
             }
             (Value::Map(_), other) => {
-                return Err(format!("value has type {}; should be string", other.kind()));
+                return Err(Cause::KeyType(other.kind()));
             }
             (Value::Text(text), Value::Int(at)) => {
                 let byte = usize::try_from(*at).ok().and_then(|at| text.as_bytes().get(at));
-                Value::Int(byte.copied().ok_or_else(|| format!("index out of range: {at}"))?.into())
+                Value::Int(byte.copied().ok_or(Cause::OutOfRange(*at))?.into())
             }
             (Value::List(items), Value::Int(at)) => {
                 let item = usize::try_from(*at).ok().and_then(|at| items.get(at));
-                Value::Text(item.cloned().ok_or_else(|| format!("index out of range: {at}"))?)
+                Value::Text(item.cloned().ok_or(Cause::OutOfRange(*at))?)
             }
             (Value::Text(_) | Value::List(_), other) => {
-                return Err(format!("cannot index slice/array with type {}", other.kind()));
+                return Err(Cause::IndexType(other.kind()));
             }
-            (Value::Nil, _) => return Err("index of untyped nil".to_owned()),
-            (other, _) => return Err(format!("can't index item of type {}", other.kind())),
+            (Value::Nil, _) => return Err(Cause::IndexOfNil),
+            (other, _) => return Err(Cause::NotIndexable(other.kind())),
         };
     }
     Ok(value)
 }
 
-fn slice(value: &Value, bounds: &[Value]) -> Result<Value, String> {
+fn slice(value: &Value, bounds: &[Value]) -> Result<Value, Cause> {
     match value {
         Value::Text(text) => {
             Ok(Value::text(String::from_utf8_lossy(&text.as_bytes()[part(text.len(), bounds)?])))
         }
         Value::List(items) => Ok(Value::List(items[part(items.len(), bounds)?].into())),
-        _ => Err(format!("can't slice item of type {}", value.kind())),
+        _ => Err(Cause::NotSliceable(value.kind())),
     }
 }
 
-fn part(length: usize, bounds: &[Value]) -> Result<std::ops::Range<usize>, String> {
+fn part(length: usize, bounds: &[Value]) -> Result<std::ops::Range<usize>, Cause> {
     let mut ends = [0, length];
     if bounds.len() > ends.len() {
-        return Err("cannot 3-index slice a string".to_owned());
+        return Err(Cause::ThirdBound);
     }
     for (end, bound) in ends.iter_mut().zip(bounds) {
         let Value::Int(number) = bound else {
-            return Err(format!("cannot index slice/array with type {}", bound.kind()));
+            return Err(Cause::IndexType(bound.kind()));
         };
         let within = usize::try_from(*number).ok().filter(|at| *at <= length);
-        *end = within.ok_or_else(|| format!("index out of range: {number}"))?;
+        *end = within.ok_or(Cause::OutOfRange(*number))?;
     }
     if ends[0] > ends[1] {
-        return Err(format!("invalid slice index: {} > {}", ends[0], ends[1]));
+        return Err(Cause::Backwards(ends[0], ends[1]));
     }
     Ok(ends[0]..ends[1])
 }
@@ -208,27 +209,23 @@ fn print(arguments: &[Value]) -> String {
     printed
 }
 
-fn equal(a: &Value, b: &Value) -> Result<bool, String> {
+fn equal(a: &Value, b: &Value) -> Result<bool, Cause> {
     match (a, b) {
         (Value::List(_) | Value::Map(_) | Value::Struct(..), _)
-        | (_, Value::List(_) | Value::Map(_) | Value::Struct(..)) => {
-            Err("non-comparable type".to_owned())
-        }
+        | (_, Value::List(_) | Value::Map(_) | Value::Struct(..)) => Err(Cause::NotComparable),
         (Value::Nil, other) | (other, Value::Nil) => Ok(*other == Value::Nil),
         (a, b) if a.kind() == b.kind() => Ok(a == b),
-        _ => Err("incompatible types for comparison".to_owned()),
+        _ => Err(Cause::Incompatible),
     }
 }
 
-fn compare(a: &Value, b: &Value) -> Result<Ordering, String> {
+fn compare(a: &Value, b: &Value) -> Result<Ordering, Cause> {
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => Ok(a.cmp(b)),
         (Value::Float(a), Value::Float(b)) => Ok(a.total_cmp(b)),
         (Value::Text(a), Value::Text(b)) => Ok(a.cmp(b)),
-        (Value::Int(_) | Value::Float(_) | Value::Text(_), _) => {
-            Err("incompatible types for comparison".to_owned())
-        }
-        _ => Err("invalid type for comparison".to_owned()),
+        (Value::Int(_) | Value::Float(_) | Value::Text(_), _) => Err(Cause::Incompatible),
+        _ => Err(Cause::NotOrdered),
     }
 }
 

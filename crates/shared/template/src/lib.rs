@@ -7,6 +7,7 @@
 
 mod action;
 mod budget;
+mod call_error;
 mod container;
 mod error;
 mod evaluate;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::call_error::{CallError, Cause};
 use crate::functions::Extra;
 use crate::value::Value;
 use crate::{Context, Error};
@@ -34,25 +35,24 @@ impl Context {
 
 impl Sources<'_> {
     /// Calls one of [`FUNCTIONS`].
-    pub(crate) fn call(&self, function: &str, arguments: &[Value]) -> Result<Value, String> {
+    pub(crate) fn call(&self, function: &str, arguments: &[Value]) -> Result<Value, CallError> {
         let name: &str = match arguments {
             [Value::Text(name)] => name,
-            [other] => {
-                return Err(format!("wrong type for value; expected string; got {}", other.kind()));
-            }
-            _ => {
-                let count = arguments.len();
-                return Err(format!("wrong number of args for {function}: want 1 got {count}"));
-            }
+            [other] => return Err(CallError::ArgumentType { wanted: "string", got: other.kind() }),
+            _ => return Err(CallError::argument_count(function, 1, arguments.len())),
         };
         let files = match function {
             "secret" => &self.secrets,
             "config" => &self.configs,
             _ => return Ok(Value::text(self.env.get(name).copied().unwrap_or_default())),
         };
-        let failed = |why| format!("error calling {function}: {function} target {name} {why}");
-        let data = files.get(name).ok_or_else(|| failed("not found"))?;
-        str::from_utf8(data).map(Value::text).map_err(|_| failed("is not UTF-8 text"))
+        let kind = function.to_owned();
+        let cause = match files.get(name).map(|data| str::from_utf8(data)) {
+            Some(Ok(text)) => return Ok(Value::text(text)),
+            Some(Err(_)) => Cause::BinaryTarget { kind, name: name.to_owned() },
+            None => Cause::NoTarget { kind, name: name.to_owned() },
+        };
+        Err(CallError::failed(function, cause))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use crate::call_error::{CallError, Cause};
 use crate::value::Value;
 
 pub(crate) const NAMES: [&str; 8] =
@@ -23,10 +24,10 @@ pub(crate) fn cost(name: &str, arguments: &[Value]) -> usize {
 }
 
 /// Calls one of [`NAMES`].
-pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
+pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, CallError> {
     use Value::{Int, List, Text};
     let count = |number: &i64| {
-        count(*number).ok_or_else(|| format!("error calling {name}: negative count {number}"))
+        count(*number).ok_or_else(|| CallError::failed(name, Cause::NegativeCount(*number)))
     };
     Ok(Value::text(match (name, arguments) {
         ("json", [value]) => json(value),
@@ -52,8 +53,8 @@ pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
 }
 
 /// Says which arguments the function wants.
-fn mismatch(name: &str, arguments: &[Value]) -> String {
-    let wanted: &[&str] = match name {
+fn mismatch(name: &str, arguments: &[Value]) -> CallError {
+    let wanted: &[&'static str] = match name {
         "split" => &["string", "string"],
         "join" => &["[]string", "string"],
         "pad" => &["string", "int", "int"],
@@ -62,14 +63,8 @@ fn mismatch(name: &str, arguments: &[Value]) -> String {
     };
     let mut kinds = wanted.iter().copied().zip(arguments.iter().map(Value::kind));
     match kinds.find(|(wanted, got)| wanted != got).filter(|_| wanted.len() == arguments.len()) {
-        Some((wanted, got)) => format!("wrong type for value; expected {wanted}; got {got}"),
-        None => {
-            format!(
-                "wrong number of args for {name}: want {} got {}",
-                wanted.len(),
-                arguments.len()
-            )
-        }
+        Some((wanted, got)) => CallError::ArgumentType { wanted, got },
+        None => CallError::argument_count(name, wanted.len(), arguments.len()),
     }
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
+use crate::call_error::FieldError;
+
 /// A value of a template. Clones share large data.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value {
@@ -127,19 +129,19 @@ impl Value {
     }
 
     /// A field of a struct or an entry of a map.
-    pub(crate) fn field(&self, name: &str) -> Result<Self, String> {
+    pub(crate) fn field(&self, name: &str) -> Result<Self, FieldError> {
         match self {
             Self::Struct(record) => {
                 let found = record.fields.iter().find(|(field, _)| *field == name);
-                let missing = || format!("can't evaluate field {name} in type {}", record.name);
+                let missing = || FieldError::NoField { name: name.to_owned(), kind: record.name };
                 found.map(|(_, value)| value.clone()).ok_or_else(missing)
             }
             Self::Map(map) => match map.entries.get(name) {
                 Some(value) => Ok(Self::Text(value.clone())),
-                None => Err(format!("map has no entry for key {name:?}")),
+                None => Err(FieldError::NoEntry(name.to_owned())),
             },
-            Self::Nil => Err(format!("nil data; no entry for key {name:?}")),
-            other => Err(format!("can't evaluate field {name} in type {}", other.kind())),
+            Self::Nil => Err(FieldError::Nil(name.to_owned())),
+            other => Err(FieldError::NoField { name: name.to_owned(), kind: other.kind() }),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::{Result, bail};
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use swarm_base::log;
@@ -84,34 +85,34 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
     };
     Some(match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            log::fatal(&message);
+        Err(error) => {
+            log::fatal(&error.to_string());
             ExitCode::FAILURE
         }
     })
 }
 
-fn start(flags: &Flags) -> Result<(), String> {
-    log::begin(if flags.debug { "debug" } else { "info" }).map_err(|error| error.to_string())?;
+fn start(flags: &Flags) -> Result<()> {
+    log::begin(if flags.debug { "debug" } else { "info" })?;
     check_plugins(&flags.plugin)?;
     let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let (address, certificates) = cluster(flags, env)?;
     if certificates.is_some() {
         tracing::info!("using tls for communication with swarm");
     }
-    let client = Client::new(address, certificates.as_ref()).map_err(|error| error.to_string())?;
-    let settings = Settings::read(env).map_err(|error| error.to_string())?;
+    let client = Client::new(address, certificates.as_ref())?;
+    let settings = Settings::read(env)?;
     tracing::info!("interlock running version={}", env!("CARGO_PKG_VERSION"));
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;
-    runtime.block_on(crate::run::run(client, settings)).map_err(|error| error.to_string())
+    let runtime = tokio::runtime::Runtime::new()?;
+    Ok(runtime.block_on(crate::run::run(client, settings))?)
 }
 
-fn check_plugins(names: &[String]) -> Result<(), String> {
+fn check_plugins(names: &[String]) -> Result<()> {
     if let Some(unknown) = names.iter().find(|name| *name != PLUGIN[0]) {
-        return Err(format!("unknown plugin {unknown:?}: the only plugin is haproxy"));
+        bail!("unknown plugin {unknown:?}: the only plugin is haproxy");
     }
     match names.len() {
-        0 => Err("no plugin given: add --plugin haproxy".to_owned()),
+        0 => bail!("no plugin given: add --plugin haproxy"),
         _ => Ok(()),
     }
 }
@@ -120,7 +121,7 @@ fn check_plugins(names: &[String]) -> Result<(), String> {
 fn cluster(
     flags: &Flags,
     env: impl Fn(&str) -> Option<String>,
-) -> Result<(Address, Option<ClientFiles>), String> {
+) -> Result<(Address, Option<ClientFiles>)> {
     let url = flags.swarm_url.clone().or_else(|| env("DOCKER_HOST"));
     let url = url.unwrap_or_else(|| DEFAULT_URL.to_owned());
     let ca = flags.swarm_tls_ca_cert.clone();
@@ -137,7 +138,7 @@ fn cluster(
             Some(ClientFiles { ca, pair: Some((cert, key)), is_verified: true })
         }
         (ca, None, None) => Some(ClientFiles { ca, pair: None, is_verified: true }),
-        _ => return Err("--swarm-tls-cert and --swarm-tls-key must be given together".to_owned()),
+        _ => bail!("--swarm-tls-cert and --swarm-tls-key must be given together"),
     };
     let certificates = match (certificates, flags.swarm_allow_insecure) {
         (None, true) => Some(ClientFiles { ca: None, pair: None, is_verified: false }),
@@ -145,16 +146,16 @@ fn cluster(
         (certificates, false) => certificates,
     };
     if certificates.as_ref().is_some_and(|given| given.is_verified && given.ca.is_none()) {
-        return Err("--swarm-tls-ca-cert is missing: give the authority's certificate, or \
+        bail!(
+            "--swarm-tls-ca-cert is missing: give the authority's certificate, or \
                     --swarm-allow-insecure to accept any certificate"
-            .to_owned());
+        );
     }
-    let address =
-        Address::parse(&url, certificates.is_some()).map_err(|error| error.to_string())?;
+    let address = Address::parse(&url, certificates.is_some())?;
     Ok((address, certificates))
 }
 
-fn list_plugins() -> Result<(), String> {
+fn list_plugins() -> Result<()> {
     use std::io::Write as _;
     let head = ["NAME", "VERSION", "DESCRIPTION", "URL"];
     let row = |cells: [&str; 4]| {
@@ -163,7 +164,7 @@ fn list_plugins() -> Result<(), String> {
         format!("{name:<0$}{version:<1$}{text:<2$}{url}\n", widths[0], widths[1], widths[2])
     };
     let table = format!("{}{}", row(head), row(PLUGIN));
-    std::io::stdout().write_all(table.as_bytes()).map_err(|error| error.to_string())
+    Ok(std::io::stdout().write_all(table.as_bytes())?)
 }
 
 #[cfg(test)]
@@ -184,7 +185,7 @@ mod tests {
                 let is_verified = certificates.is_verified;
                 format!("{address} pair={} verified={is_verified}", certificates.pair.is_some())
             }
-            Err(error) => error,
+            Err(error) => error.to_string(),
         }
     }
 

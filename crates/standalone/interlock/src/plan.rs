@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use crate::labels::LabelError;
 use crate::labels::{Labels, is_name};
 use crate::omissions::{Omissions, Origin};
 
@@ -149,13 +150,27 @@ struct Served {
     notices: Vec<String>,
 }
 
+/// Why a candidate that asks to be served is left out.
+#[derive(Debug, thiserror::Error)]
+enum NotServed {
+    #[error(transparent)]
+    Labels(#[from] LabelError),
+    #[error("its address {0:?} is invalid")]
+    Address(String),
+    #[error("hostname {0:?} is refused: it is not a host name")]
+    Hostname(String),
+    #[error("no ports exposed")]
+    NoPorts,
+    #[error("port {0} is not published")]
+    NotPublished(u16),
+}
+
 fn served(
     candidate: &Candidate,
     addresses: Addresses<'_>,
     omissions: &Omissions,
-) -> Result<Option<Served>, String> {
-    let read = Labels::read(&candidate.labels, &candidate.env).map_err(|error| error.to_string());
-    let (mut labels, notices) = read?;
+) -> Result<Option<Served>, NotServed> {
+    let (mut labels, notices) = Labels::read(&candidate.labels, &candidate.env)?;
     if !omissions.apply(&candidate.id, &mut labels) {
         return Ok(None);
     }
@@ -179,7 +194,7 @@ fn served(
     };
     let is_address = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
     if !address.chars().all(is_address) {
-        return Err(format!("its address {address:?} is invalid"));
+        return Err(NotServed::Address(address.to_owned()));
     }
     let address = if address.contains(':') {
         format!("[{address}]:{}", port.public)
@@ -190,7 +205,7 @@ fn served(
 }
 
 /// The host name that a candidate is served by; `None` if it does not ask to be served.
-fn domain(candidate: &Candidate, labels: &Labels) -> Result<Option<String>, String> {
+fn domain(candidate: &Candidate, labels: &Labels) -> Result<Option<String>, NotServed> {
     let is_requested = !labels.hostname.is_empty();
     let hostname = if is_requested { &labels.hostname } else { &candidate.hostname };
     let domain = if labels.domain.is_empty() { &candidate.domainname } else { &labels.domain };
@@ -208,18 +223,18 @@ fn domain(candidate: &Candidate, labels: &Labels) -> Result<Option<String>, Stri
     if is_name(&full) {
         Ok(Some(full.to_ascii_lowercase()))
     } else {
-        Err(format!("hostname {full:?} is refused: it is not a host name"))
+        Err(NotServed::Hostname(full))
     }
 }
 
-fn port(candidate: &Candidate, wanted: u16) -> Result<&Published, String> {
+fn port(candidate: &Candidate, wanted: u16) -> Result<&Published, NotServed> {
     // IPv4 addresses first, since everybody can reach them.
     let mut ports: Vec<&Published> = candidate.ports.iter().collect();
     ports.sort_by_key(|port| (port.private, port.address.contains(':'), *port));
     match ports.iter().find(|port| wanted == 0 || port.private == wanted) {
         Some(port) => Ok(port),
-        None if ports.is_empty() => Err("no ports exposed".to_owned()),
-        None => Err(format!("port {wanted} is not published")),
+        None if ports.is_empty() => Err(NotServed::NoPorts),
+        None => Err(NotServed::NotPublished(wanted)),
     }
 }
 

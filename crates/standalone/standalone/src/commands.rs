@@ -21,6 +21,7 @@ use flags::{Flag, Given, Kind};
 
 use crate::discovery::{self, Source, StoreUrl};
 use crate::text::log_time;
+use anyhow::{Context as _, Result};
 use swarm_base::log;
 use swarm_kv::Store;
 
@@ -72,9 +73,9 @@ const COMMANDS: [&Command; 4] =
 #[derive(Debug)]
 enum Stop {
     /// Log the message as the last line.
-    Fatal(String),
+    Fatal(anyhow::Error),
     /// Print the message to standard error, with the time.
-    Plain(String),
+    Plain(anyhow::Error),
 }
 
 /// A command with its parsed arguments.
@@ -96,11 +97,11 @@ impl Call {
     }
 
     /// Parses the discovery argument and its options.
-    fn source(&self, discovery: &str) -> Result<Source, String> {
+    fn source(&self, discovery: &str) -> Result<Source> {
         let mut options = BTreeMap::new();
         for option in self.given.list("discovery-opt") {
             let (key, value) =
-                option.split_once('=').ok_or("--discovery-opt must contain key=value strings")?;
+                option.split_once('=').context("--discovery-opt must contain key=value strings")?;
             if !discovery::OPTIONS.contains(&key) {
                 tracing::warn!(
                     "--discovery-opt {key} is ignored: known are {}",
@@ -109,7 +110,7 @@ impl Call {
             }
             options.insert(key.to_owned(), value.to_owned());
         }
-        Source::parse(discovery, &options).map_err(|error| error.to_string())
+        Ok(Source::parse(discovery, &options)?)
     }
 
     fn text(&self, name: &str) -> String {
@@ -122,8 +123,8 @@ const NOT_ADVERTISED: &str =
     "--advertise should be of the form ip:port or hostname:port, at which others reach it";
 
 /// Runs a future to completion on a runtime of its own.
-fn run_async<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;
+fn run_async<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Runtime::new()?;
     let done = runtime.block_on(work);
     // Don't wait for threads that are blocked by an unresponsive file system.
     runtime.shutdown_background();
@@ -131,10 +132,10 @@ fn run_async<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, Stri
 }
 
 /// Opens a store, and logs whether it uses TLS.
-fn open_store(url: &StoreUrl) -> Result<Arc<dyn Store>, String> {
+fn open_store(url: &StoreUrl) -> Result<Arc<dyn Store>> {
     let with = if url.address.uses_tls() { "with" } else { "without" };
     tracing::info!("Initializing discovery {with} TLS");
-    swarm_kv::open(&url.address).map_err(|error| error.to_string())
+    Ok(swarm_kv::open(&url.address)?)
 }
 
 /// The index of the command after any global flags; `None` if there is no command.
@@ -210,9 +211,9 @@ pub fn run(words: &[String]) -> Option<ExitCode> {
     };
     Some(match (command.run)(&call) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Stop::Fatal(message)) => fail(&message),
-        Err(Stop::Plain(message)) => {
-            crate::print_error(&format!("{} {message}\n", log_time(SystemTime::now())));
+        Err(Stop::Fatal(error)) => fail(&error.to_string()),
+        Err(Stop::Plain(error)) => {
+            crate::print_error(&format!("{} {error}\n", log_time(SystemTime::now())));
             ExitCode::FAILURE
         }
     })

@@ -28,6 +28,7 @@ use swarm_proto::v1::Task;
 use swarm_store::{Commit, Tables};
 
 use crate::follower::FollowerView;
+use crate::violation::{Violation, violation};
 
 pub(crate) use acknowledged::{Acknowledged, Key, Mark, REVISION_LABEL};
 pub(crate) use converged::{difference, unconverged};
@@ -55,12 +56,12 @@ pub(crate) struct Checks {
     /// The numbers of new versions of configs, and of decisions of the scaler.
     pub(crate) replacements: usize,
     pub(crate) scalings: usize,
-    violation: Option<String>,
+    violation: Option<Violation>,
 }
 
 impl Checks {
     /// Records the result of a check.
-    pub(crate) fn expect(&mut self, result: Result<(), String>) {
+    pub(crate) fn expect(&mut self, result: Result<(), Violation>) {
         if let Err(violation) = result {
             self.violation.get_or_insert(violation);
         }
@@ -76,7 +77,7 @@ impl Checks {
             .and_then(|()| apart::check(commit))
             .and_then(|()| self.labels(now, commit))
             .and_then(|()| self.overlays(now, &commit.tables))
-            .map_err(|violation| format!("manager {manager}: {violation}"));
+            .map_err(|violation| violation!("manager {manager}: {violation}"));
         self.log.certify(commit);
         self.expect(result);
     }
@@ -88,7 +89,7 @@ impl Checks {
     }
 
     /// Checks configs and scaling once for each state, when the first manager commits it.
-    fn labels(&mut self, now: Duration, commit: &Commit) -> Result<(), String> {
+    fn labels(&mut self, now: Duration, commit: &Commit) -> Result<(), Violation> {
         if commit.tables.version() > self.version {
             self.replacements += versions::check(commit)?;
             self.scalings += scaling::check(now, commit)?;
@@ -97,7 +98,7 @@ impl Checks {
     }
 
     /// Checks the overlay networks once for each state, when the first manager commits it.
-    fn overlays(&mut self, now: Duration, tables: &Tables) -> Result<(), String> {
+    fn overlays(&mut self, now: Duration, tables: &Tables) -> Result<(), Violation> {
         if tables.version() <= self.version {
             return Ok(());
         }
@@ -116,7 +117,7 @@ impl Checks {
     }
 
     /// The first violation, if any.
-    pub(crate) fn violation(&self) -> Option<String> {
+    pub(crate) fn violation(&self) -> Option<Violation> {
         self.violation.clone().or_else(|| self.log.violation())
     }
 }

@@ -7,6 +7,7 @@ use swarm_proto::endpoints::{EndpointRecord, Frame, ServiceRecord};
 
 use crate::env::{Call, Effect, Env, Timer};
 use crate::net::ConnId;
+use crate::violation::violation;
 use crate::worker::Worker;
 
 /// What a node's kernel and DNS server know. It survives the agent, but not a power cut.
@@ -72,7 +73,7 @@ impl Worker {
     pub(crate) fn receive_frame(&mut self, env: &mut Env, conn: ConnId, frame: Frame) {
         let committed = env.checks.published.check(&frame);
         env.checks
-            .expect(committed.map_err(|violation| format!("worker {}: {violation}", self.id)));
+            .expect(committed.map_err(|violation| violation!("worker {}: {violation}", self.id)));
         let Some(session) = self.session_on(conn) else { return };
         session.frames.push(frame);
         if session.frames.len() == 1 {

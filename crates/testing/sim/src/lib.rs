@@ -45,6 +45,7 @@ mod term;
 mod torn_write;
 mod trace;
 mod traffic;
+mod violation;
 mod worker;
 mod world;
 

@@ -11,6 +11,7 @@ use crate::manager::{Manager, Process};
 use crate::membership::{Membership, machine_of};
 use crate::net::Host;
 use crate::operator_plan::FIRST_MANAGER;
+use crate::violation::violation;
 use crate::world::{Event, World};
 
 impl World {
@@ -43,7 +44,7 @@ impl World {
         let is_disk = matches!(error, RaftError::Log(_));
         self.env.note(format_args!("manager {id} fails: {error}"));
         if !is_disk {
-            self.env.checks.expect(Err(format!(
+            self.env.checks.expect(Err(violation!(
                 "members fail only because of disks: {id} failed with {error:?}"
             )));
         }
@@ -91,7 +92,7 @@ impl World {
                 self.env.note(format_args!("manager {id} cannot start: {error}"));
                 return self.after(Duration::from_secs(1), Event::StartMachine { machine: id });
             }
-            let what = format!("members can restart: {id} cannot: {error:?}");
+            let what = violation!("members can restart: {id} cannot: {error:?}");
             return self.env.checks.expect(Err(what));
         }
         let boot = machine.boot;

@@ -79,7 +79,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
                 parsed.options.fault_time = Duration::from_secs(seconds);
             }
             "--bug" => {
-                parsed.options.bug = Some(value()?.parse::<Bug>().map_err(anyhow::Error::msg)?);
+                parsed.options.bug = Some(value()?.parse::<Bug>()?);
             }
             "--labels" => parsed.options.has_labels = true,
             "--lose-admissions" => parsed.options.loses_admissions = true,

@@ -24,6 +24,7 @@ use crate::membership::Membership;
 use crate::net::ConnId;
 use crate::options::Bug;
 use crate::term::Term;
+use crate::violation::violation;
 
 /// A manager runs again as long as something is proposed. More iterations than this mean that it never stops.
 const ITERATIONS_MAX: usize = 1000;
@@ -163,7 +164,7 @@ impl Process {
                 return Ok(());
             }
         }
-        env.checks.expect(Err(format!("managers become idle: manager {} never does", self.id)));
+        env.checks.expect(Err(violation!("managers become idle: manager {} never does", self.id)));
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use crate::manager::Manager;
 use crate::membership::{Membership, node_id};
 use crate::net::Host;
 use crate::operator_plan::{FIRST_MANAGER, Operator};
+use crate::violation::{Violation, violation};
 use crate::worker::{REJOINED, Worker};
 use crate::world::{Event, World};
 
@@ -24,7 +25,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 impl World {
     /// Leaves one worker with only its datagrams and another one without a daemon. Most nights have the usual faults too.
-    pub(crate) fn have_bad_night(&mut self) -> Result<(), String> {
+    pub(crate) fn have_bad_night(&mut self) -> Result<(), Violation> {
         self.is_night = true;
         // The usual faults replace the leader, which ends every session before its time.
         if self.env.random.pick(&[true, true, false]) == Some(true) {
@@ -67,12 +68,12 @@ impl World {
         if has_session && silence > HALF_OPEN_MAX {
             self.env
                 .checks
-                .expect(Err(format!("a node without a connection is down: worker {id} is not")));
+                .expect(Err(violation!("a node without a connection is down: worker {id} is not")));
         }
     }
 
     /// Replaces all managers with a new one, which starts from the objects of a backup.
-    pub(crate) fn restore_cluster(&mut self, backup: &Tables) -> Result<(), String> {
+    pub(crate) fn restore_cluster(&mut self, backup: &Tables) -> Result<(), Violation> {
         self.env.note(format_args!("all managers are lost"));
         let lost = std::mem::take(&mut self.managers);
         lost.keys().for_each(|id| self.break_conns(Host::Manager(*id), true));
@@ -102,7 +103,7 @@ impl World {
     }
 
     /// Lets a worker leave, and its machine join as a new node. The old node stays in the list.
-    pub(crate) fn rejoin(&mut self) -> Result<(), String> {
+    pub(crate) fn rejoin(&mut self) -> Result<(), Violation> {
         let workers: Vec<u64> = self.workers.keys().copied().collect();
         let id = self.env.random.pick(&workers).unwrap_or_default();
         self.env.note(format_args!("worker {id} leaves and joins again"));
@@ -123,11 +124,11 @@ impl World {
     fn write(
         &mut self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<(), Error>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let leader = self.leader().ok_or("a restored manager leads")?;
         crate::clock::set(self.env.now, 0);
         let store = self.process(leader).ok_or("a restored manager leads")?.store();
-        store.propose(transact).map_err(|error| format!("the operator can write: {error}"))?;
+        store.propose(transact).map_err(|error| violation!("the operator can write: {error}"))?;
         self.run_manager(leader, false);
         Ok(())
     }

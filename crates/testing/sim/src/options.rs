@@ -70,12 +70,12 @@ impl Bug {
 }
 
 impl FromStr for Bug {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> anyhow::Result<Self> {
         let names = || Self::ALL.map(|bug| format!("{bug:?}")).join(", ");
         let found = Self::ALL.into_iter().find(|bug| format!("{bug:?}") == name);
-        found.ok_or_else(|| format!("no such bug; known bugs: {}", names()))
+        found.ok_or_else(|| anyhow::anyhow!("no such bug; known bugs: {}", names()))
     }
 }
 

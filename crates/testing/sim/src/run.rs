@@ -14,6 +14,7 @@ use crate::clock;
 use crate::manager::Manager;
 use crate::membership::{machine_of, node_id};
 use crate::options::Options;
+use crate::violation::{Violation, violation};
 use crate::world::World;
 
 /// Services must keep matching their specs for this long to count as converged.
@@ -85,8 +86,8 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, options);
     // A panic, such as a failed assertion in one of the crates, is a violation like any other.
     let outcome = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
-    let outcome =
-        outcome.unwrap_or_else(|panic| Err(format!("no crate panics: {}", panic_message(&*panic))));
+    let outcome = outcome
+        .unwrap_or_else(|panic| Err(violation!("no crate panics: {}", panic_message(&*panic))));
     match outcome {
         Ok(()) => Ok(Report {
             seed,
@@ -106,7 +107,7 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Box<Failure>> {
         }),
         Err(violation) => {
             let trace = world.env.trace.tail();
-            Err(Box::new(Failure { seed, options, violation, trace }))
+            Err(Box::new(Failure { seed, options, violation: violation.to_string(), trace }))
         }
     }
 }
@@ -116,7 +117,7 @@ fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("unknown reason").to_owned()
 }
 
-fn play(world: &mut World) -> Result<(), String> {
+fn play(world: &mut World) -> Result<(), Violation> {
     world.start_faults();
     let fault_time = world.env.options.fault_time;
     world.run(fault_time)?;
@@ -130,7 +131,7 @@ fn play(world: &mut World) -> Result<(), String> {
 }
 
 /// The cluster is backed up, has more faults, and is restored. Then a worker leaves and joins again.
-fn night(world: &mut World) -> Result<(), String> {
+fn night(world: &mut World) -> Result<(), Violation> {
     let backup = world.leader().and_then(|id| world.process(id)).map(|process| process.tables());
     let backup = backup.ok_or("the leader stays after the faults")?;
     world.have_bad_night()?;
@@ -143,26 +144,26 @@ fn night(world: &mut World) -> Result<(), String> {
 }
 
 /// Waits for a moment at which every node's view is up to date. With schedules, the tables keep changing.
-fn follow(world: &mut World, until: Duration) -> Result<(), String> {
+fn follow(world: &mut World, until: Duration) -> Result<(), Violation> {
     loop {
         let tables = world.leader().and_then(|id| world.process(id)).map(|it| it.tables());
         let tables = tables.ok_or("the leader stays after the faults")?;
         let Some(outdated) = outdated_view(&tables, &world.env.checks.views) else { return Ok(()) };
         if world.env.now >= until {
-            return Err(outdated);
+            return Err(violation!("{outdated}"));
         }
         world.run(world.env.now + CHECK_INTERVAL / 5)?;
     }
 }
 
-fn repair(world: &mut World, until: Duration) -> Result<(), String> {
+fn repair(world: &mut World, until: Duration) -> Result<(), Violation> {
     let writes: Vec<_> = world.clients.iter_mut().flat_map(Client::final_writes).collect();
     for write in writes {
         let key = write.key.clone();
         let revision = write.revision;
         while !is_written(world, &key, revision) {
             if world.env.now >= until {
-                return Err(format!("writes succeed after the faults: {key:?} does not"));
+                return Err(violation!("writes succeed after the faults: {key:?} does not"));
             }
             world.ask(0, write.clone());
             world.execute_effects();
@@ -178,7 +179,7 @@ fn is_written(world: &mut World, key: &crate::checks::Key, revision: u64) -> boo
     tables.is_some_and(|tables| key.revision(&tables) == Some(revision))
 }
 
-fn converge(world: &mut World, until: Duration) -> Result<(), String> {
+fn converge(world: &mut World, until: Duration) -> Result<(), Violation> {
     let mut steady_since = None;
     loop {
         world.run(world.env.now + CHECK_INTERVAL)?;
@@ -191,7 +192,7 @@ fn converge(world: &mut World, until: Duration) -> Result<(), String> {
                 }
             }
             Some(problem) if world.env.now >= until => {
-                return Err(format!("services converge after the faults: {problem}"));
+                return Err(violation!("services converge after the faults: {problem}"));
             }
             Some(_) => steady_since = None,
         }
@@ -207,11 +208,11 @@ fn problem(world: &mut World) -> Option<String> {
 }
 
 /// Waits until the managers are exactly the intended ones and have the same state.
-fn agree(world: &mut World, until: Duration) -> Result<(), String> {
+fn agree(world: &mut World, until: Duration) -> Result<(), Violation> {
     loop {
         let Some(difference) = disagreement(world) else { return Ok(()) };
         if world.env.now >= until {
-            return Err(format!("all managers hold the same state: {difference}"));
+            return Err(violation!("all managers hold the same state: {difference}"));
         }
         world.run(world.env.now + CHECK_INTERVAL)?;
     }

@@ -12,6 +12,7 @@ use crate::membership::{Membership, machine_of};
 use crate::net::{ConnId, Net};
 use crate::operator_plan::{FIRST_MANAGER, Operator};
 use crate::options::Options;
+use crate::violation::Violation;
 use crate::worker::Worker;
 
 /// A scheduled event.
@@ -118,7 +119,7 @@ impl World {
     ///
     /// # Errors
     /// The violation that ended the run early.
-    pub(crate) fn run(&mut self, until: Duration) -> Result<(), String> {
+    pub(crate) fn run(&mut self, until: Duration) -> Result<(), Violation> {
         while let Some(((at, _), event)) = self.queue.pop_first() {
             if at > until {
                 self.at(at, event);

@@ -66,9 +66,9 @@ pub(super) fn check(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionErr
     // These checks apply only to new labels. A stored schedule is used as long as it can be parsed.
     if let Some(expression) = labels.get(EXPRESSION) {
         fields::check_length(expression)
-            .map_err(|problem| OptionError::new(EXPRESSION, "…", problem))?;
+            .map_err(|problem| OptionError::new(EXPRESSION, "…", problem.to_string()))?;
         fields::check(expression)
-            .map_err(|problem| OptionError::new(EXPRESSION, expression, problem))?;
+            .map_err(|problem| OptionError::new(EXPRESSION, expression, problem.to_string()))?;
     }
     let Some(schedule) = read(labels)? else { return Ok(()) };
     let expression = &labels[EXPRESSION];
@@ -151,7 +151,7 @@ fn read(labels: &Labels) -> Result<Option<Schedule>, OptionError> {
 
 fn read_expression(expression: &str) -> Result<Cron, OptionError> {
     fields::check_length(expression)
-        .map_err(|problem| OptionError::new(EXPRESSION, "…", problem))?;
+        .map_err(|problem| OptionError::new(EXPRESSION, "…", problem.to_string()))?;
     let parser = CronParser::builder().year(Year::Disallowed).build();
     let alias = expression.trim().eq_ignore_ascii_case("@midnight").then_some("@daily");
     parser.parse(alias.unwrap_or(expression)).map_err(|_| {

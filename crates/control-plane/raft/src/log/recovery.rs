@@ -142,10 +142,10 @@ impl Reader<'_> {
             .map_err(|source| LogError::Sealed { place: place(path, at), source })?;
         let items = batch::decode(&plain)
             .ok_or_else(|| corrupt(path, at, "the record has an unknown format"))?;
-        items.into_iter().try_for_each(|item| self.item(item).map_err(|why| corrupt(path, at, why)))
+        items.into_iter().try_for_each(|item| self.item(path, at, item))
     }
 
-    fn item(&mut self, item: Item) -> Result<(), String> {
+    fn item(&mut self, path: &Path, at: usize, item: Item) -> Result<(), LogError> {
         match item {
             Item::HardState(state) => self.segment_index.hard_state = state,
             Item::Snapshot(snapshot) => self.segment_index.snapshot = snapshot,
@@ -163,7 +163,7 @@ impl Reader<'_> {
                 if let Some(last) = self.entries.back()
                     && last.index != entry.index - 1
                 {
-                    return Err(format!("entry {} is missing", last.index + 1));
+                    return Err(corrupt(path, at, format!("entry {} is missing", last.index + 1)));
                 }
                 self.entries.push_back(entry);
             }

@@ -150,7 +150,7 @@ async fn pin_image(
             container.image = image;
             Vec::new()
         }
-        Err(warning) => vec![warning],
+        Err(warning) => vec![warning.to_string()],
     }
 }
 

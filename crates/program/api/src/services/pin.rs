@@ -5,12 +5,20 @@
 use crate::distribution::lookup::look_up;
 use crate::state::ApiState;
 
-/// Returns the image with its digest, or a warning that the digest could not be determined.
+/// The digest of this image could not be determined. The client gets the text as a warning.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "image {0} could not be accessed on a registry to record\nits digest. Each node will access {0} \
+     independently,\npossibly leading to different nodes running different\nversions of the image.\n"
+)]
+pub(super) struct NotPinned(String);
+
+/// Returns the image with its digest.
 pub(super) async fn pin(
     state: &ApiState,
     image: &str,
     encoded_auth: &str,
-) -> Result<String, String> {
+) -> Result<String, NotPinned> {
     if image.contains('@') {
         return Ok(image.to_owned());
     }
@@ -21,19 +29,14 @@ pub(super) async fn pin(
             None
         }
     };
-    digest.map(|digest| format!("{}@{digest}", with_tag(image))).ok_or_else(|| warning(image))
+    digest
+        .map(|digest| format!("{}@{digest}", with_tag(image)))
+        .ok_or_else(|| NotPinned(image.to_owned()))
 }
 
 fn with_tag(image: &str) -> String {
     let (_, tag) = swarm_docker_values::reference::split_tag(image);
     if tag.is_some() { image.to_owned() } else { format!("{image}:latest") }
-}
-
-fn warning(image: &str) -> String {
-    format!(
-        "image {image} could not be accessed on a registry to record\nits digest. Each node will access {image} \
-         independently,\npossibly leading to different nodes running different\nversions of the image.\n"
-    )
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use super::forward::versioned;
 use super::progress::{Gone, Teller, begin, error_of, stream};
 use super::query::Query;
 use super::reply::{Failure, Reply};
-use crate::engine::{Engine, read_images};
+use crate::engine::{Engine, EngineError, read_images};
 
 /// How many chunks of an archive may wait for an engine.
 const PIECES_WAITING_MAX: usize = 16;
@@ -42,6 +42,20 @@ struct Work {
     head: String,
     path: String,
     headers: HeaderMap,
+}
+
+/// Why one engine has not done the work.
+#[derive(Debug, thiserror::Error)]
+enum WorkError {
+    #[error(transparent)]
+    Path(#[from] http::uri::InvalidUri),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The error among the engine's messages.
+    #[error("{0}")]
+    Reported(String),
+    #[error("the client has gone")]
+    ClientGone,
 }
 
 /// Pulls an image, or imports one from an archive.
@@ -118,7 +132,7 @@ fn everywhere(engines: Vec<Arc<Engine>>, work: Work, body: Option<Body>) -> Repl
         let parts = parts.map(|(engine, body)| on_engine(engine, &work, body, &teller));
         let results = join_all(parts).await;
         let is_done_somewhere = results.iter().any(Result::is_ok);
-        let errors = results.into_iter().filter_map(Result::err);
+        let errors = results.into_iter().filter_map(Result::err).map(|error| error.to_string());
         let errors: Vec<String> =
             errors.filter(|error| !(is_done_somewhere && error.contains(OTHER_SYSTEM))).collect();
         if let Some(error) = errors.last() {
@@ -128,13 +142,13 @@ fn everywhere(engines: Vec<Arc<Engine>>, work: Work, body: Option<Body>) -> Repl
     reply
 }
 
-/// Sends the request to one engine; returns the error, if there is one.
+/// Sends the request to one engine.
 async fn on_engine(
     engine: &Arc<Engine>,
     work: &Work,
     body: Body,
     teller: &Teller,
-) -> Result<(), String> {
+) -> Result<(), WorkError> {
     let node = engine.name();
     let status = |text: &str| match (work.head.is_empty(), text.is_empty()) {
         (true, _) => text.to_owned(),
@@ -142,7 +156,7 @@ async fn on_engine(
         (false, false) => format!("{} : {text}", work.head),
     };
     let plain = |text: &str| json!({"status": status(text), "id": node});
-    let gone = |_: Gone| "the client has gone".to_owned();
+    let gone = |_: Gone| WorkError::ClientGone;
     if !work.head.is_empty() {
         teller.say(plain("")).await.map_err(gone)?;
     }
@@ -158,7 +172,7 @@ async fn on_engine(
     let last = match &result {
         Ok(()) if work.head.is_empty() => return result,
         Ok(()) => plain(""),
-        Err(error) => plain(error),
+        Err(error) => plain(&error.to_string()),
     };
     teller.say(last).await.map_err(gone)?;
     result
@@ -169,19 +183,18 @@ async fn follow<S: Future<Output = Result<(), Gone>>>(
     work: &Work,
     body: Body,
     mut say: impl FnMut(Value) -> S,
-) -> Result<(), String> {
+) -> Result<(), WorkError> {
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;
     *request.headers_mut() = work.headers.clone();
-    *request.uri_mut() =
-        work.path.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
-    let mut messages = begin(engine, request).await.map_err(|error| error.to_string())?;
+    *request.uri_mut() = work.path.parse()?;
+    let mut messages = begin(engine, request).await?;
     while let Some(message) = messages.next().await {
-        let message = message.map_err(|error| error.to_string())?;
+        let message = message?;
         if let Some(error) = error_of(&message) {
-            return Err(error);
+            return Err(WorkError::Reported(error));
         }
-        say(message).await.map_err(|_| "the client has gone".to_owned())?;
+        say(message).await.map_err(|_| WorkError::ClientGone)?;
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use rand::Rng as _;
 
 use super::flags::{Flag, Kind};
@@ -70,7 +71,7 @@ fn run(call: &Call) -> Result<(), Stop> {
     super::run_async(join(plan)).map_err(Stop::Fatal)
 }
 
-async fn join(plan: Plan) -> Result<(), String> {
+async fn join(plan: Plan) -> Result<()> {
     let store = super::open_store(&plan.url)?;
     if !plan.delay.is_zero() {
         tracing::info!(
@@ -84,43 +85,43 @@ async fn join(plan: Plan) -> Result<(), String> {
     Ok(())
 }
 
-fn plan(call: &Call) -> Result<Plan, String> {
+fn plan(call: &Call) -> Result<Plan> {
     if call.given.has("token") {
-        return Err("a node joins a swarm of swarm mode by `docker swarm join --token TOKEN HOST:2377`, sent to its own \
+        bail!(
+            "a node joins a swarm of swarm mode by `docker swarm join --token TOKEN HOST:2377`, sent to its own \
                     `swarm daemon`; an agent of standalone Swarm is `swarm join --advertise HOST:PORT DISCOVERY`"
-            .to_owned());
+        );
     }
     let discovery = call.discovery();
     if discovery.is_empty() {
-        return Err("discovery required to join a cluster. See 'swarm join --help'.".to_owned());
+        bail!("discovery required to join a cluster. See 'swarm join --help'.");
     }
     let advertise = call.text("advertise");
     if advertise.is_empty() {
-        return Err("missing mandatory --advertise flag".to_owned());
+        bail!("missing mandatory --advertise flag");
     }
     if !is_dialable(&advertise) {
-        return Err(super::NOT_ADVERTISED.to_owned());
+        bail!(super::NOT_ADVERTISED);
     }
     let span = |name: &str| {
-        Span::parse(&call.text(name)).map_err(|error| format!("invalid --{name}: {error}"))
+        Span::parse(&call.text(name)).map_err(|error| anyhow!("invalid --{name}: {error}"))
     };
     let delay = span("delay")?;
     if delay.is_negative {
-        return Err("--delay should not be a negative number".to_owned());
+        bail!("--delay should not be a negative number");
     }
     let heartbeat = span("heartbeat")?;
     if heartbeat.is_negative || heartbeat.length < HEARTBEAT_MIN {
-        return Err("--heartbeat should be at least one second".to_owned());
+        bail!("--heartbeat should be at least one second");
     }
     let ttl = span("ttl")?;
     if ttl.is_negative || ttl.length <= heartbeat.length {
-        return Err("--ttl must be strictly superior to the heartbeat value".to_owned());
+        bail!("--ttl must be strictly superior to the heartbeat value");
     }
     match call.source(&discovery)? {
         // docker/swarm retried forever.
         Source::Fixed(_) | Source::File(_) => {
-            Err("not implemented in this discovery service: engines are named in it by hand"
-                .to_owned())
+            bail!("not implemented in this discovery service: engines are named in it by hand")
         }
         Source::Store(url) => {
             let key = format!("{}/{advertise}", url.nodes_path);

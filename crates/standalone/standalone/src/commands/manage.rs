@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use tokio_util::sync::CancellationToken;
 
 use super::flags::{Flag, Given, Kind};
@@ -125,11 +126,11 @@ struct Plan {
 
 fn run(call: &Call) -> Result<(), Stop> {
     let plan = plan(call).map_err(Stop::Fatal)?;
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| Stop::Fatal(error.to_string()))?;
+    let runtime = tokio::runtime::Runtime::new().map_err(|error| Stop::Fatal(error.into()))?;
     runtime.block_on(manage(plan)).map_err(Stop::Fatal)
 }
 
-async fn manage(plan: Plan) -> Result<(), String> {
+async fn manage(plan: Plan) -> Result<()> {
     crate::open_files::raise_limit();
     let manager = Arc::new(plan.manager);
     let store = match &plan.source {
@@ -215,46 +216,46 @@ async fn discover(manager: Arc<Manager>, source: Source, store: Option<Arc<dyn S
 }
 
 /// Validates the command line, in the order and with the messages of docker/swarm.
-fn plan(call: &Call) -> Result<Plan, String> {
+fn plan(call: &Call) -> Result<Plan> {
     let given = &call.given;
     let tls = super::tls::load(given)?;
     let span = |name: &str| Span::parse(&call.text(name));
     let shortest = span("engine-refresh-min-interval").ok().and_then(Span::positive);
-    let shortest = shortest.ok_or("min refresh interval should be a positive number")?;
+    let shortest = shortest.context("min refresh interval should be a positive number")?;
     let longest = span("engine-refresh-max-interval").ok().and_then(Span::positive);
     if longest.unwrap_or_default() < shortest {
-        return Err("max refresh interval cannot be less than min refresh interval".to_owned());
+        bail!("max refresh interval cannot be less than min refresh interval");
     }
     if call.text("engine-refresh-retry") != "3" {
-        return Err("--engine-refresh-retry is deprecated. Use --engine-failure-retry".to_owned());
+        bail!("--engine-refresh-retry is deprecated. Use --engine-failure-retry");
     }
     let retry = call.text("engine-failure-retry");
     let retry: i64 = retry.parse().map_err(|_| {
-        format!("invalid value {retry:?} for flag -engine-failure-retry: parse error")
+        anyhow!("invalid value {retry:?} for flag -engine-failure-retry: parse error")
     })?;
     let failure_retry = u32::try_from(retry).ok().filter(|retry| *retry > 0);
-    let failure_retry = failure_retry.ok_or("invalid failure retry count")?;
+    let failure_retry = failure_retry.context("invalid failure retry count")?;
     let discovery = call.discovery();
     if discovery.is_empty() {
-        return Err("discovery required to manage a cluster. See 'swarm manage --help'.".to_owned());
+        bail!("discovery required to manage a cluster. See 'swarm manage --help'.");
     }
-    let heartbeat = span("heartbeat").map_err(|error| format!("invalid --heartbeat: {error}"))?;
+    let heartbeat = span("heartbeat").map_err(|error| anyhow!("invalid --heartbeat: {error}"))?;
     if heartbeat.is_negative || heartbeat.length < Duration::from_secs(1) {
-        return Err("--heartbeat should be at least one second".to_owned());
+        bail!("--heartbeat should be at least one second");
     }
     let source = call.source(&discovery)?;
-    let strategy = Strategy::named(&call.text("strategy")).ok_or("strategy not supported")?;
+    let strategy = Strategy::named(&call.text("strategy")).context("strategy not supported")?;
     let filters = match given.list("filter") {
         [] => Filter::ALL.to_vec(),
         names => {
             let filters: Option<Vec<Filter>> =
                 names.iter().map(|name| Filter::named(name)).collect();
-            filters.ok_or("filter not supported")?
+            filters.context("filter not supported")?
         }
     };
     let driver = call.text("cluster-driver");
     if driver != "swarm" {
-        return Err(format!("unsupported cluster {driver:?}"));
+        bail!("unsupported cluster {driver:?}");
     }
     let (overcommit, create_retry) = cluster_options(given)?;
     let claim = claim(call, &source)?;
@@ -287,40 +288,39 @@ fn plan(call: &Call) -> Result<Plan, String> {
     manager.has_cors = given.is_on("api-enable-cors");
     let hosts = match given.list("host") {
         [] => vec![Listen::parse(DEFAULT_HOST)?],
-        hosts => hosts.iter().map(|host| Listen::parse(host)).collect::<Result<_, _>>()?,
+        hosts => hosts.iter().map(|host| Listen::parse(host)).collect::<Result<_>>()?,
     };
     Ok(Plan { source, manager, hosts, claim })
 }
 
 /// The manager's claim in the leader election; `None` without replication.
-fn claim(call: &Call, source: &Source) -> Result<Option<Claim>, String> {
+fn claim(call: &Call, source: &Source) -> Result<Option<Claim>> {
     if !call.given.is_on("replication") {
         return Ok(None);
     }
     let advertise = call.text("advertise");
     if advertise.is_empty() {
-        return Err("--advertise address must be provided when using --leader-election".to_owned());
+        bail!("--advertise address must be provided when using --leader-election");
     }
     if !is_dialable(&advertise) {
-        return Err(super::NOT_ADVERTISED.to_owned());
+        bail!(super::NOT_ADVERTISED);
     }
     let ttl = Span::parse(&call.text("replication-ttl"))
-        .map_err(|error| format!("invalid --replication-ttl: {error}"))?;
-    let ttl = ttl.positive().ok_or("--replication-ttl should be a positive number")?;
+        .map_err(|error| anyhow!("invalid --replication-ttl: {error}"))?;
+    let ttl = ttl.positive().context("--replication-ttl should be a positive number")?;
     if ttl < REPLICATION_TTL_MIN {
-        return Err("--replication-ttl should be at least one second".to_owned());
+        bail!("--replication-ttl should be at least one second");
     }
     match source {
         Source::Store(url) => {
             Ok(Some(Claim { key: url.leader_key.clone(), value: advertise, ttl }))
         }
-        _ => Err("Leader election is only supported with consul, etcd and zookeeper discovery."
-            .to_owned()),
+        _ => bail!("Leader election is only supported with consul, etcd and zookeeper discovery."),
     }
 }
 
 /// Parses the cluster options: the overcommit ratio in percent, and the number of retries to create a container.
-fn cluster_options(given: &Given) -> Result<(i64, u32), String> {
+fn cluster_options(given: &Given) -> Result<(i64, u32)> {
     const OVERCOMMIT: &str = "swarm.overcommit";
     const CREATE_RETRY: &str = "swarm.createretry";
     let options = given.list("cluster-opt").iter();
@@ -334,16 +334,14 @@ fn cluster_options(given: &Given) -> Result<(i64, u32), String> {
     let overcommit: f64 = match option(OVERCOMMIT) {
         None => 0.05,
         Some(text) => {
-            text.parse().map_err(|_| format!("swarm.overcommit is no number: {text:?}"))?
+            text.parse().map_err(|_| anyhow!("swarm.overcommit is no number: {text:?}"))?
         }
     };
     if !overcommit.is_finite() {
-        return Err(format!("swarm.overcommit is no number: {overcommit}"));
+        bail!("swarm.overcommit is no number: {overcommit}");
     }
     if overcommit <= -1.0 {
-        return Err(format!(
-            "swarm.overcommit should be larger than -1, {overcommit:.6} is invalid"
-        ));
+        bail!("swarm.overcommit should be larger than -1, {overcommit:.6} is invalid");
     }
     if overcommit < 0.0 {
         tracing::warn!(
@@ -353,14 +351,14 @@ fn cluster_options(given: &Given) -> Result<(i64, u32), String> {
     let retry: i64 = match option(CREATE_RETRY) {
         None => 0,
         Some(text) => {
-            text.parse().map_err(|_| format!("swarm.createretry is no number: {text:?}"))?
+            text.parse().map_err(|_| anyhow!("swarm.createretry is no number: {text:?}"))?
         }
     };
     let retry = u32::try_from(retry).map_err(|_| {
         if retry < 0 {
-            format!("swarm.createretry can not be negative, {retry} is invalid")
+            anyhow!("swarm.createretry can not be negative, {retry} is invalid")
         } else {
-            format!("swarm.createretry is too large: {retry}")
+            anyhow!("swarm.createretry is too large: {retry}")
         }
     })?;
     Ok(((overcommit * 100.0).trunc() as i64, retry))

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use axum::body::Body;
 use http::Request;
 use hyper::server::conn::http1;
@@ -39,15 +40,15 @@ pub(super) enum Listen {
 
 impl Listen {
     /// Parses `tcp://host:port`, `unix:///path`, or an address without a scheme.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         match text.split_once("://").unwrap_or(("tcp", text)) {
             ("tcp", addr) => Ok(Self::Tcp(addr.to_owned())),
             ("unix", path) => Ok(Self::Unix(path.into())),
-            (other, _) => Err(format!("unsupported protocol: {other:?}")),
+            (other, _) => bail!("unsupported protocol: {other:?}"),
         }
     }
 
-    async fn bind(&self) -> Result<Bound, String> {
+    async fn bind(&self) -> Result<Bound> {
         match self {
             Self::Tcp(addr) => {
                 let host = if addr.starts_with(':') { "0.0.0.0" } else { "" };
@@ -56,12 +57,12 @@ impl Listen {
                     let found = found.ok_or(io::ErrorKind::AddrNotAvailable)?;
                     TcpListener::from_std(swarm_base::listen_tcp(found)?)
                 };
-                let listener = bound.await.map_err(|error| in_use(addr, &error))?;
+                let listener = bound.await.map_err(|error| anyhow!(in_use(addr, &error)))?;
                 tracing::info!(addr, proto = "tcp", "Listening for HTTP");
                 Ok(Bound::Tcp(listener))
             }
             Self::Unix(path) => {
-                let failed = |error: io::Error| format!("listen unix {}: {error}", path.display());
+                let failed = |error: io::Error| anyhow!("listen unix {}: {error}", path.display());
                 match std::fs::remove_file(path) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => {
                         return Err(failed(error));
@@ -99,7 +100,7 @@ pub(super) async fn serve(
     hosts: Vec<Listen>,
     manager: Arc<Manager>,
     on_listening: impl FnOnce(),
-) -> Result<Ending, String> {
+) -> Result<Ending> {
     let mut listeners = JoinSet::new();
     let ending = Ending::default();
     for host in hosts {
@@ -107,9 +108,9 @@ pub(super) async fn serve(
         listeners.spawn(accept(bound, manager.clone(), ending.clone()));
     }
     on_listening();
-    let failed = |error: io::Error| error.to_string();
-    let mut terminated = signal(SignalKind::terminate()).map_err(failed)?;
-    let mut interrupted = signal(SignalKind::interrupt()).map_err(failed)?;
+
+    let mut terminated = signal(SignalKind::terminate())?;
+    let mut interrupted = signal(SignalKind::interrupt())?;
     tokio::select! {
         _ = terminated.recv() => {}
         _ = interrupted.recv() => {}

@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Action, Election, Event};
 use crate::clock::{self, Moment};
 use crate::leadership::Leadership;
-use swarm_kv::{Claim, Holding, Session, Store};
+use swarm_kv::{Claim, Holding, Session, Store, StoreError};
 
 /// Timeout of an attempt. It is also limited to a quarter of the lock's TTL, so that there is time for another attempt.
 const ATTEMPT_MAX: Duration = Duration::from_secs(3);
@@ -25,7 +25,18 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// it.
 type SharedSession = Arc<Mutex<Option<Session>>>;
 /// The result of an attempt, with the time when it started.
-type Made = (Moment, Result<Holding, String>);
+type Made = (Moment, Result<Holding, AttemptError>);
+
+/// Why an attempt to hold the lock has no answer.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the store does not answer")]
+    TimedOut,
+    #[error(transparent)]
+    Ended(#[from] tokio::task::JoinError),
+}
 
 /// Takes part in the election until stopped, then releases the lock.
 pub(crate) async fn campaign(
@@ -86,7 +97,7 @@ async fn ended(attempt: &mut Option<AbortOnDropHandle<Made>>) -> Made {
     let Some(made) = attempt else { return std::future::pending().await };
     let ended = made.await;
     *attempt = None;
-    ended.unwrap_or_else(|error| (Moment::ZERO, Err(error.to_string())))
+    ended.unwrap_or_else(|error| (Moment::ZERO, Err(error.into())))
 }
 
 async fn make(store: Arc<dyn Store>, claim: Claim, session: SharedSession) -> Made {
@@ -94,8 +105,8 @@ async fn make(store: Arc<dyn Store>, claim: Claim, session: SharedSession) -> Ma
     let limit = (claim.ttl / 4).min(ATTEMPT_MAX);
     let mut session = session.lock().await;
     let made = match tokio::time::timeout(limit, store.hold(&claim, &mut session)).await {
-        Ok(made) => made.map_err(|error| error.to_string()),
-        Err(_) => Err("the store does not answer".to_owned()),
+        Ok(made) => made.map_err(AttemptError::Store),
+        Err(_) => Err(AttemptError::TimedOut),
     };
     (asked_at, made)
 }

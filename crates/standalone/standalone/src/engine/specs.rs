@@ -45,6 +45,19 @@ const OWN_LABELS: [(&str, &str); 4] = [
     ("ostype", "OSType"),
 ];
 
+/// Why an engine can't be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unusable {
+    #[error(
+        "cannot get resources for this engine, make sure {addr} is a Docker Engine, not a Swarm manager"
+    )]
+    NoResources { addr: String },
+    #[error(
+        "Engine (ID: {id}, Addr: {addr}) contains an invalid label ({label}) not formatted as \"key=value\"."
+    )]
+    InvalidLabel { id: String, addr: String, label: String },
+}
+
 impl Specs {
     /// Converts a time of the engine's clock to the manager's clock.
     pub(crate) fn in_own_time(&self, time: SystemTime) -> SystemTime {
@@ -71,18 +84,13 @@ impl Specs {
     }
 
     /// Reads the `/info` answer of the engine at `addr`.
-    ///
-    /// # Errors
-    /// The reason why the engine can't be used.
-    pub(crate) fn read(addr: &str, info: &Value) -> Result<Self, String> {
+    pub(crate) fn read(addr: &str, info: &Value) -> Result<Self, Unusable> {
         let text = |name: &str| info.get(name).and_then(Value::as_str).unwrap_or_default();
         let number = |name: &str| info.get(name).and_then(Value::as_i64).unwrap_or_default();
         let cpus = number("NCPU").min(AMOUNT_MAX);
         let memory = number("MemTotal").min(AMOUNT_MAX);
         if cpus <= 0 || memory <= 0 || text("ServerVersion").starts_with("swarm/") {
-            return Err(format!(
-                "cannot get resources for this engine, make sure {addr} is a Docker Engine, not a Swarm manager"
-            ));
+            return Err(Unusable::NoResources { addr: addr.to_owned() });
         }
         let id = shown(text("ID"), NAME_CHARS_MAX);
         let own = OWN_LABELS
@@ -92,9 +100,7 @@ impl Specs {
         for label in info.get("Labels").and_then(Value::as_array).into_iter().flatten() {
             let label = shown(label.as_str().unwrap_or_default(), 2 * LABEL_CHARS_MAX);
             let Some((key, value)) = label.split_once('=') else {
-                return Err(format!(
-                    "Engine (ID: {id}, Addr: {addr}) contains an invalid label ({label}) not formatted as \"key=value\"."
-                ));
+                return Err(Unusable::InvalidLabel { id, addr: addr.to_owned(), label });
             };
             if key == "node" {
                 tracing::warn!(
@@ -174,7 +180,7 @@ mod tests {
                 "Engine (ID: X, Addr: a:1) contains an invalid label (foo) not formatted",
             ),
         ] {
-            let refused = Specs::read("a:1", &info).expect_err("refused");
+            let refused = Specs::read("a:1", &info).expect_err("refused").to_string();
             assert!(refused.starts_with(expect), "{refused}");
         }
     }

@@ -10,6 +10,8 @@ use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Annotations, Config, Node, Service, ServiceSpec};
 use swarm_store::Tables;
 
+use crate::violation::{Violation, violation};
+
 /// The label with the revision.
 pub(crate) const REVISION_LABEL: &str = "revision";
 
@@ -66,9 +68,9 @@ impl Acknowledged {
     }
 
     /// Checks the result of a linearizable read that started at `mark`.
-    pub(crate) fn check_read(&self, mark: &Mark, tables: &Tables) -> Result<(), String> {
+    pub(crate) fn check_read(&self, mark: &Mark, tables: &Tables) -> Result<(), Violation> {
         mark.0.iter().try_for_each(|(key, least)| if self.holds(key, *least, tables) {Ok(())
-} else {Err(format!(
+} else {Err(violation!(
                 "reads see acknowledged writes: {key:?} was acknowledged at revision {least}, a read returned {:?}",
                 key.revision(tables)
             ))
@@ -87,7 +89,7 @@ impl Acknowledged {
     }
 
     /// Checks the tables at the start of a leader's `term`.
-    pub(crate) fn check(&self, term: u64, tables: &Tables) -> Result<(), String> {
+    pub(crate) fn check(&self, term: u64, tables: &Tables) -> Result<(), Violation> {
         self.objects.iter().try_for_each(|(key, history)| {
             let before = history.acknowledged.iter().filter(|(of, _)| *of < term);
             let Some(least) = before.map(|(_, revision)| *revision).max() else { return Ok(()) };
@@ -95,7 +97,7 @@ impl Acknowledged {
                 return Ok(());
             }
             let found = key.revision(tables);
-            Err(format!(
+            Err(violation!(
                 "acknowledged writes survive: {key:?} was acknowledged at revision {least}, the leader of term {term} has {found:?}"
             ))
         })

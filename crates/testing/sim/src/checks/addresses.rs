@@ -7,8 +7,9 @@ use swarm_proto::v1::{Network, Node, Service, Task};
 use swarm_store::Tables;
 
 use super::overlay::{addresses, holds_addresses, ingress_ports, show, virtual_ips};
+use crate::violation::{Violation, violation};
 
-pub(super) fn check(tables: &Tables) -> Result<(), String> {
+pub(super) fn check(tables: &Tables) -> Result<(), Violation> {
     let tasks = tables.iter::<Task>().filter(|task| holds_addresses(task));
     let of_tasks = tasks.flat_map(|task| addresses(task).map(|address| (address, &task.id)));
     let services = || tables.iter::<Service>();
@@ -26,11 +27,14 @@ fn once<'a, T: Ord>(
     what: &str,
     held: impl Iterator<Item = (T, &'a String)>,
     show: impl Fn(&T) -> String,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let mut holders = BTreeMap::new();
     for (value, holder) in held {
         if let Some(other) = holders.get(&value) {
-            return Err(format!("{what} is given once: {} to {other} and {holder}", show(&value)));
+            return Err(violation!(
+                "{what} is given once: {} to {other} and {holder}",
+                show(&value)
+            ));
         }
         holders.insert(value, holder);
     }

@@ -6,7 +6,9 @@ use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_scheduler::successor::link;
 use swarm_store::{Change, Commit, Tables};
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+use crate::violation::{Violation, violation};
+
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     let mut services = BTreeSet::new();
     for change in commit.changes.iter() {
         if let Change::Task(delta) = change
@@ -30,13 +32,14 @@ fn is_apart(tables: &Tables, service: &str) -> bool {
         .is_some_and(|placement| placement.constraints.contains(&format!("service.name!={name}")))
 }
 
-fn check_service(tables: &Tables, service: &str) -> Result<(), String> {
+fn check_service(tables: &Tables, service: &str) -> Result<(), Violation> {
     let mut nodes = BTreeMap::new();
     for task in tables.tasks_by_service(service).filter(|task| is_to_run(task)) {
         if let Some(other) = nodes.insert(&task.node_id, &task.id) {
-            return Err(format!(
+            return Err(violation!(
                 "a service with anti-affinity runs once per node: tasks {other} and {} on {}",
-                task.id, task.node_id
+                task.id,
+                task.node_id
             ));
         }
     }

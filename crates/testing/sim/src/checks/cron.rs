@@ -6,7 +6,9 @@ use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::{CronStatus, Service};
 use swarm_store::{Change, Commit, Delta};
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+use crate::violation::{Violation, violation};
+
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     commit.changes.iter().try_for_each(|change| match change {
         Change::Service(Delta { old: Some(old), new: Some(new) }) => step(old, new),
         _ => Ok(()),
@@ -33,14 +35,14 @@ fn iteration(service: &Service) -> u64 {
     status.and_then(|status| status.job_iteration).map_or(0, |version| version.index)
 }
 
-fn step(old: &Service, new: &Service) -> Result<(), String> {
+fn step(old: &Service, new: &Service) -> Result<(), Violation> {
     let was = status(old);
     let is = status(new);
     let runs = iteration(new) - iteration(old) + u64::from(was.awaits_first && !is.awaits_first);
     let is_tick = is.last_tick.is_some() && is.last_tick != was.last_tick;
     let id = &new.id;
     if runs > 0 && !is_tick && old.spec == new.spec {
-        return Err(format!(
+        return Err(violation!(
             "a tick starts a job once: job {id} runs, and neither a tick nor an update began it"
         ));
     }
@@ -50,13 +52,13 @@ fn step(old: &Service, new: &Service) -> Result<(), String> {
     let time = |at: &Option<_>| at.as_ref().map(to_system_time);
     let before = time(&was.last_tick).max(time(&was.last_skipped));
     if runs != 1 || time(&is.last_tick) <= before {
-        return Err(format!(
+        return Err(violation!(
             "a tick starts a job once: job {id} begins {runs} runs, {was:?} becomes {is:?}"
         ));
     }
     let written = new.meta.as_ref().and_then(|meta| meta.updated_at);
     if time(&is.last_tick) > time(&written) {
-        return Err(format!("no tick comes early: job {id} at {written:?}, {is:?}"));
+        return Err(violation!("no tick comes early: job {id} at {written:?}, {is:?}"));
     }
     Ok(())
 }

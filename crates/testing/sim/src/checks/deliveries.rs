@@ -7,13 +7,14 @@ use swarm_proto::network::recipient;
 
 use super::overlay::{addresses, show};
 use crate::follower::FollowerView;
+use crate::violation::{Violation, violation};
 use crate::worker::{Worker, address_of};
 
 /// Sends a packet from every node to every backend that it knows on another.
 pub(crate) fn deliveries(
     views: &BTreeMap<String, FollowerView>,
     workers: &BTreeMap<u64, Worker>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     for worker in workers.values() {
         let receiver = worker.node_id();
         let machine = address_of(&receiver);
@@ -31,7 +32,7 @@ pub(crate) fn deliveries(
                     views.iter().filter(|(node, _)| **node != receiver).find(reaches)
                 {
                     let address = show(&address);
-                    return Err(format!(
+                    return Err(violation!(
                         "no packet reaches another service: {sender} sends to {address} on {receiver}"
                     ));
                 }

@@ -7,7 +7,9 @@ use swarm_proto::v1::{Node, Task, TaskState, node_status};
 use swarm_scheduler::successor::link;
 use swarm_store::{Change, Commit, Delta, Tables};
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+use crate::violation::{Violation, violation};
+
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     commit.changes.iter().try_for_each(|change| match change {
         Change::Task(Delta { old: Some(before), new: Some(task) })
             if task.desired_state() <= TaskState::Running && link(task).is_none() =>
@@ -20,16 +22,20 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
 }
 
 /// Checks the moment at which `new` stops waiting.
-fn check_release(tables: &Tables, old: &Task, new: &Task) -> Result<(), String> {
+fn check_release(tables: &Tables, old: &Task, new: &Task) -> Result<(), Violation> {
     if old.state() != TaskState::Running {
         return Ok(());
     }
     if old.desired_state() <= TaskState::Running {
-        return Err(format!("a successor runs alone: {} may start beside {}", new.id, old.id));
+        return Err(violation!("a successor runs alone: {} may start beside {}", new.id, old.id));
     }
     // After a failure, the update may go on.
     if has_absent_image(new) && new.state() < TaskState::Running && is_on_active_node(tables, old) {
-        return Err(format!("the image comes first: {} was told to stop for {}", old.id, new.id));
+        return Err(violation!(
+            "the image comes first: {} was told to stop for {}",
+            old.id,
+            new.id
+        ));
     }
     Ok(())
 }

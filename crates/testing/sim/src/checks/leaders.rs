@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use swarm_raft::{Role, Status};
 
+use crate::violation::{Violation, violation};
+
 /// The leader of each term.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
@@ -11,7 +13,7 @@ pub(crate) struct Leaders {
 }
 
 impl Leaders {
-    pub(crate) fn see(&mut self, status: &Status) -> Result<(), String> {
+    pub(crate) fn see(&mut self, status: &Status) -> Result<(), Violation> {
         if status.role != Role::Leader {
             return Ok(());
         }
@@ -19,7 +21,7 @@ impl Leaders {
         if leader == status.id {
             return Ok(());
         }
-        Err(format!("one leader a term: {leader} and {} lead term {}", status.id, status.term))
+        Err(violation!("one leader a term: {leader} and {} lead term {}", status.id, status.term))
     }
 
     /// The number of terms with a leader.

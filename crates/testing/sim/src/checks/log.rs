@@ -11,6 +11,7 @@ use swarm_raft::{Capture, Committed, Leadership, MachineError, MemberChange, Sta
 use swarm_store::{Commit, Store};
 
 use super::roles::{Certified, check_leave};
+use crate::violation::{Violation, violation};
 
 /// The committed entries, as the first member that applied them saw them. Clones share the state.
 #[derive(Debug, Clone, Default)]
@@ -22,11 +23,11 @@ pub(crate) struct CommittedLog {
 struct Content {
     entries: BTreeMap<u64, (u64, u64)>,
     certified: Certified,
-    violation: Option<String>,
+    violation: Option<Violation>,
 }
 
 impl CommittedLog {
-    pub(crate) fn violation(&self) -> Option<String> {
+    pub(crate) fn violation(&self) -> Option<Violation> {
         self.content().violation.clone()
     }
 
@@ -66,15 +67,17 @@ impl CommittedLog {
         let content = &mut *self.content();
         let first = *content.entries.entry(entry.index).or_insert(seen);
         if first != seen {
-            let violation = format!(
+            let violation = violation!(
                 "committed logs agree: member {member} applies another entry at {} (term {}, first seen in term {})",
-                entry.index, entry.term, first.0
+                entry.index,
+                entry.term,
+                first.0
             );
             content.violation.get_or_insert(violation);
         }
     }
 
-    fn fail(&self, violation: String) {
+    fn fail(&self, violation: Violation) {
         self.content().violation.get_or_insert(violation);
     }
 
@@ -97,9 +100,11 @@ impl StateMachine for Watched {
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError> {
         self.log.see(self.member, &entry);
         if entry.index <= self.applied {
-            self.log.fail(format!(
+            self.log.fail(violation!(
                 "entries are applied once and in order: member {} applies {} after {}",
-                self.member, entry.index, self.applied
+                self.member,
+                entry.index,
+                self.applied
             ));
         }
         self.applied = entry.index;

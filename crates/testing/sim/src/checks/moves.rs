@@ -6,10 +6,12 @@ use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Node, Service, Task, TaskMove, TaskState, UpdateStatus, node_status};
 use swarm_store::{Change, Commit, Delta, Tables};
 
+use crate::violation::{Violation, violation};
+
 /// The label with which clients request rebalancing, one move at a time.
 pub(crate) const REBALANCE_LABEL: &str = "swarm.rebalance";
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     commit.changes.iter().try_for_each(|change| match change {
         Change::Task(Delta { old: None, new: Some(new) }) if moved(new).is_some() => {
             within_budget(&commit.tables, new)
@@ -23,7 +25,7 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
     })
 }
 
-fn within_budget(tables: &Tables, started: &Task) -> Result<(), String> {
+fn within_budget(tables: &Tables, started: &Task) -> Result<(), Violation> {
     let Some(service) = tables.get::<Service>(&started.service_id) else { return Ok(()) };
     let update = service.spec.as_ref().and_then(|spec| spec.update.as_ref());
     let drained = update.map_or(1, |update| update.parallelism);
@@ -36,13 +38,13 @@ fn within_budget(tables: &Tables, started: &Task) -> Result<(), String> {
         return Ok(());
     }
     let id = &service.id;
-    Err(format!(
+    Err(violation!(
         "moves keep to their budget: {in_progress} of service {id}, of {drained} at a time"
     ))
 }
 
 /// Checks that a running task is not told to stop before its replacement is running.
-fn is_replaced(tables: &Tables, old: &Task) -> Result<(), String> {
+fn is_replaced(tables: &Tables, old: &Task) -> Result<(), Violation> {
     let node = tables.get::<Node>(&old.node_id);
     let is_lost = node.is_none_or(|node| node.is_down());
     let service = tables.get::<Service>(&old.service_id);
@@ -57,9 +59,10 @@ fn is_replaced(tables: &Tables, old: &Task) -> Result<(), String> {
         replaces_old && is_runnable(new) && !new.is_running()
     });
     match early {
-        Some(new) => Err(format!(
+        Some(new) => Err(violation!(
             "a task runs until the one that takes its place does: {} was told to stop before {}",
-            old.id, new.id
+            old.id,
+            new.id
         )),
         None => Ok(()),
     }

@@ -6,7 +6,9 @@ use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::{Task, TaskState};
 use swarm_store::{Change, Commit, Tables};
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+use crate::violation::{Violation, violation};
+
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     let mut nodes = BTreeSet::new();
     for change in commit.changes.iter() {
         if let Change::Task(delta) = change
@@ -20,7 +22,7 @@ pub(crate) fn check(commit: &Commit) -> Result<(), String> {
     nodes.into_iter().try_for_each(|node| check_node(&commit.tables, node))
 }
 
-fn check_node(tables: &Tables, node: &str) -> Result<(), String> {
+fn check_node(tables: &Tables, node: &str) -> Result<(), Violation> {
     let holds = TaskState::Assigned..=TaskState::Running;
     let mut holders = BTreeMap::new();
     for task in tables.tasks_by_node(node) {
@@ -29,7 +31,7 @@ fn check_node(tables: &Tables, node: &str) -> Result<(), String> {
         }
         for port in published(task) {
             if let Some(holder) = holders.insert(port, &task.id) {
-                return Err(format!(
+                return Err(violation!(
                     "a port is given once: {port} of node {node} to tasks {holder} and {}",
                     task.id
                 ));

@@ -8,6 +8,7 @@ use swarm_proto::v1::{Node, Task};
 use swarm_store::Tables;
 
 use super::overlay::{Address, addresses, endpoint_state, show};
+use crate::violation::{Violation, violation};
 
 /// The endpoints of all commits, each with its node's number, its service and its state.
 #[derive(Debug, Default)]
@@ -27,7 +28,7 @@ impl Published {
         }
     }
 
-    pub(crate) fn check(&mut self, frame: &Frame) -> Result<(), String> {
+    pub(crate) fn check(&mut self, frame: &Frame) -> Result<(), Violation> {
         for update in &frame.networks {
             for record in &update.endpoints {
                 self.checked += 1;
@@ -36,7 +37,9 @@ impl Published {
                 if !self.committed.contains(&endpoint) {
                     let address = show(&endpoint.0);
                     let state = record.state();
-                    return Err(format!("no follower is ahead of the log: {address} is {state:?}"));
+                    return Err(violation!(
+                        "no follower is ahead of the log: {address} is {state:?}"
+                    ));
                 }
             }
         }

@@ -7,6 +7,8 @@ use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::{Node, NodeRole, RaftMember};
 use swarm_store::{Change, Commit, Delta, Tables};
 
+use crate::violation::{Violation, violation};
+
 /// The nodes that were ever issued a manager's certificate.
 #[derive(Debug, Default)]
 pub(crate) struct Certified(BTreeSet<String>);
@@ -24,7 +26,7 @@ impl Certified {
     }
 
     /// Checks a member that joins the group while the tables have this state.
-    pub(crate) fn check_join(&self, tables: &Tables, member: &RaftMember) -> Result<(), String> {
+    pub(crate) fn check_join(&self, tables: &Tables, member: &RaftMember) -> Result<(), Violation> {
         // The first manager joins before anything else exists.
         if tables.cluster().is_none() {
             return Ok(());
@@ -32,17 +34,17 @@ impl Certified {
         let id = &member.node_id;
         let raft_id = member.raft_id;
         let Some(node) = tables.get::<Node>(id) else {
-            return Err(format!(
+            return Err(violation!(
                 "roles have certificates: {id} joins as {raft_id}, but there is no such node"
             ));
         };
         if !self.0.contains(id) && !is_issued_to_manager(node) {
-            return Err(format!(
+            return Err(violation!(
                 "roles have certificates: {id} joins as {raft_id} without ever having a manager's certificate"
             ));
         }
         if node.role() != NodeRole::Manager {
-            return Err(format!(
+            return Err(violation!(
                 "roles have certificates: {id} joins as {raft_id}, but is a worker"
             ));
         }
@@ -64,13 +66,13 @@ pub(crate) fn check_leave(
     before: &Tables,
     after: &Tables,
     members: &BTreeMap<u64, String>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let was_manager =
         |id: &str| before.get::<Node>(id).is_some_and(|before| before.role() == NodeRole::Manager);
     let workers = after.iter::<Node>().filter(|node| node.role() == NodeRole::Worker);
     for node in workers.filter(|node| was_manager(&node.id)) {
         if members.values().any(|member| *member == node.id) {
-            return Err(format!(
+            return Err(violation!(
                 "roles have certificates: {} became a worker, but is still a member",
                 node.id
             ));

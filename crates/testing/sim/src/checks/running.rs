@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::violation::{Violation, violation};
+
 /// The worker on which each task was started.
 #[derive(Debug, Default)]
 pub(crate) struct Running {
@@ -10,12 +12,14 @@ pub(crate) struct Running {
 
 impl Running {
     /// A worker starts a task.
-    pub(crate) fn start(&mut self, task: &str, worker: u64) -> Result<(), String> {
+    pub(crate) fn start(&mut self, task: &str, worker: u64) -> Result<(), Violation> {
         let first = *self.started.entry(task.to_owned()).or_insert(worker);
         if first == worker {
             return Ok(());
         }
-        Err(format!("a task runs on one node: task {task} starts on worker {worker} after {first}"))
+        Err(violation!(
+            "a task runs on one node: task {task} starts on worker {worker} after {first}"
+        ))
     }
 
     /// The number of tasks that were ever started.

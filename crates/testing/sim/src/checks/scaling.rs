@@ -8,6 +8,7 @@ use swarm_proto::v1::{Service, ServiceSpec};
 use swarm_store::{Change, Commit, Delta};
 
 use crate::load::{FINAL, PEAK, REPLICAS_MIN};
+use crate::violation::{Violation, violation};
 
 /// The scaler's window: no leader has seen enough for a scale-in before.
 const WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -15,7 +16,7 @@ const WINDOW: Duration = Duration::from_secs(5 * 60);
 const TOLERANCE: f64 = 1.1;
 
 /// Returns the number of decisions in the commit.
-pub(crate) fn check(now: Duration, commit: &Commit) -> Result<usize, String> {
+pub(crate) fn check(now: Duration, commit: &Commit) -> Result<usize, Violation> {
     let decisions = commit.changes.iter().filter_map(|change| match change {
         Change::Service(Delta { old: Some(old), new: Some(new) })
             if new.scale_status.is_some() && new.scale_status != old.scale_status =>
@@ -27,7 +28,7 @@ pub(crate) fn check(now: Duration, commit: &Commit) -> Result<usize, String> {
     decisions.sum()
 }
 
-fn step(now: Duration, old: &Service, new: &Service) -> Result<(), String> {
+fn step(now: Duration, old: &Service, new: &Service) -> Result<(), Violation> {
     let from = replicas(old);
     let to = replicas(new);
     let id = &new.id;
@@ -36,10 +37,10 @@ fn step(now: Duration, old: &Service, new: &Service) -> Result<(), String> {
         (spec, service.spec_version, service.previous_spec.clone())
     };
     if rest(old) != rest(new) {
-        return Err(format!("scaling changes only the replicas: service {id}"));
+        return Err(violation!("scaling changes only the replicas: service {id}"));
     }
     if !(REPLICAS_MIN..=PEAK.ceil() as u64).contains(&to) || (to < from && now < WINDOW) {
-        return Err(format!("scaling follows the load: service {id} goes from {from} to {to}"));
+        return Err(violation!("scaling follows the load: service {id} goes from {from} to {to}"));
     }
     Ok(())
 }

@@ -3,7 +3,9 @@
 use swarm_proto::v1::{Task, TaskState};
 use swarm_store::{Change, Commit, Delta};
 
-pub(crate) fn check(commit: &Commit) -> Result<(), String> {
+use crate::violation::{Violation, violation};
+
+pub(crate) fn check(commit: &Commit) -> Result<(), Violation> {
     commit.changes.iter().try_for_each(|change| match change {
         Change::Task(Delta { old: Some(old), new: Some(new) }) => step(old, new),
         _ => Ok(()),
@@ -16,22 +18,22 @@ fn is_resumed(old: &Task, new: &Task) -> bool {
     old.desired_state() == TaskState::Shutdown && !new.has_ended()
 }
 
-fn step(old: &Task, new: &Task) -> Result<(), String> {
+fn step(old: &Task, new: &Task) -> Result<(), Violation> {
     let id = &new.id;
     if new.state() < old.state() {
         let from = old.state().as_str_name();
         let to = new.state().as_str_name();
-        return Err(format!("task states move forward: task {id} goes from {from} to {to}"));
+        return Err(violation!("task states move forward: task {id} goes from {from} to {to}"));
     }
     if new.desired_state < old.desired_state && !is_resumed(old, new) {
         let from = old.desired_state;
         let to = new.desired_state;
-        return Err(format!("desired states move forward: task {id} goes from {from} to {to}"));
+        return Err(violation!("desired states move forward: task {id} goes from {from} to {to}"));
     }
     if !old.node_id.is_empty() && old.node_id != new.node_id {
         let from = &old.node_id;
         let to = &new.node_id;
-        return Err(format!("a task stays on its node: task {id} goes from {from} to {to}"));
+        return Err(violation!("a task stays on its node: task {id} goes from {from} to {to}"));
     }
     Ok(())
 }

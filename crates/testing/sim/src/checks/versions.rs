@@ -7,11 +7,13 @@ use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Config, ConfigReference, Service, Task, TaskSpec};
 use swarm_store::{Change, Commit, Delta, Object as _, Tables};
 
+use crate::violation::{Violation, violation};
+
 /// Returns the number of new versions in the commit.
-pub(crate) fn check(commit: &Commit) -> Result<usize, String> {
+pub(crate) fn check(commit: &Commit) -> Result<usize, Violation> {
     let tables = &commit.tables;
     if let Some(id) = needed(tables).into_iter().find(|id| tables.get::<Config>(id).is_none()) {
-        return Err(format!("a config stays while it is needed: {id} is gone"));
+        return Err(violation!("a config stays while it is needed: {id} is gone"));
     }
     let replaced = commit.changes.iter().filter_map(|change| match change {
         Change::Config(Delta { old: Some(old), new: Some(new) }) if is_hidden(new.name()) => {
@@ -30,14 +32,16 @@ pub(crate) fn leaked(tables: &Tables) -> Option<String> {
     Some(format!("nothing needs the old config {}", leaked.name()))
 }
 
-fn followed(tables: &Tables, name: &str) -> Result<(), String> {
+fn followed(tables: &Tables, name: &str) -> Result<(), Violation> {
     let newest = tables.by_name::<Config>(name).map(|config| &config.id);
     let is_behind = |service: &Service| {
         let references = references(service.task_spec());
         references.iter().any(|it| it.config_name == name && Some(&it.config_id) != newest)
     };
     match tables.iter::<Service>().find(|service| is_behind(service)) {
-        Some(service) => Err(format!("services follow a config: {} has an old {name}", service.id)),
+        Some(service) => {
+            Err(violation!("services follow a config: {} has an old {name}", service.id))
+        }
         None => Ok(()),
     }
 }

@@ -11,6 +11,7 @@ use swarm_store::{Object as _, Tables};
 
 use super::overlay::{Address, addresses, endpoint_state, followers, holds_addresses, show};
 use crate::follower::FollowerView;
+use crate::violation::{Violation, violation};
 
 /// The drains and the freed addresses.
 #[derive(Debug, Default)]
@@ -57,7 +58,7 @@ impl Withdrawn {
         now: Duration,
         tables: &Tables,
         views: &BTreeMap<String, FollowerView>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let followers = followers(tables);
         self.freed.retain(|_, freed| freed.is_recent(now));
         for withdrawal in self.drains.values_mut().chain(self.freed.values_mut()) {
@@ -94,7 +95,7 @@ impl Withdrawn {
             };
             if let Some((node, _)) = freed.views(&address.0, views).find(is_stale) {
                 let address = show(&address);
-                return Err(format!(
+                return Err(violation!(
                     "an address is reused after its removal: {node} has {address}"
                 ));
             }
@@ -108,7 +109,7 @@ impl Withdrawn {
         now: Duration,
         task: &Task,
         views: &BTreeMap<String, FollowerView>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let drain = self.drains.get(&task.id).filter(|drain| drain.is_recent(now));
         let Some((drain, since)) = drain.zip(self.served.get(&task.id)) else { return Ok(()) };
         self.early.0 += 1;
@@ -121,7 +122,9 @@ impl Withdrawn {
             if let Some((node, _)) = drain.views(&address.0, views).find(serves) {
                 let task = &task.id;
                 let address = show(&address);
-                return Err(format!("no backend after its drain: {node} uses {task}, {address}"));
+                return Err(violation!(
+                    "no backend after its drain: {node} uses {task}, {address}"
+                ));
             }
         }
         Ok(())

@@ -2,7 +2,8 @@
 //! make no sense, such as the name of a day as a minute, or an empty list item.
 
 /// A field and its valid values.
-struct Field {
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Field {
     name: &'static str,
     least: u16,
     most: u16,
@@ -15,7 +16,7 @@ struct Field {
 const MONTHS: &[&str] =
     &["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const DAYS: &[&str] = &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
-const FIELDS: [Field; 6] = [
+static FIELDS: [Field; 6] = [
     Field { name: "second", least: 0, most: 59, names: &[], modifiers: &[] },
     Field { name: "minute", least: 0, most: 59, names: &[], modifiers: &[] },
     Field { name: "hour", least: 0, most: 23, names: &[], modifiers: &[] },
@@ -32,16 +33,48 @@ pub(super) const EXPECTED: &str = "expected five fields (minute, hour, day of mo
 /// A schedule that lists every second, minute, hour and day as numbers is shorter than this.
 const LENGTH_MAX: usize = 1024;
 
+/// What is wrong with a schedule.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ScheduleError {
+    #[error("has {0} characters; at most {LENGTH_MAX} are allowed")]
+    TooLong(usize),
+    #[error("unknown name; {EXPECTED}")]
+    UnknownAlias,
+    #[error("has {} field{}; {EXPECTED}", .0, if *.0 == 1 { "" } else { "s" })]
+    FieldCount(usize),
+    #[error("the {} \"{text}\" {problem}; expected {}", field.name, field.expected())]
+    Field { field: &'static Field, text: String, problem: ItemError },
+}
+
+/// What is wrong with an item in the list of a field.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ItemError {
+    #[error("has an empty list item")]
+    Empty,
+    #[error("has the step \"{0}\", which is not a number above 0")]
+    InvalidStep(String),
+    #[error("has a step without a range")]
+    StepWithoutRange,
+    #[error("has the step {0}, which is larger than its range")]
+    StepTooLarge(u16),
+    #[error("has a range that runs backwards")]
+    Backwards,
+    #[error("has {0}, which is out of range")]
+    OutOfRange(u16),
+    #[error("has the invalid value \"{0}\"")]
+    InvalidValue(String),
+}
+
 /// Limits the length of a schedule, because leaders parse it repeatedly.
-pub(super) fn check_length(expression: &str) -> Result<(), String> {
+pub(super) fn check_length(expression: &str) -> Result<(), ScheduleError> {
     match expression.len() {
         0..=LENGTH_MAX => Ok(()),
-        length => Err(format!("has {length} characters; at most {LENGTH_MAX} are allowed")),
+        length => Err(ScheduleError::TooLong(length)),
     }
 }
 
 /// Finds errors in an expression that can be detected field by field.
-pub(super) fn check(expression: &str) -> Result<(), String> {
+pub(super) fn check(expression: &str) -> Result<(), ScheduleError> {
     let trimmed = expression.trim();
     if ALIASES.iter().any(|alias| alias.eq_ignore_ascii_case(trimmed)) {
         return Ok(());
@@ -50,37 +83,40 @@ pub(super) fn check(expression: &str) -> Result<(), String> {
     let fields = match parts.len() {
         5 => &FIELDS[1..],
         6 => &FIELDS[..],
-        _ if trimmed.starts_with('@') => return Err(format!("unknown name; {EXPECTED}")),
-        count => {
-            let plural = if count == 1 { "" } else { "s" };
-            return Err(format!("has {count} field{plural}; {EXPECTED}"));
-        }
+        _ if trimmed.starts_with('@') => return Err(ScheduleError::UnknownAlias),
+        count => return Err(ScheduleError::FieldCount(count)),
     };
     fields.iter().zip(&parts).try_for_each(|(field, text)| field.check(text))
 }
 
 impl Field {
-    fn check(&self, text: &str) -> Result<(), String> {
+    fn check(&'static self, text: &str) -> Result<(), ScheduleError> {
         // A leading `+` means that both the day of the month and the day of the week must match.
         let list = if self.modifiers.contains(&'#') {
             text.strip_prefix('+').unwrap_or(text)
         } else {
             text
         };
-        list.split(',').try_for_each(|item| self.check_item(item)).map_err(|problem| {
-            let Self { name, least, most, names, .. } = self;
-            let named =
-                names.first().map_or(String::new(), |first| format!(", a name such as {first}"));
-            format!(
-                "the {name} \"{text}\" {problem}; expected a number from {least} to {most}{named}, a range (1-5), \
-                 a step (*/5), a list of these (1,3), or *"
-            )
+        let checked = list.split(',').try_for_each(|item| self.check_item(item));
+        checked.map_err(|problem| ScheduleError::Field {
+            field: self,
+            text: text.to_owned(),
+            problem,
         })
     }
 
-    fn check_item(&self, item: &str) -> Result<(), String> {
+    fn expected(&self) -> String {
+        let Self { least, most, names, .. } = self;
+        let named =
+            names.first().map_or(String::new(), |first| format!(", a name such as {first}"));
+        format!(
+            "a number from {least} to {most}{named}, a range (1-5), a step (*/5), a list of these (1,3), or *"
+        )
+    }
+
+    fn check_item(&self, item: &str) -> Result<(), ItemError> {
         if item.is_empty() {
-            return Err("has an empty list item".to_owned());
+            return Err(ItemError::Empty);
         }
         let (range, step) = match item.split_once('/') {
             Some((range, step)) => (range, Some(step)),
@@ -90,14 +126,14 @@ impl Field {
             None => None,
             Some(step) => match step.parse::<u16>() {
                 Ok(step) if step > 0 => Some(step),
-                _ => return Err(format!("has the step \"{step}\", which is not a number above 0")),
+                _ => return Err(ItemError::InvalidStep(step.to_owned())),
             },
         };
         if step.is_some() && range != "*" && !range.contains('-') {
-            return Err("has a step without a range".to_owned());
+            return Err(ItemError::StepWithoutRange);
         }
         let is_too_long = |from: u16, to: u16| match step.filter(|step| *step > to - from + 1) {
-            Some(step) => Err(format!("has the step {step}, which is larger than its range")),
+            Some(step) => Err(ItemError::StepTooLarge(step)),
             None => Ok(()),
         };
         match range.split_once('-') {
@@ -111,7 +147,7 @@ impl Field {
                 // A range of days may end with Sunday.
                 let to = if to == 0 && self.names == DAYS { 7 } else { to };
                 if from > to {
-                    return Err("has a range that runs backwards".to_owned());
+                    return Err(ItemError::Backwards);
                 }
                 is_too_long(from, to)
             }
@@ -125,15 +161,15 @@ impl Field {
         item.contains(self.modifiers) && (day.is_empty() || self.value(day).is_ok())
     }
 
-    fn value(&self, text: &str) -> Result<u16, String> {
+    fn value(&self, text: &str) -> Result<u16, ItemError> {
         if let Some(at) = self.names.iter().position(|name| *name == text) {
             return Ok(self.least + u16::try_from(at).unwrap_or_default());
         }
         let number = text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()));
         match number {
             Some(number) if (self.least..=self.most).contains(&number) => Ok(number),
-            Some(number) => Err(format!("has {number}, which is out of range")),
-            None => Err(format!("has the invalid value \"{text}\"")),
+            Some(number) => Err(ItemError::OutOfRange(number)),
+            None => Err(ItemError::InvalidValue(text.to_owned())),
         }
     }
 }

@@ -61,7 +61,7 @@ fn errors_name_the_invalid_field() {
         "expected a number from 0 to 59, a range (1-5), a step (*/5), a list of these (1,3), or *";
     let error = fields::check("1,,2 * * * *").expect_err("a list with an empty item");
     let empty = "has an empty list item";
-    assert_eq!(error, format!("the minute \"1,,2\" {empty}; {expected}"));
+    assert_eq!(error.to_string(), format!("the minute \"1,,2\" {empty}; {expected}"));
     for (expression, expect) in [
         ("MON * * * *", "the minute \"MON\" has the invalid value \"MON\";"),
         ("* jan * * *", "the hour \"JAN\" has the invalid value \"JAN\";"),
@@ -87,7 +87,7 @@ fn errors_name_the_invalid_field() {
         ("often", "has 1 field; expected five fields"),
         ("@reboot", "unknown name; expected five fields"),
     ] {
-        let error = fields::check(expression).expect_err(expression);
+        let error = fields::check(expression).expect_err(expression).to_string();
         assert!(error.contains(expect), "{expression}: {error}");
     }
     for expression in [

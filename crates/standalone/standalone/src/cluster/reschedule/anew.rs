@@ -7,21 +7,40 @@ use swarm_http::json::Object;
 use super::recipe::{Endpoint, body, endpoints};
 use super::{ANSWER_TIMEOUT, remove};
 use crate::cluster::endpoints::connect;
-use crate::cluster::{Cluster, Creation, Found};
+use crate::cluster::{Cluster, CreateError, Creation, Found};
 use crate::engine::{Document, EngineError, read_container};
 
 /// An engine's error if another engine had a container of that name in a shared network.
 const ENDPOINT_TAKEN: &str = "already exists in network";
 
+/// Why a container does not run again.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RescheduleError {
+    #[error("Failed to start container {id} again: {cause}")]
+    StartAgain { id: String, cause: EngineError },
+    #[error("container {0} has no name")]
+    NoName(String),
+    #[error("nothing is known of container {0}")]
+    NoDetails(String),
+    #[error("Failed to reschedule container {id}: {cause}")]
+    Recipe { id: String, cause: swarm_http::json::Error },
+    #[error("Failed to reschedule container {id}: {cause}")]
+    Create { id: String, cause: CreateError },
+    #[error("container {0} is gone at once")]
+    CopyGone(String),
+    #[error("Failed to start rescheduled container {id}: {cause}")]
+    StartCopy { id: String, cause: EngineError },
+}
+
 /// Starts a container that ended with its engine. If it shares a namespace or volumes with a container that has moved,
 /// it is rescheduled as well.
-pub(super) async fn start_again(cluster: &Cluster, found: &Found) -> Result<(), String> {
+pub(super) async fn start_again(cluster: &Cluster, found: &Found) -> Result<(), RescheduleError> {
     let id = &found.record.container.id;
     tracing::info!("Container {id} ended with its engine {}, starting it", found.engine.name());
     match start(found).await {
         Ok(()) => Ok(()),
         Err(error) if error.is_connection() => {
-            Err(format!("Failed to start container {id} again: {error}"))
+            Err(RescheduleError::StartAgain { id: id.clone(), cause: error })
         }
         Err(error) => {
             tracing::warn!("Failed to start container {id} again: {error}");
@@ -41,10 +60,13 @@ pub(super) async fn run_elsewhere(
     cluster: &Cluster,
     lost: &Found,
     made: Option<Found>,
-) -> Result<(), String> {
+) -> Result<(), RescheduleError> {
     match try_elsewhere(cluster, lost, made).await {
         // Free the endpoints only now: if the lost engine comes back, its container needs them.
-        Err(error) if error.contains(ENDPOINT_TAKEN) && free_endpoints(cluster, lost).await => {
+        Err(error)
+            if error.to_string().contains(ENDPOINT_TAKEN)
+                && free_endpoints(cluster, lost).await =>
+        {
             tracing::info!("{error}; trying again without the endpoints of the lost container");
             try_elsewhere(cluster, lost, None).await
         }
@@ -54,7 +76,11 @@ pub(super) async fn run_elsewhere(
 
 /// Recreates a lost container unless that was done already, connects the copy to its other networks, and starts it if
 /// the original ran. A copy that can't be finished is removed again: another engine may succeed, or the same one later.
-async fn try_elsewhere(cluster: &Cluster, lost: &Found, made: Option<Found>) -> Result<(), String> {
+async fn try_elsewhere(
+    cluster: &Cluster,
+    lost: &Found,
+    made: Option<Found>,
+) -> Result<(), RescheduleError> {
     let made = match made {
         Some(made) => made,
         None => make_anew(cluster, lost).await?,
@@ -64,7 +90,7 @@ async fn try_elsewhere(cluster: &Cluster, lost: &Found, made: Option<Found>) -> 
     if finished.as_ref().is_err_and(|error| !error.is_connection()) {
         remove(&made).await;
     }
-    finished.map_err(|error| format!("Failed to start rescheduled container {made_id}: {error}"))
+    finished.map_err(|cause| RescheduleError::StartCopy { id: made_id.clone(), cause })
 }
 
 /// Removes a lost container from networks that other engines share. Returns whether it was in one.
@@ -121,25 +147,25 @@ pub(super) fn networks(found: &Found) -> Vec<Endpoint> {
     details.map_or_else(Vec::new, |details| endpoints(&details))
 }
 
-async fn make_anew(cluster: &Cluster, lost: &Found) -> Result<Found, String> {
+async fn make_anew(cluster: &Cluster, lost: &Found) -> Result<Found, RescheduleError> {
     let id = &lost.record.container.id;
     let name = lost.record.name();
     if name.is_empty() {
-        return Err(format!("container {id} has no name"));
+        return Err(RescheduleError::NoName(id.clone()));
     }
     // Details are missing only for containers that are never rescheduled.
     let details = lost.record.details.as_ref();
-    let details = details.ok_or_else(|| format!("nothing is known of container {id}"))?;
+    let details = details.ok_or_else(|| RescheduleError::NoDetails(id.clone()))?;
     let picture = lost.engine.picture();
     let name_of = |id: &str| picture.name_of(id);
     let body = Object::of(&body(&details.read(), lost.record.container.cpus, &name_of));
-    let body = body.map_err(|error| format!("Failed to reschedule container {id}: {error}"))?;
+    let body = body.map_err(|cause| RescheduleError::Recipe { id: id.clone(), cause })?;
     let successor_to = Some(lost.engine.addr().to_owned());
     let creation = Creation { name: name.to_owned(), body, auth: None, successor_to };
     let made = cluster.create(creation).await;
-    let made = made.map_err(|error| format!("Failed to reschedule container {id}: {error}"))?;
+    let made = made.map_err(|cause| RescheduleError::Create { id: id.clone(), cause })?;
     let found = cluster.container(&made);
-    let found = found.ok_or_else(|| format!("container {made} is gone at once"))?;
+    let found = found.ok_or_else(|| RescheduleError::CopyGone(made.clone()))?;
     tracing::info!(
         "Rescheduled container {id} from {} to {} as {made}",
         lost.engine.name(),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::anew::RescheduleError;
 use super::swarm_id;
 use crate::cluster::Found;
 
@@ -36,7 +37,12 @@ impl Attempts {
     }
 
     /// Records the outcome of an attempt, and logs a failure.
-    pub(super) fn note(&mut self, lost: &Found, outcome: &Result<(), String>, now: Instant) {
+    pub(super) fn note(
+        &mut self,
+        lost: &Found,
+        outcome: &Result<(), RescheduleError>,
+        now: Instant,
+    ) {
         let id = swarm_id(lost);
         match outcome {
             Ok(()) => drop(self.0.remove(id)),
