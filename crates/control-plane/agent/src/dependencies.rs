@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use swarm_proto::id::{ConfigId, SecretId};
 use swarm_proto::v1::{Config, Secret};
 
 /// Secrets and configs by identifier.
@@ -15,8 +16,8 @@ pub struct Dependencies {
 /// What the node has at one moment.
 #[derive(Clone, Default)]
 pub(crate) struct Held {
-    pub(crate) secrets: HashMap<String, Arc<Secret>>,
-    pub(crate) configs: HashMap<String, Arc<Config>>,
+    pub(crate) secrets: HashMap<SecretId, Arc<Secret>>,
+    pub(crate) configs: HashMap<ConfigId, Arc<Config>>,
     is_complete: bool,
 }
 
@@ -43,11 +44,11 @@ impl Dependencies {
     }
 
     pub(crate) fn put_secret(&self, secret: Secret) {
-        self.with(|held| held.secrets.insert(secret.id.clone(), Arc::new(secret)));
+        self.with(|held| held.secrets.insert(secret.secret_id(), Arc::new(secret)));
     }
 
     pub(crate) fn put_config(&self, config: Config) {
-        self.with(|held| held.configs.insert(config.id.clone(), Arc::new(config)));
+        self.with(|held| held.configs.insert(config.config_id(), Arc::new(config)));
     }
 
     pub(crate) fn remove_secret(&self, id: &str) {

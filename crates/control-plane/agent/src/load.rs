@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_engine::Usage;
 use swarm_proto::Channel;
+use swarm_proto::id::TaskId;
 use swarm_proto::load::load_client::LoadClient;
 use swarm_proto::load::{MEASURED_LABEL, REPORT_INTERVAL, REQUESTS_LABEL, ReportRequest, TaskLoad};
 use swarm_proto::v1::{Task, TaskState};
@@ -19,7 +20,7 @@ use crate::controller::Controller;
 
 /// The tasks to measure, by ID.
 #[derive(Default)]
-pub(crate) struct Measured(watch::Sender<BTreeMap<String, Subject>>);
+pub(crate) struct Measured(watch::Sender<BTreeMap<TaskId, Subject>>);
 
 #[derive(Clone)]
 struct Subject {
@@ -36,7 +37,7 @@ impl Measured {
             return self.remove(&task.id);
         }
         let subject = Subject { controller, counts_connections: has(REQUESTS_LABEL) };
-        self.0.send_modify(|tasks| drop(tasks.insert(task.id.clone(), subject)));
+        self.0.send_modify(|tasks| drop(tasks.insert(task.task_id(), subject)));
     }
 
     pub(crate) fn remove(&self, id: &str) {
@@ -74,8 +75,8 @@ impl Measured {
 
 /// Replaces the readings, and returns the load of the tasks that had one before.
 async fn measure(
-    subjects: BTreeMap<String, Subject>,
-    readings: &mut BTreeMap<String, (Instant, Usage)>,
+    subjects: BTreeMap<TaskId, Subject>,
+    readings: &mut BTreeMap<TaskId, (Instant, Usage)>,
 ) -> Vec<TaskLoad> {
     let before = std::mem::take(readings);
     let mut loads = Vec::new();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
+use swarm_proto::id::TaskId;
 use swarm_proto::v1::TaskStatus;
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
 use tokio::sync::Notify;
@@ -20,16 +21,16 @@ pub(crate) struct Reporter {
 #[derive(Debug, Default)]
 struct Statuses {
     /// The newest status of each task.
-    newest: BTreeMap<String, TaskStatus>,
+    newest: BTreeMap<TaskId, TaskStatus>,
     /// The tasks whose newest status has yet to be sent.
-    waiting: BTreeSet<String>,
+    waiting: BTreeSet<TaskId>,
 }
 
 impl Reporter {
     pub(crate) fn report(&self, task: &str, status: TaskStatus) {
         let mut statuses = self.statuses();
-        statuses.newest.insert(task.to_owned(), status);
-        statuses.waiting.insert(task.to_owned());
+        statuses.newest.insert(task.into(), status);
+        statuses.waiting.insert(task.into());
         self.reported.notify_one();
     }
 
@@ -40,7 +41,7 @@ impl Reporter {
             |status: &TaskStatus| (status.state, status.timestamp, status.fetched_image.clone());
         let mut statuses = self.statuses();
         if statuses.newest.get(task).is_some_and(|own| Some(version(own)) != known.map(version)) {
-            statuses.waiting.insert(task.to_owned());
+            statuses.waiting.insert(task.into());
             self.reported.notify_one();
         }
     }
@@ -70,7 +71,7 @@ impl Reporter {
             && let Some(task_id) = statuses.waiting.pop_first()
         {
             let status = statuses.newest.get(&task_id).cloned();
-            batch.push(TaskStatusUpdate { task_id, status });
+            batch.push(TaskStatusUpdate { task_id: task_id.into(), status });
         }
         batch
     }
@@ -80,7 +81,7 @@ impl Reporter {
         let mut statuses = self.statuses();
         for update in batch {
             if statuses.newest.contains_key(&update.task_id) {
-                statuses.waiting.insert(update.task_id);
+                statuses.waiting.insert(update.task_id.into());
             }
         }
         self.reported.notify_one();

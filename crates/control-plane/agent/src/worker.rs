@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::assignments_message::Type;
@@ -28,7 +29,7 @@ pub(crate) struct Worker {
     database: Database,
     dependencies: Arc<Dependencies>,
     reporter: Arc<Reporter>,
-    managers: Mutex<BTreeMap<String, TaskManager>>,
+    managers: Mutex<BTreeMap<TaskId, TaskManager>>,
     /// Set once the machine shuts down. Assignments are ignored from then on.
     is_halted: AtomicBool,
     pub(crate) measured: Measured,
@@ -95,18 +96,18 @@ impl Worker {
         let mut assigned = BTreeSet::new();
         for item in tasks {
             if let Item::Task(task) = item {
-                assigned.insert(task.id.clone());
+                assigned.insert(task.task_id());
                 self.start_or_update(&mut managers, task);
             }
         }
-        let mut removed: Vec<String> = if complete {
+        let mut removed: Vec<TaskId> = if complete {
             managers.keys().filter(|id| !assigned.contains(*id)).cloned().collect()
         } else {
             Vec::new()
         };
         for item in removals.into_iter().filter_map(item) {
             match item {
-                Item::Task(task) => removed.push(task.id),
+                Item::Task(task) => removed.push(task.id.into()),
                 Item::Secret(secret) => self.dependencies.remove_secret(&secret.id),
                 Item::Config(config) => self.dependencies.remove_config(&config.id),
                 Item::Volume(_) => {}
@@ -136,7 +137,7 @@ impl Worker {
     }
 
     /// Starts a task, or applies its new version if it is already running.
-    fn start_or_update(&self, managers: &mut BTreeMap<String, TaskManager>, task: Task) {
+    fn start_or_update(&self, managers: &mut BTreeMap<TaskId, TaskManager>, task: Task) {
         if let Some(manager) = managers.get_mut(&task.id) {
             self.reporter.correct(&task.id, task.status.as_ref());
             self.measured.update(&task, manager.controller());
@@ -151,11 +152,11 @@ impl Worker {
             self.database.clone(),
             self.reporter.clone(),
         );
-        managers.insert(task.id, manager);
+        managers.insert(task.id.into(), manager);
     }
 
     /// Drops a task. Stops and removes its container, then deletes the task's record.
-    fn drop_task(self: &Arc<Self>, managers: &mut BTreeMap<String, TaskManager>, id: &str) {
+    fn drop_task(self: &Arc<Self>, managers: &mut BTreeMap<TaskId, TaskManager>, id: &str) {
         let Some(manager) = managers.remove(id) else { return };
         self.measured.remove(id);
         let worker = self.clone();

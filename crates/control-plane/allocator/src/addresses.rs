@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::SystemTime;
 
+use swarm_proto::id::NetworkId;
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::{Meta, Network, Node, Service, Task};
 use swarm_store::{Delta, Object as _, PORTION, Tables};
@@ -17,7 +18,7 @@ use crate::waiting::{Cause, Obstacle};
 /// The addresses of all overlay networks that have subnets.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
-    networks: BTreeMap<String, (Layout, Pool)>,
+    networks: BTreeMap<NetworkId, (Layout, Pool)>,
     pub(crate) reuse: Reuse,
     has_started: bool,
 }
@@ -34,7 +35,7 @@ impl Addresses {
             let Some((_, pool)) = self.networks.get_mut(&id) else { continue };
             pool.next = old.next;
             for address in old.held().filter(|address| !pool.is_taken(*address)) {
-                self.reuse.release(moment(now, tables), (id.clone(), address));
+                self.reuse.release(moment(now, tables), (id.to_string(), address));
             }
         }
         if !std::mem::replace(&mut self.has_started, true) {
@@ -175,7 +176,7 @@ impl Addresses {
     fn add(&mut self, network: &Network) {
         if let Some(layout) = Layout::of(network) {
             let pool = Pool::new(layout.usable());
-            self.networks.insert(network.id.clone(), (layout, pool));
+            self.networks.insert(network.network_id(), (layout, pool));
         }
     }
 

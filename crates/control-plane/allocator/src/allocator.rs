@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use swarm_proto::id::{NetworkId, ServiceId};
 use swarm_proto::v1::{Endpoint, Network, Node, Service, Task};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
 
@@ -37,7 +38,7 @@ pub struct Allocator {
     /// The services that lack a port or a virtual IP, with the reason.
     pub(crate) incomplete: BTreeMap<String, String>,
     /// The networks that a stock leader created and did not allocate.
-    bare_networks: BTreeSet<String>,
+    bare_networks: BTreeSet<NetworkId>,
     has_changed_networks: bool,
     /// Whether the followers have caught up with a new leader since the last plan.
     has_caught_up: bool,
@@ -54,14 +55,14 @@ impl ControlLoop for Allocator {
         *self = Self { addresses, ports, numbers, has_changed_networks: true, ..Self::default() };
         for node in tables.iter::<Node>() {
             self.stock.set(&node.id, Some(node));
-            self.changed.insert(Waiter::Node(node.id.clone()));
+            self.changed.insert(Waiter::Node(node.node_id()));
         }
         self.addresses.reuse.has_stock_nodes = !self.stock.ids().is_empty();
         self.addresses.resync(now, tables);
         self.ports.resync(tables);
         self.numbers.resync(tables);
         tables.iter::<Network>().for_each(|network| self.note_network(network));
-        self.changed.extend(tables.iter::<Service>().map(|it| Waiter::Service(it.id.clone())));
+        self.changed.extend(tables.iter::<Service>().map(|it| Waiter::Service(it.service_id())));
         tables.iter::<Task>().for_each(|task| self.note_task(tables, task));
     }
 
@@ -129,7 +130,7 @@ impl ControlLoop for Allocator {
 }
 
 /// The endpoints that a plan writes, by service ID.
-type Endpoints = BTreeMap<String, Option<Endpoint>>;
+type Endpoints = BTreeMap<ServiceId, Option<Endpoint>>;
 
 impl Allocator {
     fn observe_network(&mut self, delta: &Delta<Network>) {
@@ -152,7 +153,7 @@ impl Allocator {
             self.wake(&Cause::Port);
         }
         let Some(service) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
-        self.changed.insert(Waiter::Service(service.id.clone()));
+        self.changed.insert(Waiter::Service(service.service_id()));
         if let Some(old) = &delta.old
             && delta.new.as_ref().is_none_or(|new| old.endpoint != new.endpoint)
         {
@@ -164,20 +165,20 @@ impl Allocator {
         self.addresses.observe(now, tables, delta);
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         if delta.old.as_ref().is_some_and(|old| is_waiting(old)) {
-            self.waiting.remove(&Waiter::Task(task.id.clone()));
+            self.waiting.remove(&Waiter::Task(task.task_id()));
         }
         if delta
             .new
             .as_ref()
             .is_some_and(|new| is_waiting(new) || self.stock.is_cut_off(tables, new))
         {
-            self.changed.insert(Waiter::Task(task.id.clone()));
+            self.changed.insert(Waiter::Task(task.task_id()));
         }
         let is_on_node = |task: &Option<Arc<Task>>| task.as_deref().is_some_and(stock::is_on_node);
         if self.stock.ids().contains(&task.node_id)
             && is_on_node(&delta.old) != is_on_node(&delta.new)
         {
-            self.changed.insert(Waiter::Node(task.node_id.clone()));
+            self.changed.insert(Waiter::Node(task.node_id()));
         }
     }
 
@@ -194,7 +195,7 @@ impl Allocator {
         self.addresses.reuse.has_stock_nodes = !self.stock.ids().is_empty();
         self.addresses.observe(now, tables, delta);
         self.numbers.observe(delta);
-        self.changed.insert(Waiter::Node(node.id.clone()));
+        self.changed.insert(Waiter::Node(node.node_id()));
     }
 
     fn note_network(&mut self, network: &Network) {
@@ -202,7 +203,7 @@ impl Allocator {
             self.ingress = Some(network.id.clone());
         }
         if network::is_bare(network) {
-            self.bare_networks.insert(network.id.clone());
+            self.bare_networks.insert(network.network_id());
         }
     }
 
@@ -211,7 +212,7 @@ impl Allocator {
             || stored_endpoint(tables, task).is_some_and(|it| has_stale_ports(task, it))
             || self.stock.is_cut_off(tables, task)
         {
-            self.changed.insert(Waiter::Task(task.id.clone()));
+            self.changed.insert(Waiter::Task(task.task_id()));
         }
     }
 
@@ -243,10 +244,10 @@ impl Allocator {
         }
         if let Some(obstacle) = obstacle {
             self.incomplete.insert(id.to_owned(), obstacle.reason);
-            self.waiting.insert(Waiter::Service(id.to_owned()), obstacle.cause);
+            self.waiting.insert(Waiter::Service(id.into()), obstacle.cause);
         }
         let service = service.filter(|service| service.endpoint != endpoint)?;
-        planned.insert(id.to_owned(), endpoint.clone());
+        planned.insert(id.into(), endpoint.clone());
         Some(Write::UpdateService(Box::new(Service { endpoint, ..Service::clone(service) })))
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{Network, NetworkAttachment, Node, Task, TaskState};
 use swarm_store::Tables;
@@ -21,8 +22,8 @@ const CUT_OFF: &str = "other nodes may not reach this task, because it runs on a
 /// The IDs of the stock engines.
 #[derive(Debug, Default)]
 pub(crate) struct StockNodes {
-    all: BTreeSet<String>,
-    managers: BTreeSet<String>,
+    all: BTreeSet<NodeId>,
+    managers: BTreeSet<NodeId>,
 }
 
 impl StockNodes {
@@ -31,13 +32,13 @@ impl StockNodes {
         let was_manager = self.managers.remove(id);
         self.all.remove(id);
         if let Some(node) = node.filter(|node| node.is_stock_engine()) {
-            self.all.insert(node.id.clone());
-            self.managers.extend(node.may_lead().then(|| node.id.clone()));
+            self.all.insert(node.node_id());
+            self.managers.extend(node.may_lead().then(|| node.node_id()));
         }
         was_manager && self.managers.is_empty()
     }
 
-    pub(crate) fn ids(&self) -> &BTreeSet<String> {
+    pub(crate) fn ids(&self) -> &BTreeSet<NodeId> {
         &self.all
     }
 
@@ -82,7 +83,7 @@ impl Allocator {
                     addresses: vec![address],
                     ..NetworkAttachment::default()
                 }),
-                Err(obstacle) => self.waiting.insert(Waiter::Node(node.id.clone()), obstacle.cause),
+                Err(obstacle) => self.waiting.insert(Waiter::Node(node.node_id()), obstacle.cause),
             }
         }
         attachments

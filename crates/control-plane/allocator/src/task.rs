@@ -39,7 +39,7 @@ impl Allocator {
                 // A reason fails the request for an attachment, so it has none while an address is about to be free.
                 let is_brief = is_attachment(task)
                     && matches!(&cause, Cause::Address(id) if self.addresses.will_have_one(id));
-                self.waiting.insert(Waiter::Task(task.id.clone()), cause);
+                self.waiting.insert(Waiter::Task(task.task_id()), cause);
                 return (!is_brief && status.err != reason).then(|| Task {
                     status: Some(TaskStatus { err: reason, ..status }),
                     ..task.clone()

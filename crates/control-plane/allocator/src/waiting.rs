@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_proto::id::{NodeId, ServiceId, TaskId};
+
 /// An object by its ID. Services come first, because their tasks wait for them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiter {
-    Service(String),
-    Node(String),
-    Task(String),
+    Service(ServiceId),
+    Node(NodeId),
+    Task(TaskId),
 }
 
 /// What an object waits for.

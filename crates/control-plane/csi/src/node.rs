@@ -16,6 +16,7 @@ pub(crate) mod volumes;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::v1::VolumeAssignment;
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
 use swarm_proto::v1::volume_access_mode::Sharing;
@@ -70,7 +71,7 @@ pub(crate) struct LocalVolume {
     pub(crate) wish: Wish,
     pub(crate) record: Option<Record>,
     /// The tasks whose containers may use the volume, and whether they write.
-    pub(crate) holders: BTreeMap<String, bool>,
+    pub(crate) holders: BTreeMap<TaskId, bool>,
     /// Where this daemon has published the volume.
     path: Option<PathBuf>,
     /// Whether the last step unmounted the volume. A missing record does not prove that: it may have been damaged.
@@ -139,7 +140,7 @@ impl LocalVolume {
         };
         // The managers count a task as ended when they reject it, while its container still has to stop.
         let sharing = wanted.access_mode.as_ref().map_or(Sharing::None, |mode| mode.sharing());
-        let mut others = self.holders.iter().filter(|(id, _)| *id != task_id);
+        let mut others = self.holders.iter().filter(|(id, _)| id.as_str() != task_id);
         let is_taken = others.any(|(_, other_writes)| {
             sharing == Sharing::None || (sharing == Sharing::OneWriter && writes && *other_writes)
         });

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, TaskId, VolumeId};
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
@@ -31,10 +31,10 @@ pub(crate) enum Dependency {
 #[derive(Debug)]
 pub struct AssignmentSet {
     node_id: NodeId,
-    tasks: BTreeMap<String, Arc<Task>>,
+    tasks: BTreeMap<TaskId, Arc<Task>>,
     dependencies: BTreeSet<Dependency>,
     /// Each with the state of its publication.
-    volumes: BTreeMap<String, (PublishState, VolumeAssignment)>,
+    volumes: BTreeMap<VolumeId, (PublishState, VolumeAssignment)>,
     is_new: bool,
 }
 
@@ -75,7 +75,9 @@ impl AssignmentSet {
         changes.extend(volumes);
         changes.extend(updated.into_iter().map(|task| update(Item::Task(Task::clone(&task)))));
         changes.extend(
-            removed.into_iter().map(|id| remove(Item::Task(Task { id, ..Task::default() }))),
+            removed
+                .into_iter()
+                .map(|id| remove(Item::Task(Task { id: id.into(), ..Task::default() }))),
         );
         let released: Vec<Dependency> = self.dependencies.difference(&wanted).cloned().collect();
         for dependency in released {
@@ -91,7 +93,7 @@ impl AssignmentSet {
         tables: &Tables,
         held: &HeldTasks,
         wanted: &mut BTreeSet<Dependency>,
-    ) -> (Vec<Arc<Task>>, Vec<String>) {
+    ) -> (Vec<Arc<Task>>, Vec<TaskId>) {
         let mut gone = std::mem::take(&mut self.tasks);
         let mut updated = Vec::new();
         let is_new = std::mem::take(&mut self.is_new);
@@ -114,7 +116,7 @@ impl AssignmentSet {
             if sent.is_none_or(|sent| matters_to_agent(&sent, task)) {
                 updated.push(task.clone());
             }
-            self.tasks.insert(task.id.clone(), task.clone());
+            self.tasks.insert(task.task_id(), task.clone());
         }
         (updated, gone.into_keys().collect())
     }
@@ -147,7 +149,7 @@ impl AssignmentSet {
                     remove(item)
                 });
             }
-            self.volumes.insert(volume.id.clone(), current);
+            self.volumes.insert(volume.volume_id(), current);
         }
         // These were taken from the node without asking it: they were removed by force, or the node was lost.
         let taken = before.into_values().filter(|(state, _)| *state == PublishState::Published);

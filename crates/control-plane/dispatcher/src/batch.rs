@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_proto::id::{NodeId, TaskId};
+use swarm_proto::id::{NodeId, TaskId, VolumeId};
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
@@ -42,7 +42,7 @@ pub struct Batch {
     nodes: BTreeMap<NodeId, NodeUpdate>,
     absences: BTreeMap<NodeId, Absence>,
     /// By volume and node.
-    unpublished: BTreeMap<(String, NodeId), VolumeStatusUpdate>,
+    unpublished: BTreeMap<(VolumeId, NodeId), VolumeStatusUpdate>,
     orphaned_nodes: BTreeSet<NodeId>,
 }
 
@@ -82,7 +82,7 @@ impl Batch {
     /// Records that the node has unpublished a volume, or why it has not.
     pub fn report_volume(&mut self, node_id: NodeId, mut update: VolumeStatusUpdate) {
         update.error.truncate(update.error.floor_char_boundary(VOLUME_ERROR_BYTES_MAX));
-        self.unpublished.insert((update.id.clone(), node_id), update);
+        self.unpublished.insert((update.id.as_str().into(), node_id), update);
     }
 
     /// Marks the node's unfinished tasks as lost.

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::Task;
 use swarm_store::{Commit, Kind, Tables};
 
@@ -40,7 +40,7 @@ use waits::Waits;
 pub const ACKNOWLEDGEMENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The tasks that a node must not be told to stop yet, by ID.
-pub type HeldTasks = BTreeMap<String, Arc<Task>>;
+pub type HeldTasks = BTreeMap<TaskId, Arc<Task>>;
 
 /// The streams that have something to send.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -162,7 +162,7 @@ impl Publisher {
     /// The node's tasks that followers may still send new connections to. `tables` must not be older than the last
     /// observed commit. The node appears in [`Wakeups::released`] when the answer may have changed.
     pub fn held_tasks(&mut self, node_id: &NodeId, tables: &Tables) -> HeldTasks {
-        let entry = |task: &Arc<Task>| (task.id.clone(), task.clone());
+        let entry = |task: &Arc<Task>| (task.task_id(), task.clone());
         let is_unseen_stop = |published: &&Arc<Task>| {
             let stops = |task: &Arc<Task>| is_stopping(task) && task.is_running();
             !is_stopping(published) && tables.get::<Task>(&published.id).is_none_or(stops)

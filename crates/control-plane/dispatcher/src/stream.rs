@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::Map;
-use swarm_proto::id::{NodeId, SessionId};
+use swarm_proto::id::{NodeId, SessionId, TaskId};
 use swarm_proto::v1::{
     AssignmentsMessage, Cluster, Node, SessionMessage, Task, TaskState, TasksMessage, WeightedPeer,
 };
@@ -195,7 +195,7 @@ impl Source for AssignmentSource {
 /// The legacy stream: sends all tasks of the node every time.
 pub(crate) struct TaskSource {
     pub(crate) node_id: NodeId,
-    pub(crate) sent: Option<BTreeMap<String, Arc<Task>>>,
+    pub(crate) sent: Option<BTreeMap<TaskId, Arc<Task>>>,
 }
 
 impl Source for TaskSource {
@@ -205,10 +205,10 @@ impl Source for TaskSource {
 
     fn advance(&mut self, store: &Store) -> Vec<TasksMessage> {
         let tables = store.view();
-        let tasks: BTreeMap<String, Arc<Task>> = tables
+        let tasks: BTreeMap<TaskId, Arc<Task>> = tables
             .tasks_by_node(&self.node_id)
             .filter(|task| task.state() >= TaskState::Assigned)
-            .map(|task| (task.id.clone(), task.clone()))
+            .map(|task| (task.task_id(), task.clone()))
             .collect();
         let is_changed = self.sent.as_ref().is_none_or(|sent| {
             sent.len() != tasks.len()

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use swarm_docker_values::reference::{AnyReference, Reference};
+use swarm_proto::id::NodeId;
 use swarm_proto::images::{Build, StoredImage};
 use swarm_proto::v1::{Node, Service};
 use swarm_store::Tables;
@@ -18,14 +19,14 @@ use crate::named::named_images;
 #[derive(Debug, Default)]
 pub(crate) struct Builds {
     /// The last inventories of the managers that no longer follow, by their IDs.
-    departed: BTreeMap<String, Vec<Arc<StoredImage>>>,
+    departed: BTreeMap<NodeId, Vec<Arc<StoredImage>>>,
     /// By their names, the builds of services whose builder is away. They outlast `docker stack rm`.
     orphans: BTreeMap<String, Build>,
 }
 
 impl Builds {
     pub(crate) fn note_departure(&mut self, node_id: &str, images: Vec<Arc<StoredImage>>) {
-        self.departed.insert(node_id.to_owned(), images);
+        self.departed.insert(node_id.into(), images);
     }
 
     pub(crate) fn note_return(&mut self, node_id: &str) {

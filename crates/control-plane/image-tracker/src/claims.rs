@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::{ImageId, NodeId};
 use swarm_proto::images::{Holder, Source};
 
 /// How many nodes a holder serves at once. More would only share its link.
@@ -21,12 +22,12 @@ const TURN: Duration = Duration::from_secs(120);
 pub struct Ticket(pub(crate) u64);
 
 /// How often each node has been asked to send an image, by the IDs of the node and the image.
-pub(crate) type Sends = BTreeMap<(String, String), u32>;
+pub(crate) type Sends = BTreeMap<(NodeId, ImageId), u32>;
 
 /// One request for a source.
 #[derive(Debug)]
 pub(crate) struct Claim {
-    pub(crate) node_id: String,
+    pub(crate) node_id: NodeId,
     pub(crate) excluded_node_ids: Vec<String>,
     pub(crate) may_use_registry: bool,
     /// Until then it waits for a holder to appear, if it has no other source.
@@ -65,7 +66,7 @@ pub(crate) struct Claims {
 #[derive(Default)]
 struct Running {
     /// The number of readers of each holder.
-    readers: BTreeMap<String, usize>,
+    readers: BTreeMap<NodeId, usize>,
     pulls: Vec<Instant>,
 }
 
@@ -84,7 +85,7 @@ impl Claims {
     /// Gives sources to the requests whose turn it is. `is_up` tells whether a node is.
     pub(crate) fn answer(
         &mut self,
-        holders: &BTreeMap<String, Holder>,
+        holders: &BTreeMap<NodeId, Holder>,
         sends: &mut Sends,
         is_up: impl Fn(&str) -> bool,
         now: Instant,
@@ -105,8 +106,10 @@ impl Claims {
                 |holder: &Holder| running.readers.is_empty() || sent(sends, holder) < SENDS_MAX;
             let choice = free.iter().position(|holder| suits(&holder.node_id) && is_rested(holder));
             if let Some(holder) = choice.map(|position| free.remove(position)) {
-                *sends.entry((holder.node_id.clone(), holder.image_id.clone())).or_default() += 1;
-                let readers = running.readers.entry(holder.node_id.clone()).or_default();
+                *sends
+                    .entry((holder.node_id.as_str().into(), holder.image_id.clone().into()))
+                    .or_default() += 1;
+                let readers = running.readers.entry(holder.node_id.as_str().into()).or_default();
                 *readers += 1;
                 if *readers < READERS_MAX {
                     // The holder goes to the back, so that the other holders get a reader before this one gets another.
@@ -119,7 +122,8 @@ impl Claims {
             }
             // A busy holder will be free again, and a reader will become a holder. Waiting for either spares the
             // registry a pull, and keeps a node without a registry from giving up too early.
-            if holders.keys().any(suits) || !running.readers.is_empty() {
+            if holders.values().any(|holder| suits(&holder.node_id)) || !running.readers.is_empty()
+            {
                 continue;
             }
             let blocking_pulls = running.blocking_pulls(now);
@@ -152,7 +156,7 @@ impl Claims {
                 ClaimState::Reading { holder, since }
                     if now < *since + TURN && is_fetching(&claim.node_id) =>
                 {
-                    *running.readers.entry(holder.node_id.clone()).or_default() += 1;
+                    *running.readers.entry(holder.node_id.as_str().into()).or_default() += 1;
                 }
                 // The turn of a pull depends on the number of pulls, so `blocking_pulls` applies that limit.
                 ClaimState::Pulling { since } if is_fetching(&claim.node_id) => {
@@ -167,7 +171,7 @@ impl Claims {
 
 impl Running {
     /// The holders that can take another reader: the least used first, and workers before managers.
-    fn free<'a>(&self, holders: &'a BTreeMap<String, Holder>, sends: &Sends) -> Vec<&'a Holder> {
+    fn free<'a>(&self, holders: &'a BTreeMap<NodeId, Holder>, sends: &Sends) -> Vec<&'a Holder> {
         let readers = |holder: &Holder| self.readers.get(&holder.node_id).copied().unwrap_or(0);
         let mut free: Vec<_> = holders.values().filter(|it| readers(it) < READERS_MAX).collect();
         free.sort_by_cached_key(|holder| (readers(holder), sent(sends, holder), holder.is_trusted));
@@ -182,5 +186,8 @@ impl Running {
 }
 
 fn sent(sends: &Sends, holder: &Holder) -> u32 {
-    sends.get(&(holder.node_id.clone(), holder.image_id.clone())).copied().unwrap_or(0)
+    sends
+        .get(&(holder.node_id.as_str().into(), holder.image_id.clone().into()))
+        .copied()
+        .unwrap_or(0)
 }

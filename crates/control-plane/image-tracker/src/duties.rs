@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use swarm_docker_values::digest::Digest;
 use swarm_docker_values::reference::Reference;
+use swarm_proto::id::{ImageId, NodeId};
 use swarm_proto::images::Duties;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_spec::Runtime;
@@ -25,9 +26,9 @@ const SPARE_PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(crate) struct Spares {
     /// Since when each image has had too few copies.
-    shortages: BTreeMap<String, Instant>,
+    shortages: BTreeMap<ImageId, Instant>,
     /// The IDs of nodes, each with the ID of an image.
-    assigned: BTreeSet<(String, String)>,
+    assigned: BTreeSet<(NodeId, ImageId)>,
 }
 
 /// What the current and previous specifications of all services name.
@@ -39,7 +40,7 @@ struct Named {
 
 impl Spares {
     pub(crate) fn is_assigned(&self, node_id: &str, image_id: &str) -> bool {
-        self.assigned.contains(&(node_id.to_owned(), image_id.to_owned()))
+        self.assigned.contains(&(node_id.into(), image_id.into()))
     }
 
     pub(crate) fn has_shortage(&self) -> bool {
@@ -51,9 +52,9 @@ impl Spares {
         &mut self,
         tables: &Tables,
         holdings: &Holdings,
-        fetchers: impl Fn(&Wanted) -> BTreeSet<String>,
+        fetchers: impl Fn(&Wanted) -> BTreeSet<NodeId>,
         now: Instant,
-    ) -> BTreeMap<String, Duties> {
+    ) -> BTreeMap<NodeId, Duties> {
         let named = Named::of(tables);
         let nodes: Vec<&Node> =
             holdings.nodes().filter_map(|(id, _)| live_node(tables, id)).collect();
@@ -75,13 +76,13 @@ impl Spares {
             if others.is_empty() {
                 continue;
             }
-            self.shortages.insert(id.clone(), since);
+            self.shortages.insert(id.clone().into(), since);
             for node in choose(id, others, copies, &fetchers(&wanted), now.duration_since(since)) {
-                self.assigned.insert((node.id.clone(), id.clone()));
+                self.assigned.insert((node.node_id(), id.clone().into()));
             }
         }
 
-        let mut all: BTreeMap<String, Duties> = BTreeMap::new();
+        let mut all: BTreeMap<NodeId, Duties> = BTreeMap::new();
         for (node_id, images) in holdings.nodes() {
             let duties = all.entry(node_id.clone()).or_default();
             for image in images {
@@ -94,7 +95,7 @@ impl Spares {
             }
         }
         for (node_id, image_id) in &self.assigned {
-            all.entry(node_id.clone()).or_default().kept_ids.push(image_id.clone());
+            all.entry(node_id.clone()).or_default().kept_ids.push(image_id.to_string());
         }
         all.values_mut().for_each(|duties| duties.kept_ids.sort());
         all
@@ -112,7 +113,7 @@ fn choose<'a>(
     image_id: &str,
     mut nodes: Vec<&'a Node>,
     copies: Copies,
-    fetchers: &BTreeSet<String>,
+    fetchers: &BTreeSet<NodeId>,
     shortage: Duration,
 ) -> Vec<&'a Node> {
     // The digest spreads the copies of different images, and is the same for every leader.

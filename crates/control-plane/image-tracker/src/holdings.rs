@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::images::{Holder, Inventory, StoredImage};
 use swarm_proto::v1::{Node, NodeRole};
 use swarm_store::Tables;
@@ -14,9 +15,9 @@ use crate::want::{Wanted, architecture};
 /// The images of all nodes that follow the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Holdings {
-    nodes: BTreeMap<String, Vec<Arc<StoredImage>>>,
+    nodes: BTreeMap<NodeId, Vec<Arc<StoredImage>>>,
     /// For each ID and each name, the image on each node.
-    index: BTreeMap<String, BTreeMap<String, Arc<StoredImage>>>,
+    index: BTreeMap<String, BTreeMap<NodeId, Arc<StoredImage>>>,
 }
 
 impl Holdings {
@@ -25,13 +26,10 @@ impl Holdings {
         let images: Vec<_> = inventory.images.into_iter().map(Arc::new).collect();
         for image in &images {
             for key in keys(image) {
-                self.index
-                    .entry(key.clone())
-                    .or_default()
-                    .insert(node_id.to_owned(), image.clone());
+                self.index.entry(key.clone()).or_default().insert(node_id.into(), image.clone());
             }
         }
-        self.nodes.insert(node_id.to_owned(), images);
+        self.nodes.insert(node_id.into(), images);
     }
 
     /// Removes the images of a node, and returns them.
@@ -50,7 +48,7 @@ impl Holdings {
     }
 
     /// Each node's ID with its images.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = (&String, &Vec<Arc<StoredImage>>)> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = (&NodeId, &Vec<Arc<StoredImage>>)> {
         self.nodes.iter()
     }
 
@@ -66,7 +64,7 @@ impl Holdings {
     pub(crate) fn everywhere<'a>(
         &'a self,
         key: &str,
-    ) -> impl Iterator<Item = (&'a String, &'a StoredImage)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a NodeId, &'a StoredImage)> + use<'a> {
         self.index.get(key).into_iter().flatten().map(|(node_id, image)| (node_id, &**image))
     }
 
@@ -81,7 +79,7 @@ impl Holdings {
     }
 
     /// The nodes that are up and may serve the image, by their IDs.
-    pub(crate) fn holders(&self, tables: &Tables, wanted: &Wanted) -> BTreeMap<String, Holder> {
+    pub(crate) fn holders(&self, tables: &Tables, wanted: &Wanted) -> BTreeMap<NodeId, Holder> {
         let (Wanted::Local(key) | Wanted::Named { reference: key, .. }) = wanted;
         let mut holders = BTreeMap::new();
         for (node_id, image) in self.index.get(key).into_iter().flatten() {
@@ -90,7 +88,7 @@ impl Holdings {
             {
                 let hostname = node.description.as_ref().map(|it| it.hostname.clone());
                 let holder = Holder {
-                    node_id: node_id.clone(),
+                    node_id: node_id.to_string(),
                     hostname: hostname.unwrap_or_default(),
                     image_id: image.id.clone(),
                     is_trusted: is_manager(node),

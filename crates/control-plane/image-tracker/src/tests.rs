@@ -93,7 +93,7 @@ impl World {
     /// The nodes that must keep the image `ID`.
     fn keepers(&mut self) -> Vec<String> {
         let duties = self.tracker.duties(&self.tables, self.now).into_iter();
-        duties.filter(|(_, duties)| duties.kept_ids == [ID]).map(|(node, _)| node).collect()
+        duties.filter(|(_, duties)| duties.kept_ids == [ID]).map(|(node, _)| node.into()).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::images::{Build, Duties, Inventory, LocateRequest, Source};
 use swarm_store::Tables;
 
@@ -28,7 +29,7 @@ pub struct Tracker {
     builds: Builds,
     claims: BTreeMap<Wanted, Claims>,
     /// The open requests of each node.
-    tickets: BTreeMap<String, BTreeMap<Ticket, Wanted>>,
+    tickets: BTreeMap<NodeId, BTreeMap<Ticket, Wanted>>,
     last_ticket: u64,
     sends: Sends,
     spares: Spares,
@@ -74,7 +75,7 @@ impl Tracker {
         now: Instant,
     ) -> Result<Ticket, Refusal> {
         let wanted = wanted(tables, node_id, &request, |id| self.spares.is_assigned(node_id, id))?;
-        let open = self.tickets.entry(node_id.to_owned()).or_default();
+        let open = self.tickets.entry(node_id.into()).or_default();
         if open.len() >= CLAIMS_PER_NODE_MAX {
             return Err(Refusal::TooMany);
         }
@@ -97,7 +98,7 @@ impl Tracker {
         let claim = Claim {
             last_digest: last_digest.unwrap_or_default(),
             named_at_nanos: named_at_nanos(tables, &request).unwrap_or(0),
-            node_id: node_id.to_owned(),
+            node_id: node_id.into(),
             excluded_node_ids: request.excluded_node_ids,
             may_use_registry: !is_local && !request.is_registry_excluded,
             hopes_until,
@@ -147,12 +148,12 @@ impl Tracker {
     }
 
     /// The duties of all nodes that have reported, by their IDs.
-    pub fn duties(&mut self, tables: &Tables, now: Instant) -> BTreeMap<String, Duties> {
+    pub fn duties(&mut self, tables: &Tables, now: Instant) -> BTreeMap<NodeId, Duties> {
         self.builds.update(tables, &self.holdings);
         self.sends.retain(|(node_id, image_id), _| self.holdings.has(node_id, image_id));
-        let fetchers = |wanted: &Wanted| -> BTreeSet<String> {
+        let fetchers = |wanted: &Wanted| -> BTreeSet<NodeId> {
             let claims = self.claims.get(wanted).into_iter().flat_map(|claims| claims.all.values());
-            claims.map(|claim| claim.node_id.clone()).collect()
+            claims.map(|claim| claim.node_id.as_str().into()).collect()
         };
         self.spares.duties(tables, &self.holdings, fetchers, now)
     }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use swarm_ca::Role;
 use swarm_dispatcher::authorizer;
 use swarm_image_tracker::{Refusal, Ticket, Tracker};
+use swarm_proto::id::NodeId;
 use swarm_proto::images::{
     Build, Duties, FindBuildRequest, Inventory, LocateRequest, Source, images_server,
 };
@@ -47,14 +48,14 @@ struct Shared {
 struct State {
     tracker: Tracker,
     /// The newest stream of duties of each node.
-    followers: HashMap<String, watch::Sender<Option<Duties>>>,
+    followers: HashMap<NodeId, watch::Sender<Option<Duties>>>,
     waiting: HashMap<Ticket, oneshot::Sender<Source>>,
 }
 
 /// Ends a request for a source together with its call.
 struct ClaimGuard {
     shared: Arc<Shared>,
-    node_id: String,
+    node_id: NodeId,
     ticket: Ticket,
 }
 
@@ -134,9 +135,9 @@ impl Images {
         self.shared.state.lock().tracker.awaits_managers(&self.store.view(), Instant::now())
     }
 
-    fn caller<T>(&self, request: &Request<T>) -> Result<String, Status> {
+    fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let authorizer = authorizer(&self.store.view())?;
-        Ok(authorizer.require_caller(request, &[Role::Worker, Role::Manager])?.node_id)
+        Ok(authorizer.require_caller(request, &[Role::Worker, Role::Manager])?.node_id.into())
     }
 }
 
@@ -149,7 +150,7 @@ impl Shared {
     /// Applies a node's inventories until its call ends, or a newer one replaces it.
     async fn read(
         self: Arc<Self>,
-        node_id: String,
+        node_id: NodeId,
         own: watch::Sender<Option<Duties>>,
         mut inventories: Streaming<Inventory>,
     ) {

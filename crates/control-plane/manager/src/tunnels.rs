@@ -19,7 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future};
 use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, Waiting, authorizer, channel, standing};
-use swarm_proto::id::new_id;
+use swarm_proto::id::{NodeId, new_id};
 use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest, tunnels_server};
 use swarm_proto::v1::{Node, Task};
 use swarm_store::{Store, Tables};
@@ -51,9 +51,9 @@ struct Shared {
 #[derive(Default)]
 struct State {
     /// The newest stream of offers of each node.
-    listeners: HashMap<String, mpsc::Sender<Waiting<Offer>>>,
+    listeners: HashMap<NodeId, mpsc::Sender<Waiting<Offer>>>,
     /// Tunnels that are offered, by the ID of their node and their own.
-    offered: HashMap<(String, String), Offered>,
+    offered: HashMap<(NodeId, String), Offered>,
 }
 
 struct Offered {
@@ -64,8 +64,8 @@ struct Offered {
 /// Who has opened a tunnel, by the ID of its node.
 #[derive(Clone)]
 enum Opener {
-    Manager(String),
-    Peer(String),
+    Manager(NodeId),
+    Peer(NodeId),
 }
 
 impl Opener {
@@ -78,7 +78,7 @@ impl Opener {
 }
 
 /// Withdraws an offer when its call ends for any reason.
-struct OfferGuard<'a>(&'a Tunnels, (String, String));
+struct OfferGuard<'a>(&'a Tunnels, (NodeId, String));
 
 impl Drop for OfferGuard<'_> {
     fn drop(&mut self) {
@@ -97,8 +97,8 @@ impl Tunnels {
     }
 
     /// The ID of the calling node, if it has one of the roles.
-    fn caller<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<String, Status> {
-        Ok(authorizer(&self.store.view())?.require_caller(request, roles)?.node_id)
+    fn caller<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<NodeId, Status> {
+        Ok(authorizer(&self.store.view())?.require_caller(request, roles)?.node_id.into())
     }
 
     /// Ends a direction of a tunnel when one of its nodes is removed, or the opener has lost the role that it needs.
@@ -124,7 +124,7 @@ impl Tunnels {
         offer: Offer,
         chunks: Chunks,
     ) -> Result<Chunks, Status> {
-        let guard = OfferGuard(self, (node.id.clone(), offer.tunnel_id.clone()));
+        let guard = OfferGuard(self, (node.node_id(), offer.tunnel_id.clone()));
         let from_opener = self.guarded(chunks, opener, &node.id);
         let (from_node, accepted) = oneshot::channel();
         self.state().offered.insert(guard.1.clone(), Offered { from_opener, from_node });
@@ -173,7 +173,7 @@ impl tunnels_server::Tunnels for Tunnels {
         let holder = self.holder(&caller_id, &peer)?;
         let volume_order = self.volume_order(&caller_id, &peer);
         let request =
-            PeerRequest { node_id: caller_id.clone(), subject: peer.subject, volume_order };
+            PeerRequest { node_id: caller_id.to_string(), subject: peer.subject, volume_order };
         let offer = Offer { tunnel_id, task_id: String::new(), peer: Some(request) };
         let chunks = self.connect(&Opener::Peer(caller_id), &holder, offer, chunks).await?;
         let first = Chunk { peer_address: peers::address(&holder), ..Chunk::default() };

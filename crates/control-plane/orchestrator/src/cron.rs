@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::{CronStatus, JobStatus, Service, ServiceSpec};
 use swarm_store::{Change, ControlLoop, PORTION, Tables, Write};
@@ -31,10 +32,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The state of the schedules: when each tick is due, derived from the services.
 #[derive(Debug)]
 pub struct Cron {
-    due: BTreeSet<(SystemTime, String)>,
-    due_of: BTreeMap<String, SystemTime>,
+    due: BTreeSet<(SystemTime, ServiceId)>,
+    due_of: BTreeMap<ServiceId, SystemTime>,
     /// Services whose recorded tick doesn't match their schedule.
-    changed: BTreeSet<String>,
+    changed: BTreeSet<ServiceId>,
     /// The time of the last plan.
     now: SystemTime,
     is_behind: bool,
@@ -74,7 +75,7 @@ impl ControlLoop for Cron {
     fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write> {
         self.now = now;
         let service =
-            |id: &String| tables.get::<Service>(id).map(|service| Service::clone(service));
+            |id: &ServiceId| tables.get::<Service>(id).map(|service| Service::clone(service));
         let changed = first(&mut self.changed, PORTION);
         let mut services: Vec<Service> = changed
             .iter()
@@ -106,18 +107,18 @@ impl Cron {
         let recorded = status.map_or("", |status| status.schedule.as_str());
         let schedule = text(service.spec.as_ref()).unwrap_or_default();
         if recorded != schedule || status.is_some_and(|status| is_ahead(now, status)) {
-            self.changed.insert(service.id.clone());
+            self.changed.insert(service.service_id());
         } else if let Some(next) = status.and_then(|status| status.next_tick.as_ref()) {
             let next = to_system_time(next);
-            self.due.insert((next, service.id.clone()));
-            self.due_of.insert(service.id.clone(), next);
+            self.due.insert((next, service.service_id()));
+            self.due_of.insert(service.service_id(), next);
         }
     }
 
     fn untrack(&mut self, id: &str) {
         self.changed.remove(id);
         if let Some(at) = self.due_of.remove(id) {
-            self.due.remove(&(at, id.to_owned()));
+            self.due.remove(&(at, id.into()));
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Resources, Service, Task, TaskState, TaskStatus};
@@ -24,7 +25,7 @@ const UNFIT: &str = Interruption::Unfit.text();
 /// The enforcer's state: the nodes that changed since the last plan.
 #[derive(Debug, Default)]
 pub struct Enforcer {
-    nodes: BTreeSet<String>,
+    nodes: BTreeSet<NodeId>,
 }
 
 /// The free capacity of a node while its tasks are counted one by one.
@@ -40,7 +41,7 @@ impl ControlLoop for Enforcer {
     }
 
     fn resync(&mut self, _now: SystemTime, tables: &Tables) {
-        self.nodes = tables.iter::<Node>().map(|node| node.id.clone()).collect();
+        self.nodes = tables.iter::<Node>().map(|node| node.node_id()).collect();
     }
 
     fn observe(&mut self, _now: SystemTime, tables: &Tables, change: &Change) {
@@ -49,7 +50,7 @@ impl ControlLoop for Enforcer {
             && (&old.spec, &old.description, old.role, &old.status)
                 != (&new.spec, &new.description, new.role, &new.status)
         {
-            self.nodes.insert(new.id.clone());
+            self.nodes.insert(new.node_id());
         }
         if let Change::Service(delta) = change
             && let (Some(old), Some(new)) = (&delta.old, &delta.new)
@@ -60,7 +61,7 @@ impl ControlLoop for Enforcer {
             // The update has ended: from now on, the new constraints also apply to the tasks that it didn't replace.
             let tasks = tables.tasks_by_service(&new.id);
             let outdated = tasks.filter(|task| awaits_update(old, task) && !task.has_ended());
-            self.nodes.extend(outdated.map(|task| task.node_id.clone()));
+            self.nodes.extend(outdated.map(|task| task.node_id()));
         }
     }
 

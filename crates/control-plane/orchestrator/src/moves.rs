@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::{NodeId, ServiceId};
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::task_move::Reason;
@@ -51,11 +52,11 @@ const CHECK_DELAY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Moves {
     /// The services that ask for moves.
-    enabled: BTreeSet<String>,
+    enabled: BTreeSet<ServiceId>,
     /// When to check each service.
-    due: BTreeMap<String, SystemTime>,
+    due: BTreeMap<ServiceId, SystemTime>,
     /// When each node last joined, went down, returned or changed its availability; the actual time may be earlier.
-    changed_at: BTreeMap<String, SystemTime>,
+    changed_at: BTreeMap<NodeId, SystemTime>,
     is_behind: bool,
 }
 
@@ -64,10 +65,10 @@ impl Moves {
     pub(crate) fn resync(&mut self, now: SystemTime, tables: &Tables) {
         *self = Self::default();
         let enabled = tables.iter::<Service>().filter(|service| asks_for_moves(service));
-        self.enabled = enabled.map(|service| service.id.clone()).collect();
+        self.enabled = enabled.map(|service| service.service_id()).collect();
         self.due = self.enabled.iter().map(|id| (id.clone(), now)).collect();
         for task in tables.iter::<Task>().filter(|task| pair::is_moved(task) && is_runnable(task)) {
-            self.due.insert(task.service_id.clone(), now);
+            self.due.insert(task.service_id(), now);
         }
         // Nodes are also written for other reasons, so a node may have been available for longer than this, but not for
         // less.
@@ -76,19 +77,19 @@ impl Moves {
             at.map_or(now, to_system_time).min(now)
         };
         self.changed_at =
-            tables.iter::<Node>().map(|node| (node.id.clone(), written_at(node))).collect();
+            tables.iter::<Node>().map(|node| (node.node_id(), written_at(node))).collect();
     }
 
     pub(crate) fn observe_service(&mut self, now: SystemTime, delta: &Delta<Service>) {
         let Some(service) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         let is_enabled = delta.new.as_ref().is_some_and(|new| asks_for_moves(new));
         let was_enabled = if is_enabled {
-            !self.enabled.insert(service.id.clone())
+            !self.enabled.insert(service.service_id())
         } else {
             self.enabled.remove(&service.id)
         };
         if is_enabled || was_enabled {
-            self.due.insert(service.id.clone(), now);
+            self.due.insert(service.service_id(), now);
         }
     }
 
@@ -97,7 +98,7 @@ impl Moves {
         let is_moving =
             pair::is_moved(task) && delta.old.as_ref().is_none_or(|old| !old.is_running());
         if is_moving {
-            self.due.insert(task.service_id.clone(), now);
+            self.due.insert(task.service_id(), now);
         } else if self.enabled.contains(&task.service_id) && affects_spread(delta) {
             self.check_by(&task.service_id, now + CHECK_DELAY);
         }
@@ -114,17 +115,17 @@ impl Moves {
                 self.changed_at.remove(&node.id);
             }
             (Some(_), true) => {
-                self.changed_at.insert(node.id.clone(), now);
+                self.changed_at.insert(node.node_id(), now);
             }
             (Some(_), false) => {}
         }
         let by = if is_change { now } else { now + CHECK_DELAY };
-        let enabled: Vec<String> = self.enabled.iter().cloned().collect();
+        let enabled: Vec<ServiceId> = self.enabled.iter().cloned().collect();
         enabled.iter().for_each(|service| self.check_by(service, by));
     }
 
     fn check_by(&mut self, service: &str, by: SystemTime) {
-        let due = self.due.entry(service.to_owned()).or_insert(by);
+        let due = self.due.entry(service.into()).or_insert(by);
         *due = by.min(*due);
     }
 
@@ -139,8 +140,8 @@ impl Moves {
 
     /// Checks every service that is due.
     pub(crate) fn step(&mut self, plan: &mut Plan, restarts: &mut Restarts, updates: &Updates) {
-        let is_due = |(_, at): &(&String, &SystemTime)| **at <= plan.now;
-        let due: Vec<String> =
+        let is_due = |(_, at): &(&ServiceId, &SystemTime)| **at <= plan.now;
+        let due: Vec<ServiceId> =
             self.due.iter().filter(is_due).map(|(service, _)| service.clone()).collect();
         self.is_behind = false;
         for id in due {

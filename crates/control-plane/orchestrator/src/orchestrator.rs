@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use swarm_proto::id::IdSource;
+use swarm_proto::id::{IdSource, NodeId, ServiceId, TaskId};
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_store::{Change, ControlLoop, Delta, PORTION, Tables, Write};
@@ -44,28 +44,28 @@ pub struct Orchestrator {
     updates: Updates,
     moves: Moves,
     handovers: Handovers,
-    services: BTreeSet<String>,
+    services: BTreeSet<ServiceId>,
     /// Empty slots of services. The tasks of a large service are created in portions; this avoids reading all of its
     /// tasks for each portion.
-    empty: BTreeMap<String, FreeSlots>,
+    empty: BTreeMap<ServiceId, FreeSlots>,
     /// Deleted services whose tasks must be removed, each with its last version if this leader has seen that.
-    deleted: BTreeMap<String, Option<Arc<Service>>>,
+    deleted: BTreeMap<ServiceId, Option<Arc<Service>>>,
     /// Tasks that ended, or whose node can't keep them.
-    tasks: BTreeSet<String>,
+    tasks: BTreeSet<TaskId>,
     /// Nodes that may now be suitable for global services.
-    nodes: BTreeSet<String>,
+    nodes: BTreeSet<NodeId>,
     /// Nodes that were down and have returned.
-    returned: BTreeSet<String>,
+    returned: BTreeSet<NodeId>,
     /// Tasks that are assumed to be running although their node is down, and when to check them again.
-    held: Timers,
+    held: Timers<TaskId>,
     /// Tasks that returned while their replacements run, and when the replacements may stop.
-    back: Timers,
+    back: Timers<TaskId>,
     /// Services that wait for the rest of a deployment, and when they stop waiting.
-    deferred: Timers,
+    deferred: Timers<ServiceId>,
     /// Tasks of updated services that started running.
-    came_up: BTreeSet<String>,
+    came_up: BTreeSet<TaskId>,
     /// Services with an update in progress, and their tasks that changed.
-    updating: BTreeMap<String, BTreeSet<String>>,
+    updating: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     is_behind: bool,
 }
 
@@ -115,18 +115,18 @@ impl ControlLoop for Orchestrator {
         for original in
             tables.iter::<Service>().flat_map(|service| duplicates::originals(tables, service))
         {
-            self.back.add(now + duplicates::SETTLING, &original);
+            self.back.add(now + duplicates::SETTLING, original.into());
         }
-        self.services = tables.iter::<Service>().map(|service| service.id.clone()).collect();
+        self.services = tables.iter::<Service>().map(|service| service.service_id()).collect();
         self.tasks = tables
             .iter::<Task>()
             .filter(|task| needs_restart(tables, task))
-            .map(|task| task.id.clone())
+            .map(|task| task.task_id())
             .collect();
         let services =
             tables.iter::<Task>().map(|task| &task.service_id).filter(|id| !id.is_empty());
         let deleted = services.filter(|id| tables.get::<Service>(id).is_none());
-        self.deleted = deleted.map(|id| (id.clone(), None)).collect();
+        self.deleted = deleted.map(|id| (id.as_str().into(), None)).collect();
     }
 
     fn observe(&mut self, now: SystemTime, tables: &Tables, change: &Change) {
@@ -201,22 +201,22 @@ impl Orchestrator {
         {
             // Drained nodes must now stop the tasks that they have kept.
             let tasks = tables.tasks_by_service(&new.id).filter(|task| needs_restart(tables, task));
-            self.tasks.extend(tasks.map(|task| task.id.clone()));
+            self.tasks.extend(tasks.map(|task| task.task_id()));
         }
         match (&delta.old, &delta.new) {
             (old, Some(new)) => {
                 if old.as_ref().is_some_and(|old| hold::is_shorter(old, new)) {
                     let held = tables.tasks_by_service(&new.id);
                     let held = held.filter(|task| needs_restart(tables, task));
-                    self.tasks.extend(held.map(|task| task.id.clone()));
+                    self.tasks.extend(held.map(|task| task.task_id()));
                 }
                 self.empty.remove(&new.id);
-                self.services.insert(new.id.clone());
+                self.services.insert(new.service_id());
             }
             (Some(old), None) => {
                 self.empty.remove(&old.id);
                 self.services.remove(&old.id);
-                self.deleted.insert(old.id.clone(), Some(old.clone()));
+                self.deleted.insert(old.service_id(), Some(old.clone()));
             }
             (None, None) => {}
         }
@@ -228,32 +228,32 @@ impl Orchestrator {
         let Some(task) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         self.restarts.observe_task(&task.id);
         if self.updates.is_running(&task.service_id) {
-            let tasks = self.updating.entry(task.service_id.clone()).or_default();
-            tasks.insert(task.id.clone());
+            let tasks = self.updating.entry(task.service_id()).or_default();
+            tasks.insert(task.task_id());
         }
         if let Some(slot) = delta.new.as_ref().and_then(|new| blocked_slot(tables, new)) {
             self.updates.revisit(slot);
-            self.services.insert(task.service_id.clone());
+            self.services.insert(task.service_id());
         }
         if came_up(delta) && is_updated(tables, task) {
-            self.came_up.insert(task.id.clone());
+            self.came_up.insert(task.task_id());
         }
         match &delta.new {
             Some(new) if needs_restart(tables, new) => {
-                self.tasks.insert(new.id.clone());
+                self.tasks.insert(new.task_id());
             }
             // A job has completed another task: the next one may start.
             Some(new) if has_completed_job(new) => {
-                self.services.insert(new.service_id.clone());
+                self.services.insert(new.service_id());
             }
             // A completion was undone: a machine that lost power may have forgotten that it completed a task.
             Some(new) if delta.old.as_ref().is_some_and(|old| has_completed_job(old)) => {
-                self.services.insert(new.service_id.clone());
+                self.services.insert(new.service_id());
             }
             // A task that should run was deleted: its slot is empty now.
             None if is_wanted(task) => {
                 self.empty.remove(&task.service_id);
-                self.services.insert(task.service_id.clone());
+                self.services.insert(task.service_id());
             }
             _ => {}
         }
@@ -270,16 +270,16 @@ impl Orchestrator {
         self.moves.observe_node(now, delta);
         self.handovers.observe_other();
         if delta.new.as_ref().is_some_and(|new| !is_invalid(new)) {
-            self.nodes.insert(node.id.clone());
+            self.nodes.insert(node.node_id());
             if delta.old.as_ref().is_some_and(|old| old.is_down()) {
-                self.returned.insert(node.id.clone());
+                self.returned.insert(node.node_id());
             }
             return;
         }
         for task in tables.tasks_by_node(&node.id) {
             self.restarts.observe_task(&task.id);
             if is_wanted(task) {
-                self.tasks.insert(task.id.clone());
+                self.tasks.insert(task.task_id());
             }
         }
     }
@@ -302,9 +302,11 @@ impl Orchestrator {
             if let Some(node) = plan.tables.get::<Node>(&id).cloned() {
                 let back =
                     returned_node::restore_tasks(plan, &mut self.restarts, &self.updates, &node);
-                back.iter().for_each(|id| self.back.add(plan.now + duplicates::SETTLING, id));
+                back.iter().for_each(|id| {
+                    self.back.add(plan.now + duplicates::SETTLING, id.as_str().into())
+                });
                 for slot in returned_node::outdated_slots(&plan.tables, &node) {
-                    self.services.insert(slot.service_id.to_string());
+                    self.services.insert((*slot.service_id).into());
                     self.updates.revisit(slot);
                 }
             }
@@ -332,7 +334,7 @@ impl Orchestrator {
                 continue;
             }
             if let Some(until) = hold::until(plan.now, &plan.tables, &service, &task) {
-                self.held.add(until, &task.id);
+                self.held.add(until, task.task_id());
                 continue;
             }
             match service.mode() {
@@ -357,7 +359,7 @@ impl Orchestrator {
             let Some(service) = plan.tables.get::<Service>(&id).cloned() else { continue };
             if let Some(until) = deferred_until(&service, plan.now) {
                 self.updates.suspend(&id);
-                self.deferred.add(until, &id);
+                self.deferred.add(until, id.clone());
                 continue;
             }
             let restarts = &mut self.restarts;

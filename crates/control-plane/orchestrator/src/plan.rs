@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::id::{ServiceId, TaskId};
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_store::{Tables, Write};
 
@@ -15,8 +16,8 @@ use crate::stop_delay;
 pub(crate) struct Plan {
     pub(crate) now: SystemTime,
     pub(crate) tables: Tables,
-    tasks: BTreeMap<String, Operation>,
-    services: BTreeSet<String>,
+    tasks: BTreeMap<TaskId, Operation>,
+    services: BTreeSet<ServiceId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +39,7 @@ impl Plan {
     pub(crate) fn create_task(&mut self, task: Task) {
         let id = task.id.clone();
         if self.tables.create(task).is_ok() {
-            self.tasks.insert(id, Operation::Create);
+            self.tasks.insert(id.into(), Operation::Create);
         }
     }
 
@@ -47,7 +48,7 @@ impl Plan {
         let mut task = Task::clone(task);
         change(&mut task);
         if self.tables.update(task).is_ok() {
-            self.tasks.entry(id.to_owned()).or_insert(Operation::Update);
+            self.tasks.entry(id.into()).or_insert(Operation::Update);
         }
     }
 
@@ -80,7 +81,7 @@ impl Plan {
         let mut service = Service::clone(service);
         change(&mut service);
         if self.tables.update(service).is_ok() {
-            self.services.insert(id.to_owned());
+            self.services.insert(id.into());
         }
     }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::{Cluster, Node, Service, Task, TaskState, service_spec};
 use swarm_store::{Change, ControlLoop, Tables, Write};
 
@@ -30,8 +31,8 @@ const NODES_MAX: usize = 100;
 #[derive(Debug, Default)]
 pub struct Reaper {
     slots: BTreeSet<SlotKey>,
-    nodes: BTreeSet<String>,
-    tasks: BTreeSet<String>,
+    nodes: BTreeSet<NodeId>,
+    tasks: BTreeSet<TaskId>,
     is_behind: bool,
 }
 
@@ -70,7 +71,7 @@ impl ControlLoop for Reaper {
                 if let Some(node) =
                     delta.new.as_ref().filter(|_| limit(&delta.old) != limit(&delta.new))
                 {
-                    self.nodes.insert(node.id.clone());
+                    self.nodes.insert(node.node_id());
                 }
                 if let (Some(removed), None) = (&delta.old, &delta.new) {
                     tables.tasks_by_node(&removed.id).for_each(|task| self.track(tables, task));
@@ -81,7 +82,7 @@ impl ControlLoop for Reaper {
     }
 
     fn plan(&mut self, _now: SystemTime, tables: &Tables) -> Vec<Write> {
-        let mut deletable: BTreeSet<String> = first(&mut self.tasks, CHECKS_MAX);
+        let mut deletable: BTreeSet<TaskId> = first(&mut self.tasks, CHECKS_MAX);
         deletable
             .retain(|id| tables.get::<Task>(id).is_some_and(|task| is_removable(tables, task)));
         for slot in first(&mut self.slots, CHECKS_MAX) {
@@ -91,7 +92,7 @@ impl ControlLoop for Reaper {
             deletable.extend(excess_of_node(tables, &node, &deletable));
         }
         self.is_behind = !self.tasks.is_empty() || !self.slots.is_empty() || !self.nodes.is_empty();
-        deletable.into_iter().map(Write::DeleteTask).collect()
+        deletable.into_iter().map(|id| Write::DeleteTask(id.into())).collect()
     }
 
     fn is_behind(&self) -> bool {
@@ -106,12 +107,12 @@ impl ControlLoop for Reaper {
 impl Reaper {
     fn track(&mut self, tables: &Tables, task: &Task) {
         if is_removable(tables, task) {
-            self.tasks.insert(task.id.clone());
+            self.tasks.insert(task.task_id());
         } else if !task.service_id.is_empty() {
             self.slots.insert(SlotKey::find(tables, task));
             let node = tables.get::<Node>(&task.node_id);
             if task.has_ended() && node.is_some_and(|node| limit_of(node).is_some()) {
-                self.nodes.insert(task.node_id.clone());
+                self.nodes.insert(task.node_id());
             }
         }
     }
@@ -136,7 +137,7 @@ fn is_global(service: &Service) -> bool {
 }
 
 /// The oldest dead tasks of a slot beyond its limit.
-fn excess(tables: &Tables, slot: &SlotKey) -> Vec<String> {
+fn excess(tables: &Tables, slot: &SlotKey) -> Vec<TaskId> {
     let Some(service) = tables.get::<Service>(&slot.service_id) else { return Vec::new() };
     let Some(limit) = limit(tables, service) else { return Vec::new() };
     let mut tasks = slot.tasks(tables);
@@ -147,7 +148,7 @@ fn excess(tables: &Tables, slot: &SlotKey) -> Vec<String> {
     tasks.sort_by_key(|task| status_time(task));
     let records = records(tables, service, &tasks);
     let history = tasks.iter().filter(|task| is_history(task) && !records.contains(&*task.id));
-    history.take(count).map(|task| task.id.clone()).collect()
+    history.take(count).map(|task| task.task_id()).collect()
 }
 
 /// The IDs of the tasks of a slot on which later decisions depend.
@@ -160,7 +161,7 @@ fn records<'a>(tables: &Tables, service: &Service, slot: &'a [Arc<Task>]) -> BTr
 
 /// The oldest dead tasks of a node beyond its limit, without those that are already `gone`. The newest task of a slot
 /// stays because it shows the slot's state.
-fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<String>) -> Vec<String> {
+fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<TaskId>) -> Vec<TaskId> {
     let Some(limit) = tables.get::<Node>(id).and_then(|node| limit_of(node)) else {
         return Vec::new();
     };
@@ -174,7 +175,7 @@ fn excess_of_node(tables: &Tables, id: &str, gone: &BTreeSet<String>) -> Vec<Str
             break;
         }
         if is_only_history(tables, task) {
-            excess.push(task.id.clone());
+            excess.push(task.task_id());
             count -= 1;
         }
     }

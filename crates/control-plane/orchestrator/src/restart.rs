@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarm_proto::id::IdSource;
+use swarm_proto::id::{IdSource, ServiceId, TaskId};
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::successor;
@@ -38,13 +38,13 @@ use crate::task::{is_invalid, is_orphaned, new_task, running_state};
 /// Replaces tasks. Its state is derived: the delays can be rebuilt from the tables.
 pub(crate) struct Restarts {
     ids: IdSource,
-    delays: BTreeMap<String, Delay>,
+    delays: BTreeMap<TaskId, Delay>,
     /// (instant, delayed task): when to check a delay again.
-    due: BTreeSet<(SystemTime, String)>,
+    due: BTreeSet<(SystemTime, TaskId)>,
     /// (task waited for, delayed task).
-    waiting: BTreeSet<(String, String)>,
+    waiting: BTreeSet<(TaskId, TaskId)>,
     /// Delayed tasks to check because a task that they wait for has changed.
-    check: BTreeSet<String>,
+    check: BTreeSet<TaskId>,
 }
 
 impl Restarts {
@@ -102,11 +102,12 @@ impl Restarts {
 
     /// Records that a task or its node changed, to check the tasks that wait for it.
     pub(crate) fn observe_task(&mut self, id: &str) {
-        let waiting = self.waiting.range((id.to_owned(), String::new())..);
-        self.check
-            .extend(waiting.take_while(|(of, _)| of == id).map(|(_, delayed)| delayed.clone()));
+        let waiting = self.waiting.range((TaskId::from(id), TaskId::default())..);
+        self.check.extend(
+            waiting.take_while(|(of, _)| of.as_str() == id).map(|(_, delayed)| delayed.clone()),
+        );
         if self.delays.contains_key(id) {
-            self.check.insert(id.to_owned());
+            self.check.insert(id.into());
         }
     }
 
@@ -200,14 +201,14 @@ impl Restarts {
     }
 
     /// Starts the tasks whose delays are over; returns (service, task) for each.
-    pub(crate) fn expire(&mut self, plan: &mut Plan) -> Vec<(String, String)> {
+    pub(crate) fn expire(&mut self, plan: &mut Plan) -> Vec<(ServiceId, TaskId)> {
         let mut ids = std::mem::take(&mut self.check);
         while self.due.first().is_some_and(|(at, _)| *at <= plan.now) {
             ids.extend(self.due.pop_first().map(|(_, id)| id));
         }
         let mut started = Vec::new();
         for id in ids {
-            let service = plan.tables.get::<Task>(&id).map(|task| task.service_id.clone());
+            let service = plan.tables.get::<Task>(&id).map(|task| task.service_id());
             if self.finish(plan, &id) {
                 started.extend(service.map(|service| (service, id)));
             }
@@ -225,7 +226,7 @@ impl Restarts {
         };
         if task.desired_state() < TaskState::Running {
             if plan.now < delay.start_at {
-                self.due.insert((delay.start_at, id.to_owned()));
+                self.due.insert((delay.start_at, id.into()));
                 self.report_reason(plan, &task);
                 return false;
             }
@@ -257,7 +258,7 @@ impl Restarts {
         let Some(reason) = reason.filter(|reason| reason != reported) else { return };
         let at = *delay.report_at.get_or_insert(plan.now + REPORT_AFTER);
         if plan.now < at {
-            self.due.insert((at, task.id.clone()));
+            self.due.insert((at, task.task_id()));
             return;
         }
         delay.report_at = None;
@@ -267,26 +268,26 @@ impl Restarts {
     /// Lets a task whose time has come wait for the next change of its predecessor.
     fn wait_for(&mut self, id: &str, predecessor_id: &str) {
         let Some(delay) = self.delays.get_mut(id) else { return };
-        self.due.remove(&(delay.start_at, id.to_owned()));
+        self.due.remove(&(delay.start_at, id.into()));
         if let Some(earlier) = delay.wait_for.replace(predecessor_id.to_owned()) {
-            self.waiting.remove(&(earlier, id.to_owned()));
+            self.waiting.remove(&(earlier.into(), id.into()));
         }
-        self.waiting.insert((predecessor_id.to_owned(), id.to_owned()));
+        self.waiting.insert((predecessor_id.into(), id.into()));
     }
 
     fn insert(&mut self, id: &str, delay: Delay) {
-        self.due.insert((delay.start_at, id.to_owned()));
-        self.delays.insert(id.to_owned(), delay);
+        self.due.insert((delay.start_at, id.into()));
+        self.delays.insert(id.into(), delay);
     }
 
     fn remove(&mut self, id: &str) {
         let Some(delay) = self.delays.remove(id) else { return };
         if let Some(old) = delay.wait_for {
-            self.waiting.remove(&(old, id.to_owned()));
+            self.waiting.remove(&(old.into(), id.into()));
         }
-        self.due.remove(&(delay.start_at, id.to_owned()));
+        self.due.remove(&(delay.start_at, id.into()));
         if let Some(at) = delay.report_at {
-            self.due.remove(&(at, id.to_owned()));
+            self.due.remove(&(at, id.into()));
         }
     }
 }

@@ -15,6 +15,7 @@ mod samples;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::load::{MEASURED_LABEL, REQUESTS_LABEL};
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Annotations, ScaleStatus, Service, Task};
@@ -39,9 +40,9 @@ const TASK_LABELS: [&str; 2] = [MEASURED_LABEL, REQUESTS_LABEL];
 #[derive(Debug)]
 pub struct Scaler {
     reports: Reports,
-    services: BTreeMap<String, Scaled>,
+    services: BTreeMap<ServiceId, Scaled>,
     /// Services whose replicas may be outside their limits, or whose tasks may have other labels than they.
-    changed: BTreeSet<String>,
+    changed: BTreeSet<ServiceId>,
     next_tick: SystemTime,
     is_behind: bool,
 }
@@ -73,13 +74,13 @@ impl ControlLoop for Scaler {
         tables.iter::<Service>().for_each(|service| self.track(service));
         let is_measured = |task: &Task| asked(task.service_annotations.as_ref()) != [false; 2];
         let measured = tables.iter::<Task>().filter(|task| is_measured(task));
-        self.changed.extend(measured.map(|task| task.service_id.clone()));
+        self.changed.extend(measured.map(|task| task.service_id()));
     }
 
     fn observe(&mut self, _now: SystemTime, _tables: &Tables, change: &Change) {
         let Change::Service(Delta { old, new }) = change else { return };
         if let Some(old) = old.as_ref().filter(|old| asked(old.annotations()) != [false; 2]) {
-            self.changed.insert(old.id.clone());
+            self.changed.insert(old.service_id());
         }
         match (old, new) {
             (_, Some(new)) => self.track(new),
@@ -132,14 +133,14 @@ impl Scaler {
     fn track(&mut self, service: &Service) {
         let scale = service.spec.as_ref().and_then(Scale::of);
         if scale.is_some() || service.scale_status.is_some() {
-            self.changed.insert(service.id.clone());
+            self.changed.insert(service.service_id());
         }
         let Some(scale) = scale else {
             self.services.remove(&service.id);
             return;
         };
         let new = || Scaled { scale, samples: Samples::default(), history: History::default() };
-        let scaled = self.services.entry(service.id.clone()).or_insert_with(new);
+        let scaled = self.services.entry(service.service_id()).or_insert_with(new);
         if scaled.scale != scale {
             (scaled.scale, scaled.history) = (scale, History::default());
         }

@@ -12,6 +12,7 @@ mod readiness;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::SystemTime;
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_scheduler::start::is_held;
@@ -25,11 +26,11 @@ use readiness::{is_live, obstacle};
 #[derive(Debug, Default)]
 pub struct StartOrder {
     /// What each service waits for, by its ID.
-    waiting: BTreeMap<String, Vec<Dependency>>,
+    waiting: BTreeMap<ServiceId, Vec<Dependency>>,
     /// The IDs of the services that wait, by the name that they wait for.
-    dependents: BTreeMap<String, BTreeSet<String>>,
+    dependents: BTreeMap<String, BTreeSet<ServiceId>>,
     /// Waiting services to check.
-    changed: BTreeSet<String>,
+    changed: BTreeSet<ServiceId>,
     is_behind: bool,
 }
 
@@ -59,7 +60,7 @@ impl ControlLoop for StartOrder {
                 let dependents = self.dependents.get(&service.name().to_lowercase());
                 self.changed.extend(dependents.into_iter().flatten().cloned());
                 if self.waiting.contains_key(&service.id) {
-                    self.changed.insert(service.id.clone());
+                    self.changed.insert(service.service_id());
                 }
             }
             _ => {}
@@ -98,10 +99,10 @@ impl StartOrder {
         }
         let dependencies = dependencies(service);
         for name in dependencies.iter().flat_map(|dependency| &dependency.names) {
-            self.dependents.entry(name.clone()).or_default().insert(service.id.clone());
+            self.dependents.entry(name.clone()).or_default().insert(service.service_id());
         }
-        self.waiting.insert(service.id.clone(), dependencies);
-        self.changed.insert(service.id.clone());
+        self.waiting.insert(service.service_id(), dependencies);
+        self.changed.insert(service.service_id());
     }
 
     fn untrack(&mut self, id: &str) {

@@ -1,20 +1,20 @@
-//! Tasks to check again, each at its own time.
+//! Tasks or services to check again, each at its own time.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-/// The tasks, ordered by time. A task stays in the list even if its check is no longer needed; the check then does
+/// The IDs, ordered by time. An ID stays in the list even if its check is no longer needed; the check then does
 /// nothing.
 #[derive(Debug, Default)]
-pub(crate) struct Timers(BTreeSet<(SystemTime, String)>);
+pub(crate) struct Timers<Id>(BTreeSet<(SystemTime, Id)>);
 
-impl Timers {
-    pub(crate) fn add(&mut self, at: SystemTime, task_id: &str) {
-        self.0.insert((at, task_id.to_owned()));
+impl<Id: Ord> Timers<Id> {
+    pub(crate) fn add(&mut self, at: SystemTime, id: Id) {
+        self.0.insert((at, id));
     }
 
-    /// Removes and returns the tasks whose time has come.
-    pub(crate) fn expire(&mut self, now: SystemTime) -> Vec<String> {
+    /// Removes and returns the IDs whose time has come.
+    pub(crate) fn expire(&mut self, now: SystemTime) -> Vec<Id> {
         let mut expired = Vec::new();
         while self.0.first().is_some_and(|(at, _)| *at <= now) {
             expired.extend(self.0.pop_first().map(|(_, id)| id));

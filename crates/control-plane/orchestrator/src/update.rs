@@ -30,6 +30,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, Task, TaskState, UpdateStatus};
 use swarm_scheduler::successor;
@@ -52,7 +53,7 @@ use rollout::{Inherited, Rollout, Verdict};
 /// The updates in progress, by service.
 #[derive(Default)]
 pub(crate) struct Updates {
-    running: BTreeMap<String, Rollout>,
+    running: BTreeMap<ServiceId, Rollout>,
 }
 
 impl Updates {
@@ -77,7 +78,7 @@ impl Updates {
     }
 
     /// The services whose updates have work to do at `now`, even if nothing changed.
-    pub(crate) fn due(&self, now: SystemTime) -> Vec<String> {
+    pub(crate) fn due(&self, now: SystemTime) -> Vec<ServiceId> {
         let is_due =
             |update: &Rollout| update.is_behind || update.wakeup().is_some_and(|at| at <= now);
         let due = self.running.iter().filter(|(_, update)| is_due(update));
@@ -136,7 +137,7 @@ impl Updates {
             status::mark_started(plan, &service.id);
         }
         leftovers::give_up(plan, restarts, service, UpdatePhase::Updating);
-        self.running.insert(service.id.clone(), Rollout::new(service, dirty, inherited));
+        self.running.insert(service.service_id(), Rollout::new(service, dirty, inherited));
         // Later steps follow from changed tasks and from timers, but nothing would trigger the first one.
         self.step(plan, restarts, &service.id, Changed::Everything);
     }
@@ -167,7 +168,7 @@ impl Updates {
         let Some(service) = plan.tables.get::<Service>(service_id).cloned() else { return };
         if !update.is_for(&service) {
             // Superseded: this update stops here, and the next one takes over its unfinished slots.
-            self.running.insert(service_id.to_owned(), update);
+            self.running.insert(service_id.into(), update);
             return;
         }
         let verdict = match update.judge(plan, changed) {
@@ -185,7 +186,7 @@ impl Updates {
             return;
         }
         status::remark(plan, service_id, &remarks);
-        self.running.insert(service_id.to_owned(), update);
+        self.running.insert(service_id.into(), update);
     }
 
     /// Handles a task that started running: shuts down the other tasks of its slot, which an update kept running until

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use swarm_ca::TlsMaterials;
 use swarm_grpc_stream::{Opening, Tunnel};
 use swarm_proto::Channel;
+use swarm_proto::id::NodeId;
 use swarm_proto::tunnels::tunnels_client::TunnelsClient;
 use swarm_proto::tunnels::{Chunk, PeerRequest};
 use swarm_transport::{ByteStream, PeerSink, connect_peer};
@@ -69,7 +70,7 @@ struct Links {
     /// The connection of the latest session.
     channel: Option<Channel>,
     /// When connections to nodes have failed, by their IDs.
-    unreachable: HashMap<String, Instant>,
+    unreachable: HashMap<NodeId, Instant>,
 }
 
 #[derive(Clone)]
@@ -135,7 +136,7 @@ impl Peers {
                 Ok(stream) => return Ok(stream),
                 Err(error) => {
                     info!(node.id = node_id, %addr, %error, "the node's data goes through a manager");
-                    self.links.lock().unreachable.insert(node_id.to_owned(), Instant::now());
+                    self.links.lock().unreachable.insert(node_id.into(), Instant::now());
                 }
             }
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use swarm_ca::{Role, TlsMaterials};
+use swarm_proto::id::NodeId;
 use swarm_transport::{Lanes, PeerSink, serve};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
@@ -26,14 +27,14 @@ type Server = AbortOnDropHandle<()>;
 #[derive(Default)]
 pub(crate) struct Port {
     /// The readers that may connect, by the ID of their node and their ticket.
-    expected: Mutex<HashMap<(String, u128), oneshot::Sender<PeerStream>>>,
+    expected: Mutex<HashMap<(NodeId, u128), oneshot::Sender<PeerStream>>>,
     server: Mutex<Weak<Server>>,
 }
 
 /// One expected reader. A worker listens for as long as there is one.
 pub(crate) struct Expectation {
     port: Arc<Port>,
-    key: (String, u128),
+    key: (NodeId, u128),
     _server: Option<Arc<Server>>,
     pub(crate) arrival: oneshot::Receiver<PeerStream>,
 }
@@ -54,7 +55,9 @@ impl Port {
     /// Takes the connections of a server.
     pub(crate) fn sink(self: &Arc<Self>) -> PeerSink {
         let port = self.clone();
-        Arc::new(move |node_id, stream| drop(tokio::spawn(port.clone().admit(node_id, stream))))
+        Arc::new(move |node_id, stream| {
+            drop(tokio::spawn(port.clone().admit(node_id.into(), stream)))
+        })
     }
 
     pub(crate) fn expect(
@@ -63,7 +66,7 @@ impl Port {
         materials: &TlsMaterials,
         addr: SocketAddr,
     ) -> Expectation {
-        let key = (node_id.to_owned(), rand::random());
+        let key = (node_id.into(), rand::random());
         let (sender, arrival) = oneshot::channel();
         self.expected.lock().insert(key.clone(), sender);
         // A manager has the port open anyway.
@@ -89,7 +92,7 @@ impl Port {
         Some(server)
     }
 
-    async fn admit(self: Arc<Self>, node_id: String, mut stream: PeerStream) {
+    async fn admit(self: Arc<Self>, node_id: NodeId, mut stream: PeerStream) {
         let Ok(Ok(ticket)) = tokio::time::timeout(TICKET_WAIT_MAX, stream.read_u128()).await else {
             return;
         };

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, Task};
 use swarm_store::Tables;
 
@@ -74,7 +75,7 @@ pub struct Site {
 }
 
 /// The sites of all nodes that have a task of the service of `sample`, by the IDs of the nodes.
-pub fn sites(tables: &Tables, sample: &Task) -> HashMap<String, Site> {
+pub fn sites(tables: &Tables, sample: &Task) -> HashMap<NodeId, Site> {
     let demand = Demand::new(sample, false);
     let affinity = Neighbours::new(tables).resolve(tables, &Nodes::default(), &demand);
     let site = |node: &Arc<Node>| Site {
@@ -84,7 +85,7 @@ pub fn sites(tables: &Tables, sample: &Task) -> HashMap<String, Site> {
     let mut sites = HashMap::new();
     for task in tables.tasks_by_service(&sample.service_id) {
         if let Some(node) = tables.get::<Node>(&task.node_id) {
-            sites.entry(node.id.clone()).or_insert_with(|| site(node));
+            sites.entry(node.node_id()).or_insert_with(|| site(node));
         }
     }
     sites
@@ -103,7 +104,7 @@ struct CapacityCache<'a> {
     tables: &'a Tables,
     demand: &'a Demand,
     affinity: &'a ResolvedAffinity,
-    known: HashMap<String, bool>,
+    known: HashMap<NodeId, bool>,
 }
 
 impl CapacityCache<'_> {
@@ -115,7 +116,7 @@ impl CapacityCache<'_> {
         // The answers to probes are not in the tables, so only tasks show that a node has its own image.
         let has_room = filter::check(self.demand, self.affinity, &info).is_ok()
             && image::is_available(self.tables, self.demand, node);
-        self.known.insert(node.id.clone(), has_room);
+        self.known.insert(node.node_id(), has_room);
         has_room
     }
 }
@@ -245,9 +246,9 @@ mod tests {
     fn settle(tables: &mut Tables, sample: &Task) -> (Vec<u64>, usize) {
         let mut steps = 0;
         loop {
-            let counts: BTreeMap<String, u64> = tables
+            let counts: BTreeMap<NodeId, u64> = tables
                 .iter::<Node>()
-                .map(|node| (node.id.clone(), tables.tasks_by_node(&node.id).count() as u64))
+                .map(|node| (node.node_id(), tables.tasks_by_node(&node.id).count() as u64))
                 .collect();
             let load = |node: &Node| NodeLoad {
                 tasks: counts[&node.id],

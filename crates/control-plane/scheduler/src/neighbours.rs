@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::v1::{Annotations, Service};
 use swarm_store::{Delta, Tables};
 
@@ -22,13 +23,13 @@ use crate::waiting::Waiting;
 #[derive(Debug, Default)]
 pub(crate) struct Neighbours {
     /// The rules of each service that has any.
-    rules: BTreeMap<String, Affinity>,
+    rules: BTreeMap<ServiceId, Affinity>,
     /// For each selector, the services that must not run beside the selected ones.
-    excluders: BTreeMap<Selector, BTreeSet<String>>,
+    excluders: BTreeMap<Selector, BTreeSet<ServiceId>>,
     /// For each selector, the services that must run beside one of the selected ones.
-    dependents: BTreeMap<Selector, BTreeSet<String>>,
+    dependents: BTreeMap<Selector, BTreeSet<ServiceId>>,
     /// For each label selector, the number of rules that use it and the services with that label.
-    labelled: BTreeMap<Selector, (usize, BTreeSet<String>)>,
+    labelled: BTreeMap<Selector, (usize, BTreeSet<ServiceId>)>,
 }
 
 /// The affinity rules that apply to a demand, its own and those of other services, with their selectors resolved to the
@@ -36,11 +37,11 @@ pub(crate) struct Neighbours {
 #[derive(Debug, Default)]
 pub(crate) struct ResolvedAffinity {
     /// Services that it must not run beside, with the refusal to report.
-    apart: Vec<(String, Refusal)>,
+    apart: Vec<(ServiceId, Refusal)>,
     /// For each entry, the node must run one of these services.
-    beside: Vec<(Selector, BTreeSet<String>)>,
+    beside: Vec<(Selector, BTreeSet<ServiceId>)>,
     /// For each entry, the node should run one of these services (`true`) or none of them (`false`).
-    preferred: Vec<(bool, BTreeSet<String>)>,
+    preferred: Vec<(bool, BTreeSet<ServiceId>)>,
     /// Whether this is the first task of a group that must run together, which chooses the node for all of them.
     pub(crate) is_first: bool,
 }
@@ -98,7 +99,7 @@ impl Neighbours {
         for term in &demand.affinity.required {
             let services = self.selected(tables, &term.services);
             if !term.wanted {
-                let refusal = |id: &String| {
+                let refusal = |id: &ServiceId| {
                     if **id == **own {
                         Refusal::ApartFromOwn
                     } else {
@@ -132,11 +133,11 @@ impl Neighbours {
         if self.excluders.is_empty() {
             return;
         }
-        let excluders: BTreeSet<&String> = Selector::of(names)
+        let excluders: BTreeSet<&ServiceId> = Selector::of(names)
             .filter_map(|selector| self.excluders.get(&selector))
             .flatten()
             .collect();
-        for id in excluders.into_iter().filter(|id| *id != own) {
+        for id in excluders.into_iter().filter(|id| id.as_str() != own) {
             let excluder = tables.get::<Service>(id).and_then(|service| service.annotations());
             let name = excluder.map(|excluder| excluder.name.clone()).unwrap_or_default();
             affinity.apart.push((id.clone(), Refusal::ApartBy(name)));
@@ -146,11 +147,11 @@ impl Neighbours {
     }
 
     /// The services that a selector matches.
-    fn selected(&self, tables: &Tables, selector: &Selector) -> BTreeSet<String> {
+    fn selected(&self, tables: &Tables, selector: &Selector) -> BTreeSet<ServiceId> {
         if let Selector::Name(name) = selector {
             return tables
                 .by_name::<Service>(name)
-                .map(|service| service.id.clone())
+                .map(|service| service.service_id())
                 .into_iter()
                 .collect();
         }
@@ -165,7 +166,7 @@ impl Neighbours {
         let Some(rules) = rules(service) else { return };
         for term in &rules.required {
             let index = if term.wanted { &mut self.dependents } else { &mut self.excluders };
-            index.entry(term.services.clone()).or_default().insert(service.id.clone());
+            index.entry(term.services.clone()).or_default().insert(service.service_id());
         }
         for term in rules.required.iter().chain(&rules.preferred) {
             if matches!(term.services, Selector::Label(..)) {
@@ -173,7 +174,7 @@ impl Neighbours {
                 labelled.or_insert_with_key(|selector| (0, with_label(tables, selector))).0 += 1;
             }
         }
-        self.rules.insert(service.id.clone(), rules);
+        self.rules.insert(service.service_id(), rules);
     }
 
     fn remove_rules(&mut self, service: &Service) -> Option<Affinity> {
@@ -207,7 +208,7 @@ impl Neighbours {
         }
         for selector in service.annotations().into_iter().flat_map(Selector::of) {
             if let Some((_, services)) = self.labelled.get_mut(&selector) {
-                services.insert(service.id.clone());
+                services.insert(service.service_id());
             }
         }
     }
@@ -216,7 +217,7 @@ impl Neighbours {
 impl ResolvedAffinity {
     /// Why a node can't take a task because of the other tasks on it.
     pub(crate) fn refusal(&self, demand: &Demand, node: &NodeInfo) -> Option<Refusal> {
-        let is_there = |id: &String| {
+        let is_there = |id: &ServiceId| {
             if **id == *demand.service.service_id {
                 // A task of the same service that is about to stop is usually the one being replaced.
                 demand.rivals_on(node) > 0
@@ -228,14 +229,14 @@ impl ResolvedAffinity {
             return Some(refusal.clone());
         }
         let is_missing =
-            |services: &BTreeSet<String>| services.iter().all(|id| node.active_of(id) == 0);
+            |services: &BTreeSet<ServiceId>| services.iter().all(|id| node.active_of(id) == 0);
         let (selector, _) = self.beside.iter().find(|(_, services)| is_missing(services))?;
         Some(Refusal::NotBeside(selector.to_string()))
     }
 
     /// The number of preferences that a node doesn't meet.
     pub(crate) fn unmet(&self, node: &NodeInfo) -> usize {
-        let is_unmet = |(wanted, services): &&(bool, BTreeSet<String>)| {
+        let is_unmet = |(wanted, services): &&(bool, BTreeSet<ServiceId>)| {
             services.iter().any(|id| node.staying_of(id) > 0) != *wanted
         };
         self.preferred.iter().filter(is_unmet).count()
@@ -265,20 +266,20 @@ fn rules(service: &Service) -> Option<Affinity> {
     (!affinity.is_empty()).then_some(affinity)
 }
 
-fn with_label(tables: &Tables, selector: &Selector) -> BTreeSet<String> {
+fn with_label(tables: &Tables, selector: &Selector) -> BTreeSet<ServiceId> {
     let has_label = |service: &Service| {
         service
             .annotations()
             .is_some_and(|annotations| Selector::of(annotations).any(|own| own == *selector))
     };
     let services = tables.iter::<Service>().filter(|service| has_label(service));
-    services.map(|service| service.id.clone()).collect()
+    services.map(|service| service.service_id()).collect()
 }
 
 /// Whether any of these services has an active task on any node.
 /// Tasks on the node that the demand's data leaves don't count if they have to leave too, since they stop only when a
 /// successor has another node.
-fn is_running_anywhere(nodes: &Nodes, services: &BTreeSet<String>, demand: &Demand) -> bool {
+fn is_running_anywhere(nodes: &Nodes, services: &BTreeSet<ServiceId>, demand: &Demand) -> bool {
     services.iter().any(|id| {
         let is_own = **id == *demand.service.service_id;
         let mut hosts = nodes.with_service(id).filter_map(|index| nodes.at(index));

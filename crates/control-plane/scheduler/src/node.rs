@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
+use swarm_proto::id::{ServiceId, TaskId};
 use swarm_proto::v1::{GenericResource, Node, Resources, Task};
 
 use crate::demand::{HostPort, host_ports};
@@ -23,13 +24,13 @@ pub(crate) struct NodeInfo {
     pub(crate) failures: Failures,
     /// Tasks of all services that should run here, without those that have a successor.
     pub(crate) active: u64,
-    by_service: HashMap<String, Count>,
+    by_service: HashMap<ServiceId, Count>,
     /// How many tasks use a port: briefly more than one while a task replaces another.
     ports: BTreeMap<HostPort, u32>,
     /// The tasks as they were counted, by ID.
-    tasks: HashMap<String, Arc<Task>>,
+    tasks: HashMap<TaskId, Arc<Task>>,
     /// The IDs of those that have a successor.
-    replaced: HashSet<String>,
+    replaced: HashSet<TaskId>,
 }
 
 /// Numbers of tasks of one service.
@@ -100,7 +101,7 @@ impl NodeInfo {
     pub(crate) fn put(&mut self, task: Arc<Task>) {
         let before = match self.tasks.get_mut(&task.id) {
             Some(counted) => Some(std::mem::replace(counted, task.clone())),
-            None => self.tasks.insert(task.id.clone(), task.clone()),
+            None => self.tasks.insert(task.task_id(), task.clone()),
         };
         match before {
             Some(before) if takes_as_much(&before, &task) => {}
@@ -126,7 +127,7 @@ impl NodeInfo {
         let Some(task) = self.tasks.get(id).cloned() else { return };
         self.unload(&task);
         if is_replaced {
-            self.replaced.insert(id.to_owned());
+            self.replaced.insert(id.into());
         } else {
             self.replaced.remove(id);
         }
@@ -157,7 +158,7 @@ impl NodeInfo {
             }
             None => {
                 let count = Count { active, staying, placed: 1 };
-                self.by_service.insert(task.service_id.clone(), count);
+                self.by_service.insert(task.service_id(), count);
             }
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use hashbrown::HashMap;
+use swarm_proto::id::{NodeId, ServiceId};
 use swarm_proto::v1::{Node, Task};
 
 use crate::demand::{Demand, Needs};
@@ -26,12 +27,12 @@ pub(crate) type NodeIndex = usize;
 pub(crate) struct Nodes {
     infos: Vec<Option<NodeInfo>>,
     free: Vec<NodeIndex>,
-    indexes: HashMap<String, NodeIndex>,
+    indexes: HashMap<NodeId, NodeIndex>,
     classes: Vec<Class>,
     /// How many look-ups there have been, to find the class that was used least recently.
     uses: u64,
     /// The nodes that have active tasks of a service.
-    of_service: HashMap<String, BTreeSet<NodeIndex>>,
+    of_service: HashMap<ServiceId, BTreeSet<NodeIndex>>,
 }
 
 /// The nodes that meet certain needs, sorted by load. Most services share a few different needs, so their nodes are
@@ -120,11 +121,11 @@ impl Nodes {
         let mut info = NodeInfo::new(node, failures);
         tasks.for_each(|task| info.put(task.clone()));
         for service in info.services() {
-            self.of_service.entry(service.to_owned()).or_default().insert(index);
+            self.of_service.entry(service.into()).or_default().insert(index);
         }
         self.classes.iter_mut().for_each(|class| class.update(index, &info));
         self.infos[index] = Some(info);
-        self.indexes.insert(id, index);
+        self.indexes.insert(id.into(), index);
     }
 
     /// Replaces a known node; returns false if the node is unknown.
@@ -208,7 +209,7 @@ impl Nodes {
         }
         match (of_service, of_service_now) {
             (0, 1..) => {
-                self.of_service.entry(service.to_owned()).or_default().insert(index);
+                self.of_service.entry(service.into()).or_default().insert(index);
             }
             (1.., 0) => self.remove_from_service(service, index),
             _ => {}

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Service, Task};
 use swarm_store::{PORTION, Tables, Write};
 
@@ -58,7 +59,7 @@ impl Scheduler {
         &mut self,
         now: SystemTime,
         tables: &Tables,
-        touched: &BTreeSet<String>,
+        touched: &BTreeSet<NodeId>,
         writes: &mut Vec<Write>,
     ) {
         let mut nodes = std::mem::take(&mut self.unchecked);

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::{Node, Service, Task, TaskState, service_spec};
 use swarm_store::{Change, ControlLoop, Delta, Tables, Write};
 
@@ -37,13 +38,13 @@ pub struct Scheduler {
     pub(crate) uses: Uses,
     pub(crate) probes: Probes,
     /// Tasks with a preassigned node that are not confirmed yet, by node.
-    pub(crate) preassigned: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) preassigned: BTreeMap<NodeId, BTreeSet<TaskId>>,
     /// Nodes that got such tasks since the last plan.
-    pub(crate) unchecked: BTreeSet<String>,
+    pub(crate) unchecked: BTreeSet<NodeId>,
     /// Tasks that are no longer wanted and never had a node.
-    pub(crate) unwanted: BTreeSet<String>,
+    pub(crate) unwanted: BTreeSet<TaskId>,
     /// Nodes that may have free capacity which they did not have at the last plan.
-    touched: BTreeSet<String>,
+    touched: BTreeSet<NodeId>,
     /// Whether the affinity rules changed, so that any node may now be suitable.
     has_new_rules: bool,
     /// Whether a cluster volume changed or lost a user, so that any node may now be suitable for tasks with volumes.
@@ -174,7 +175,7 @@ impl Scheduler {
 
     fn observe_node(&mut self, tables: &Tables, delta: &Delta<Node>) {
         let Some(node) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
-        self.touched.insert(node.id.clone());
+        self.touched.insert(node.node_id());
         let is_stock =
             |node: &Option<Arc<Node>>| node.as_deref().is_some_and(Node::is_stock_manager);
         self.has_new_managers |= is_stock(&delta.old) != is_stock(&delta.new);
@@ -212,7 +213,7 @@ impl Scheduler {
         if let Some(old) =
             delta.old.as_ref().filter(|old| frees_capacity(old, delta.new.as_deref()))
         {
-            self.touched.insert(old.node_id.clone());
+            self.touched.insert(old.node_id());
             // If this was the last of a group that must run together, the next task of the group may run anywhere.
             self.has_new_rules |=
                 self.neighbours.is_dependency(tables, &old.service_id, &self.waiting)
@@ -223,7 +224,7 @@ impl Scheduler {
             && !delta.old.as_ref().is_some_and(|old| is_neighbour(old))
             && self.neighbours.is_dependency(tables, &new.service_id, &self.waiting)
         {
-            self.touched.insert(new.node_id.clone());
+            self.touched.insert(new.node_id());
         }
     }
 
@@ -236,11 +237,11 @@ impl Scheduler {
             return;
         }
         if task.desired_state() == TaskState::Shutdown {
-            self.unwanted.insert(task.id.clone());
+            self.unwanted.insert(task.task_id());
         } else if !task.node_id.is_empty() {
-            self.unchecked.insert(task.node_id.clone());
-            let tasks = self.preassigned.entry(task.node_id.clone()).or_default();
-            tasks.insert(task.id.clone());
+            self.unchecked.insert(task.node_id());
+            let tasks = self.preassigned.entry(task.node_id()).or_default();
+            tasks.insert(task.task_id());
         } else if is_active(task) && !awaits_order(tables, task) {
             self.waiting.insert(&task.id, Demand::new(task, self.has_stock_manager));
         }

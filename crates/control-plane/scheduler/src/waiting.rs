@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::demand::Demand;
 use crate::selector::Selector;
 use hashbrown::HashMap;
+use swarm_proto::id::TaskId;
 
 /// Identifies a group while it has tasks; faster to compare than demands.
 pub(crate) type GroupId = u64;
@@ -20,7 +21,7 @@ pub(crate) struct Waiting {
     groups: HashMap<GroupId, Group>,
     ids: BTreeMap<Arc<Demand>, GroupId>,
     next_id: GroupId,
-    group_of: HashMap<String, GroupId>,
+    group_of: HashMap<TaskId, GroupId>,
     /// Groups with tasks that were never tried.
     fresh: BTreeSet<Arc<Demand>>,
     /// Stuck groups whose reason may be out of date.
@@ -33,8 +34,8 @@ pub(crate) struct Waiting {
 #[derive(Debug)]
 struct Group {
     demand: Arc<Demand>,
-    fresh: BTreeSet<String>,
-    stuck: BTreeSet<String>,
+    fresh: BTreeSet<TaskId>,
+    stuck: BTreeSet<TaskId>,
     /// Why the stuck tasks wait.
     reason: String,
 }
@@ -56,8 +57,8 @@ impl Waiting {
         if group.fresh.is_empty() {
             self.fresh.insert(group.demand.clone());
         }
-        group.fresh.insert(id.to_owned());
-        self.group_of.insert(id.to_owned(), group_id);
+        group.fresh.insert(id.into());
+        self.group_of.insert(id.into(), group_id);
     }
 
     fn add_group(&mut self, demand: Demand) -> GroupId {
@@ -158,7 +159,7 @@ impl Waiting {
     }
 
     /// The next task of a group to place.
-    pub(crate) fn next(&self, group: GroupId) -> Option<&String> {
+    pub(crate) fn next(&self, group: GroupId) -> Option<&TaskId> {
         let group = self.groups.get(&group)?;
         group.stuck.first().or_else(|| group.fresh.first())
     }
@@ -170,7 +171,7 @@ impl Waiting {
         demand: &Arc<Demand>,
         reason: &str,
         max: usize,
-    ) -> Vec<String> {
+    ) -> Vec<TaskId> {
         self.stale.remove(demand);
         let group = self.ids.get(demand).and_then(|id| self.groups.get_mut(id));
         let Some(group) = group else { return Vec::new() };
@@ -179,7 +180,7 @@ impl Waiting {
             let reported = std::mem::take(&mut group.stuck);
             group.fresh.extend(reported);
         }
-        let unreported: Vec<String> =
+        let unreported: Vec<TaskId> =
             std::iter::from_fn(|| group.fresh.pop_first()).take(max).collect();
         group.stuck.extend(unreported.iter().cloned());
         if group.fresh.is_empty() {

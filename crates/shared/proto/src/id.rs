@@ -4,7 +4,7 @@
 //! in; only drivers call [`new_id`].
 //!
 //! Messages carry identifiers as strings. Code that holds those of several kinds gives each kind its own type, so that
-//! the compiler finds a mix-up.
+//! the compiler finds a mix-up. Methods such as `Task::node_id` return a field with that type.
 
 use std::borrow::Borrow;
 use std::fmt::{self, Write as _};
@@ -22,6 +22,13 @@ macro_rules! identifiers {
         #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(String);
 
+        impl $name {
+            /// The identifier as messages carry it.
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+
         impl Deref for $name {
             type Target = str;
 
@@ -34,6 +41,25 @@ macro_rules! identifiers {
         impl Borrow<str> for $name {
             fn borrow(&self) -> &str {
                 &self.0
+            }
+        }
+
+        // For look-ups by the fields of messages.
+        impl Borrow<String> for $name {
+            fn borrow(&self) -> &String {
+                &self.0
+            }
+        }
+
+        impl PartialEq<String> for $name {
+            fn eq(&self, other: &String) -> bool {
+                self.0 == *other
+            }
+        }
+
+        impl PartialEq<$name> for String {
+            fn eq(&self, other: &$name) -> bool {
+                *self == other.0
             }
         }
 
@@ -64,14 +90,47 @@ macro_rules! identifiers {
 }
 
 identifiers! {
+    /// Identifies a config.
+    ConfigId;
+    /// Identifies an image. Unlike the others, it is the digest of the image's config.
+    ImageId;
+    /// Identifies a network.
+    NetworkId;
     /// Identifies a node.
     NodeId;
+    /// Identifies a secret.
+    SecretId;
     /// Identifies a service.
     ServiceId;
     /// Identifies a node's session with the dispatcher.
     SessionId;
     /// Identifies a task.
     TaskId;
+    /// Identifies a cluster volume.
+    VolumeId;
+}
+
+macro_rules! accessors {
+    ($($message:ident.$field:ident as $method:ident: $id:ident;)*) => {
+        $(impl crate::v1::$message {
+            #[doc = concat!("A copy of the field `", stringify!($field), "`, with its type.")]
+            pub fn $method(&self) -> $id {
+                $id(self.$field.clone())
+            }
+        })*
+    };
+}
+
+accessors! {
+    Config.id as config_id: ConfigId;
+    Network.id as network_id: NetworkId;
+    Node.id as node_id: NodeId;
+    Secret.id as secret_id: SecretId;
+    Service.id as service_id: ServiceId;
+    Task.id as task_id: TaskId;
+    Task.node_id as node_id: NodeId;
+    Task.service_id as service_id: ServiceId;
+    Volume.id as volume_id: VolumeId;
 }
 
 /// A new random identifier.

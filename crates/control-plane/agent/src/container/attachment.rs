@@ -15,6 +15,7 @@ use swarm_base::ErrorClass;
 use swarm_base::error::Error;
 use swarm_engine::{Engine, Lease, LeaseRequest, Lessor};
 use swarm_proto::Channel;
+use swarm_proto::id::{NetworkId, TaskId};
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
 use swarm_proto::v1::{
     AttachNetworkRequest, ContainerStatus, DetachNetworkRequest, LogSubscriptionOptions,
@@ -46,9 +47,9 @@ pub(super) struct Attachments {
     /// The connection of the latest session.
     pub(super) channel: watch::Sender<Option<Channel>>,
     /// By the IDs of their tasks. An attachment that has ended has no lease.
-    leases: watch::Sender<HashMap<String, Option<Lease>>>,
+    leases: watch::Sender<HashMap<TaskId, Option<Lease>>>,
     /// The networks among them that each node creates for itself, by ID.
-    own_networks: Mutex<HashMap<String, NetworkCreateRequest>>,
+    own_networks: Mutex<HashMap<NetworkId, NetworkCreateRequest>>,
 }
 
 impl Lessor for Attachments {
@@ -152,11 +153,12 @@ impl Attachments {
             let mut client = ResourceAllocatorClient::new(channel.clone());
             async move { client.detach_network(DetachNetworkRequest { attachment_id }).await }
         };
-        let _ = timeout(DETACH_MAX, join_all(leases.into_keys().map(detach))).await;
+        let _ =
+            timeout(DETACH_MAX, join_all(leases.into_keys().map(String::from).map(detach))).await;
     }
 
     fn set(&self, task_id: &str, lease: Option<Lease>) {
-        self.leases.send_modify(|leases| drop(leases.insert(task_id.to_owned(), lease)));
+        self.leases.send_modify(|leases| drop(leases.insert(task_id.into(), lease)));
     }
 }
 
@@ -173,7 +175,7 @@ fn is_final(status: &Status) -> bool {
 pub(super) struct AttachmentController {
     engine: Engine,
     attachments: Arc<Attachments>,
-    task_id: String,
+    task_id: TaskId,
     container_id: String,
     lease: Option<Lease>,
     /// The container's names as they were last seen.
@@ -191,14 +193,21 @@ impl AttachmentController {
         // Such an attachment only brings the network's settings, and ends with the container's start.
         for (network_id, request) in networks::required(task) {
             let mut known = attachments.own_networks.lock();
-            known.insert(network_id.clone(), request);
+            known.insert(network_id.clone().into(), request);
             lease = Some(Lease { network_id, address: std::net::Ipv4Addr::UNSPECIFIED });
         }
         let has_ended = task.has_ended();
         attachments.set(&task.id, lease.clone().filter(|_| !has_ended));
         let task_id = task.id.clone();
         let container_id = container_id.to_owned();
-        Self { engine, attachments, task_id, container_id, lease, names: Mutex::default() }
+        Self {
+            engine,
+            attachments,
+            task_id: task_id.into(),
+            container_id,
+            lease,
+            names: Mutex::default(),
+        }
     }
 
     /// Whether the container's names have changed; none if it does not use the address.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use swarm_proto::id::VolumeId;
 use swarm_proto::v1::{Secret, Volume};
 use swarm_store::{Change, Delta, Kind, Store, Tables};
 use tokio::time::Instant;
@@ -29,7 +30,7 @@ enum Failure {
 
 /// The calls of each volume that needs any.
 #[derive(Default)]
-struct Pending(BTreeMap<String, Vec<Call>>);
+struct Pending(BTreeMap<VolumeId, Vec<Call>>);
 
 /// Creates, attaches, detaches and deletes the cluster's volumes. The leader runs it, and drops it with its leadership.
 pub async fn run_controller(store: Store, plugins: Plugins) {
@@ -41,7 +42,7 @@ pub async fn run_controller(store: Store, plugins: Plugins) {
     let mut attempts = FuturesUnordered::new();
     loop {
         let now = Instant::now();
-        retries.retain(|(id, call): &(String, Call)| pending.has(id, call));
+        retries.retain(|(id, call): &(VolumeId, Call)| pending.has(id, call));
         for (id, calls) in &pending.0 {
             let calls = calls.iter().map(|call| (id.clone(), call.clone()));
             let next = calls.min_by_key(|operation| retries.due(operation));
@@ -85,7 +86,7 @@ impl Pending {
 
     fn update(&mut self, tables: &Tables, id: &str) {
         match tables.get::<Volume>(id).map(|volume| calls(volume)).filter(|it| !it.is_empty()) {
-            Some(calls) => self.0.insert(id.to_owned(), calls),
+            Some(calls) => self.0.insert(id.into(), calls),
             None => self.0.remove(id),
         };
     }
@@ -96,7 +97,11 @@ impl Pending {
 }
 
 /// Makes a call and records its result. Returns the volume's ID and the call.
-async fn attempt(store: &Store, plugins: &Plugins, (id, call): (String, Call)) -> (String, Call) {
+async fn attempt(
+    store: &Store,
+    plugins: &Plugins,
+    (id, call): (VolumeId, Call),
+) -> (VolumeId, Call) {
     let result = match perform(store, plugins, &id, &call).await {
         Ok(answer) => Ok(answer),
         Err(Failure::Call(error)) => Err(error),
@@ -112,9 +117,9 @@ async fn attempt(store: &Store, plugins: &Plugins, (id, call): (String, Call)) -
         }
         match error {
             Some(error) => {
-                warn!(volume.id = id, ?call, ?error, "a call for a cluster volume failed")
+                warn!(volume.id = %id, ?call, ?error, "a call for a cluster volume failed")
             }
-            None => info!(volume.id = id, ?call, "cluster volume changed"),
+            None => info!(volume.id = %id, ?call, "cluster volume changed"),
         }
         match volume {
             Some(volume) => transaction.update(volume),
@@ -122,7 +127,7 @@ async fn attempt(store: &Store, plugins: &Plugins, (id, call): (String, Call)) -
         }
     });
     if let Err(error) = recorded.await {
-        warn!(volume.id = id, ?call, %error, "failed to record a call for a cluster volume");
+        warn!(volume.id = %id, ?call, %error, "failed to record a call for a cluster volume");
     }
     (id, call)
 }

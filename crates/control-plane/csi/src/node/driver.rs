@@ -34,11 +34,11 @@ pub(super) async fn run(shared: &SharedVolumes) {
             });
             for (id, volume) in &mut state.volumes {
                 if let Some(step) = volume.next()
-                    && retries.is_due(&(id.clone(), step.name()), now)
+                    && retries.is_due(&(id.to_string(), step.name()), now)
                     && busy.insert(id.clone())
                 {
                     volume.begin();
-                    attempts.push(attempt(shared, id.clone(), step));
+                    attempts.push(attempt(shared, id.to_string(), step));
                 }
             }
             state.volumes.len() != count
@@ -52,7 +52,7 @@ pub(super) async fn run(shared: &SharedVolumes) {
                     retries.failed((id.clone(), step.name()), Instant::now());
                 }
                 shared.state.send_modify(|state| {
-                    let volume = state.volumes.entry(id.clone()).or_default();
+                    let volume = state.volumes.entry(id.clone().into()).or_default();
                     match (&step, &result) {
                         (_, Err(error)) if volume.error.as_ref() == Some(error) => {}
                         (_, Err(error)) => {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_proto::id::VolumeId;
 use swarm_proto::v1::assignment::Item;
 use swarm_proto::v1::assignment_change::AssignmentAction;
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
@@ -57,7 +58,7 @@ pub(super) struct SharedVolumes {
 }
 
 pub(super) struct VolumesState {
-    pub(super) volumes: BTreeMap<String, LocalVolume>,
+    pub(super) volumes: BTreeMap<VolumeId, LocalVolume>,
     pub(super) secrets: Option<Arc<dyn Secrets>>,
 }
 
@@ -68,8 +69,9 @@ impl NodeVolumes {
         let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
         let records = Records(directory.join("records"));
         let loaded = records.load().into_iter();
-        let volumes =
-            loaded.map(|it| (it.assignment.id.clone(), LocalVolume::restored(it))).collect();
+        let volumes = loaded
+            .map(|it| (it.assignment.id.as_str().into(), LocalVolume::restored(it)))
+            .collect();
         let state = watch::Sender::new(VolumesState { volumes, secrets: None });
         Self(Arc::new(SharedVolumes {
             directory,
@@ -119,10 +121,11 @@ impl NodeVolumes {
                 if volume.id.is_empty() || !volume.id.bytes().all(|it| it.is_ascii_alphanumeric()) {
                     continue;
                 }
-                state.volumes.entry(volume.id.clone()).or_default().wish = match change.action() {
-                    AssignmentAction::Update => Wish::Publish(volume.clone()),
-                    AssignmentAction::Remove => Wish::Release(volume.clone()),
-                };
+                state.volumes.entry(volume.id.as_str().into()).or_default().wish =
+                    match change.action() {
+                        AssignmentAction::Update => Wish::Publish(volume.clone()),
+                        AssignmentAction::Remove => Wish::Release(volume.clone()),
+                    };
                 is_changed = true;
             }
             is_changed
@@ -232,8 +235,8 @@ impl VolumesState {
 
     fn hold(&mut self, task: &Task) {
         for (attachment, writes) in uses(task) {
-            let volume = self.volumes.entry(attachment.id.clone()).or_default();
-            *volume.holders.entry(task.id.clone()).or_default() |= writes;
+            let volume = self.volumes.entry(attachment.id.as_str().into()).or_default();
+            *volume.holders.entry(task.task_id()).or_default() |= writes;
         }
     }
 }

@@ -35,7 +35,11 @@ impl Machine {
         let restored = records.filter_map(|(id, it)| Some((id, LocalVolume::restored(it.record?))));
         self.volumes = restored.collect();
         for (task, (volume, writes)) in &self.containers {
-            self.volumes.entry(volume.clone()).or_default().holders.insert(task.clone(), *writes);
+            self.volumes
+                .entry(volume.clone())
+                .or_default()
+                .holders
+                .insert(task.clone().into(), *writes);
         }
         self.steps.clear();
         self.released.clear();
@@ -79,7 +83,7 @@ impl Machine {
         }
         let serial = volume.offer(&task.id, writes).ok()?.1.serial;
         assert_eq!(self.mounts.get(id), Some(&serial), "a task gets an outdated mount");
-        volume.holders.insert(task.id.clone(), writes);
+        volume.holders.insert(task.task_id(), writes);
         self.containers.insert(task.id.clone(), (id.clone(), writes));
         Some(TaskState::Running)
     }

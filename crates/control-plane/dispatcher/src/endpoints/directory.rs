@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_proto::endpoints::endpoint_record::State;
-use swarm_proto::id::{NodeId, ServiceId, TaskId};
+use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::network::VXLAN_PORT;
 use swarm_proto::v1::{Network, Node, Service, Task};
 use swarm_store::Tables;
@@ -22,34 +22,34 @@ pub(super) struct Directory {
     pub(super) vxlan_port: u32,
     pub(super) peers: Peers,
     /// The networks that have records.
-    pub(super) networks: BTreeMap<String, NetworkTable>,
+    pub(super) networks: BTreeMap<NetworkId, NetworkTable>,
     /// The nodes that have endpoints.
     members: BTreeMap<NodeId, Member>,
     /// The networks on which each service has a record.
-    services: BTreeMap<ServiceId, BTreeSet<String>>,
+    services: BTreeMap<ServiceId, BTreeSet<NetworkId>>,
     /// The services that wait for each overlay network that has no subnet yet.
-    awaited: BTreeMap<String, BTreeSet<ServiceId>>,
+    awaited: BTreeMap<NetworkId, BTreeSet<ServiceId>>,
     /// The ingress network in the store.
-    ingress: Option<String>,
+    ingress: Option<NetworkId>,
     /// The ingress networks that have records. A removed one stays until its tasks have ended.
-    for_all: BTreeSet<String>,
+    for_all: BTreeSet<NetworkId>,
 }
 
 #[derive(Debug, Default)]
 struct Member {
     tasks: BTreeMap<TaskId, (Arc<Task>, State)>,
-    networks: BTreeSet<String>,
+    networks: BTreeSet<NetworkId>,
 }
 
 /// What a round changed.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     /// The networks whose records changed.
-    pub(super) changed: BTreeSet<String>,
+    pub(super) changed: BTreeSet<NetworkId>,
     /// Nodes that have a new frame, even if they follow none of those networks.
     pub(super) woken: BTreeSet<NodeId>,
     /// The networks that lost an address or a serving endpoint, each with the tasks that must wait for its followers.
-    pub(super) withdrawals: BTreeMap<String, Vec<Arc<Task>>>,
+    pub(super) withdrawals: BTreeMap<NetworkId, Vec<Arc<Task>>>,
     /// The nodes that went down or were removed.
     pub(super) lost: Vec<NodeId>,
     /// The tasks that have ended.
@@ -87,7 +87,7 @@ impl Directory {
     }
 
     /// Forgets those of the networks that have no records.
-    pub(super) fn drop_unused(&mut self, network_ids: &BTreeSet<String>) {
+    pub(super) fn drop_unused(&mut self, network_ids: &BTreeSet<NetworkId>) {
         for id in network_ids {
             if self.networks.get(id).is_some_and(NetworkTable::is_empty) {
                 self.networks.remove(id);
@@ -105,7 +105,7 @@ impl Directory {
     }
 
     /// The networks that a node with a number follows.
-    pub(super) fn networks_of(&self, node_id: &str) -> BTreeSet<String> {
+    pub(super) fn networks_of(&self, node_id: &str) -> BTreeSet<NetworkId> {
         let own = self.members.get(node_id).into_iter().flat_map(|member| &member.networks);
         own.chain(&self.for_all).cloned().collect()
     }
@@ -120,7 +120,7 @@ impl Directory {
         touched.nodes.extend(self.peers.node_ids().cloned());
         touched.nodes.extend(tables.iter::<Node>().map(|node| node.id.as_str().into()));
         touched.networks.extend(self.ingress.clone());
-        touched.networks.extend(tables.iter::<Network>().map(|network| network.id.clone()));
+        touched.networks.extend(tables.iter::<Network>().map(|network| network.network_id()));
         touched.services.extend(self.services.keys().cloned());
         touched.services.extend(tables.iter::<Service>().map(|service| (&*service.id).into()));
         let published = self.members.keys().flat_map(|node_id| self.tasks_of(node_id));
@@ -208,20 +208,20 @@ impl Directory {
             let Some(table) = self.networks.get_mut(network_id) else { continue };
             let had_service = table.has_endpoints_of(service_id);
             if record.is_none() {
-                round.withdrawals.entry(network_id.to_owned()).or_default();
+                round.withdrawals.entry(network_id.into()).or_default();
             }
             if !table.set_endpoint(self.sequence, node_id, (address, task_id.clone()), record) {
                 continue;
             }
-            round.changed.insert(network_id.to_owned());
+            round.changed.insert(network_id.into());
             if table.has_member(node_id) {
-                member.networks.insert(network_id.to_owned());
+                member.networks.insert(network_id.into());
             } else {
                 member.networks.remove(network_id);
                 round.woken.insert(node_id.clone());
             }
             if !service_id.is_empty() && table.has_endpoints_of(service_id) != had_service {
-                self.services.entry(service_id.into()).or_default().insert(network_id.to_owned());
+                self.services.entry(service_id.into()).or_default().insert(network_id.into());
                 touched.services.insert(service_id.into());
             }
         }
@@ -239,9 +239,9 @@ impl Directory {
         for network in wanted.iter().filter_map(|id| tables.get::<Network>(id)) {
             if usable_network(tables, &network.id).is_some() {
                 self.open(network);
-                networks.insert(network.id.clone());
+                networks.insert(network.network_id());
             } else if network.is_overlay() {
-                self.awaited.entry(network.id.clone()).or_default().insert(id.clone());
+                self.awaited.entry(network.network_id()).or_default().insert(id.clone());
             }
         }
         networks.retain(|network_id| {
@@ -267,8 +267,8 @@ impl Directory {
     /// Makes sure that the network has a table.
     fn open(&mut self, network: &Network) {
         if !self.networks.contains_key(&network.id) {
-            self.networks.insert(network.id.clone(), NetworkTable::new(self.sequence, network));
-            self.for_all.extend(network.is_ingress().then(|| network.id.clone()));
+            self.networks.insert(network.network_id(), NetworkTable::new(self.sequence, network));
+            self.for_all.extend(network.is_ingress().then(|| network.network_id()));
         }
     }
 }
@@ -277,7 +277,7 @@ impl Round {
     /// Makes a task wait for the followers of all its networks.
     fn hold(&mut self, task: &Arc<Task>) {
         for at in places(task) {
-            self.withdrawals.entry(at.network.id.clone()).or_default().push(task.clone());
+            self.withdrawals.entry(at.network.network_id()).or_default().push(task.clone());
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use prost::bytes::Bytes;
 use swarm_proto::endpoints::Frame;
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NetworkId, NodeId};
 
 use super::directory::Directory;
 
@@ -25,7 +25,7 @@ pub struct Cursor {
     node_id: NodeId,
     /// The last round that the follower knows; `None` before the first frame.
     sequence: Option<u64>,
-    networks: BTreeSet<String>,
+    networks: BTreeSet<NetworkId>,
     own_number: u32,
     vxlan_port: u32,
 }
@@ -65,7 +65,8 @@ impl Cursor {
             ..Frame::default()
         };
         if known.is_some() {
-            header.removed_networks = self.networks.difference(&networks).cloned().collect();
+            header.removed_networks =
+                self.networks.difference(&networks).map(ToString::to_string).collect();
         }
         let mut parts = Vec::new();
         if !networks.is_empty() {

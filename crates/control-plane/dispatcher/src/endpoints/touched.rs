@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_proto::id::{NodeId, ServiceId, TaskId};
+use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::v1::Task;
 use swarm_store::{Change, Commit, Delta};
 
@@ -12,7 +12,7 @@ pub(super) struct Touched {
     /// Whether commits were missed, so that anything may have changed.
     pub(super) is_everything: bool,
     pub(super) nodes: BTreeSet<NodeId>,
-    pub(super) networks: BTreeSet<String>,
+    pub(super) networks: BTreeSet<NetworkId>,
     pub(super) services: BTreeSet<ServiceId>,
     pub(super) tasks: BTreeSet<(NodeId, TaskId)>,
 }
@@ -29,8 +29,10 @@ impl Touched {
                 Change::Task(Delta { old, new }) => {
                     old.iter().chain(new).for_each(|task| self.add_task(task));
                 }
-                Change::Node(delta) => self.nodes.extend(object(delta).map(|n| (&*n.id).into())),
-                Change::Network(delta) => self.networks.extend(object(delta).map(|n| n.id.clone())),
+                Change::Node(delta) => self.nodes.extend(object(delta).map(|n| n.node_id())),
+                Change::Network(delta) => {
+                    self.networks.extend(object(delta).map(|n| n.network_id()))
+                }
                 Change::Service(delta) => {
                     self.services.extend(object(delta).map(|service| (&*service.id).into()));
                 }

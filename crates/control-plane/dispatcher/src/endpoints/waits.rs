@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::Task;
 
 use super::ACKNOWLEDGEMENT_WAIT_MAX;
@@ -20,7 +20,7 @@ pub(super) struct Waits {
     /// The rounds that each follower has not acknowledged, oldest first. Some of their waits may have expired.
     owed: BTreeMap<NodeId, VecDeque<(u64, WaitId)>>,
     /// By node and task ID: the tasks that drain, each with its number of open waits.
-    held: BTreeMap<NodeId, BTreeMap<String, (Arc<Task>, usize)>>,
+    held: BTreeMap<NodeId, BTreeMap<TaskId, (Arc<Task>, usize)>>,
 }
 
 /// The wait for one round on one network.
@@ -58,7 +58,7 @@ impl Waits {
         }
         for task in &tasks {
             let held = self.held.entry(task.node_id.as_str().into()).or_default();
-            held.entry(task.id.clone()).or_insert_with(|| (task.clone(), 0)).1 += 1;
+            held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
         }
         let deadline = now + ACKNOWLEDGEMENT_WAIT_MAX;
         self.open.insert(self.last, Wait { deadline, version_before, missing, tasks });

@@ -25,7 +25,7 @@ pub(super) struct IncompleteLogs {
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     subscriptions: BTreeMap<String, Subscription>,
-    listeners: BTreeMap<String, ListenerId>,
+    listeners: BTreeMap<NodeId, ListenerId>,
     /// Whether nodes are still reconnecting after a change of the leader. Until then, clients that follow don't get
     /// reports about missing nodes.
     is_gathering: bool,
@@ -36,14 +36,14 @@ struct Subscription {
     message: SubscriptionMessage,
     /// The nodes that have logs to send, each with one of the tasks. Without `follow`, a node is removed when it is
     /// done.
-    nodes: BTreeMap<String, Source>,
-    pending_tasks: BTreeSet<String>,
+    nodes: BTreeMap<NodeId, Source>,
+    pending_tasks: BTreeSet<TaskId>,
     /// What is missing, in the order of discovery and without duplicates.
     errors: Vec<String>,
     /// Gaps that the client, which follows, has not been told about yet.
     gaps: Vec<Gap>,
     /// The nodes already reported to the client, until they listen again.
-    reported: BTreeSet<String>,
+    reported: BTreeSet<NodeId>,
 }
 
 /// A task and its service, as the source of a node's log lines.
@@ -122,7 +122,7 @@ impl Registry {
         for subscription in self.subscriptions.values_mut() {
             subscription.reported.remove(node_id);
         }
-        self.listeners.insert(node_id.to_owned(), listener).is_some()
+        self.listeners.insert(node_id.into(), listener).is_some()
     }
 
     /// Handles the end of a node's stream, unless the node has a newer one. Returns whether other streams are affected.
@@ -194,7 +194,7 @@ impl Subscription {
 
     fn select(&mut self, tables: &Tables) {
         let selector = self.message.selector.clone().unwrap_or_default();
-        self.nodes.extend(selector.node_ids.into_iter().map(|id| (id, Source::default())));
+        self.nodes.extend(selector.node_ids.into_iter().map(|id| (id.into(), Source::default())));
         for task in selector.task_ids.iter().filter_map(|id| tables.get::<Task>(id)) {
             self.add(task);
         }
@@ -218,17 +218,17 @@ impl Subscription {
     /// Adds the task's node. Returns whether it is new.
     fn add(&mut self, task: &Task) -> bool {
         if task.node_id.is_empty() {
-            self.pending_tasks.insert(task.id.clone());
+            self.pending_tasks.insert(task.task_id());
             return false;
         }
         self.pending_tasks.remove(&task.id);
         let source =
             Source { service_id: task.service_id.clone().into(), task_id: task.id.clone().into() };
-        self.nodes.insert(task.node_id.clone(), source).is_none()
+        self.nodes.insert(task.node_id(), source).is_none()
     }
 
     /// Records the nodes that aren't listening.
-    fn miss(&mut self, listeners: &BTreeMap<String, ListenerId>) {
+    fn miss(&mut self, listeners: &BTreeMap<NodeId, ListenerId>) {
         for node_id in self.nodes.keys().cloned().collect::<Vec<_>>() {
             if !listeners.contains_key(&node_id) {
                 self.done(&node_id, Some(format!("node {node_id} is not available")));
@@ -240,7 +240,7 @@ impl Subscription {
         if self.follows() {
             let source = self.nodes.get(node_id).cloned().unwrap_or_default();
             if let Some(reason) = error
-                && self.reported.insert(node_id.to_owned())
+                && self.reported.insert(node_id.into())
             {
                 self.gaps.push(Gap { node_id: node_id.into(), source, reason });
             }

@@ -14,6 +14,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use swarm_ca::{CaError, Issuer, JoinToken, RootCa, awaited_nodes};
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::{
     Cluster, IssuanceStatus, JoinTokens, Node, RootCa as RootCaObject, RootRotation,
@@ -32,7 +33,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Rotator {
     store: Store,
     /// When each node was last asked to renew.
-    asked_at: HashMap<String, Instant>,
+    asked_at: HashMap<NodeId, Instant>,
     /// The offline nodes that the rotation waits for, as last logged.
     offline: Vec<String>,
 }
@@ -43,7 +44,7 @@ enum Step {
     /// There is no rotation.
     Nothing,
     /// Ask these nodes, if any, to renew. Then wait.
-    Ask(Vec<String>),
+    Ask(Vec<NodeId>),
     /// All nodes have a certificate from the new root.
     Finish(Box<RootRotation>),
 }
@@ -100,7 +101,7 @@ impl Rotator {
         self.offline = offline;
     }
 
-    async fn ask(&mut self, nodes: Vec<String>) -> Result<(), Error> {
+    async fn ask(&mut self, nodes: Vec<NodeId>) -> Result<(), Error> {
         if nodes.is_empty() {
             return Ok(());
         }
@@ -172,7 +173,7 @@ fn step(tables: &Tables, is_due: impl Fn(&str) -> bool) -> Step {
         return Step::Finish(Box::new(rotation.clone()));
     }
     let due = behind.into_iter().filter(|node| is_settled(node) && is_due(&node.id));
-    Step::Ask(due.take(BATCH_MAX).map(|node| node.id.clone()).collect())
+    Step::Ask(due.take(BATCH_MAX).map(|node| node.node_id()).collect())
 }
 
 /// Whether a node isn't waiting for a certificate and wasn't asked to renew.

@@ -7,6 +7,7 @@ use swarm_ca::{
     CaError, DEFAULT_NODE_CERTIFICATE_EXPIRY, ExternalCa, Identity, Role, RootCa, TlsMaterials,
     normalize_pem,
 };
+use swarm_proto::id::NodeId;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::issuance_status::State;
 use swarm_proto::v1::node_spec::Membership;
@@ -61,7 +62,7 @@ impl Signer {
     async fn sign_all(
         &mut self,
         tables: &Tables,
-        waiting: &mut BTreeSet<String>,
+        waiting: &mut BTreeSet<NodeId>,
     ) -> Result<(), Error> {
         let Some(cluster) = tables.cluster() else { return Ok(()) };
         if waiting.is_empty() {
@@ -188,7 +189,7 @@ fn external_ca(cluster: &Cluster, materials: &TlsMaterials) -> Option<ExternalCa
 }
 
 /// Writes the certificates into the nodes that still wait for exactly these.
-async fn record(store: &Store, signed: &[(String, Vec<u8>, Certificate)]) -> Result<(), Error> {
+async fn record(store: &Store, signed: &[(NodeId, Vec<u8>, Certificate)]) -> Result<(), Error> {
     store
         .update(|transaction| {
             for (node_id, csr, certificate) in signed {
@@ -218,7 +219,7 @@ fn postponed(pending: &Certificate, why: &CaError) -> Option<Certificate> {
 }
 
 /// Adds the nodes that may need a certificate since this commit.
-fn add_unsigned(commit: &Commit, waiting: &mut BTreeSet<String>) {
+fn add_unsigned(commit: &Commit, waiting: &mut BTreeSet<NodeId>) {
     if commit.resync {
         *waiting = unsigned(&commit.tables);
     }
@@ -226,13 +227,13 @@ fn add_unsigned(commit: &Commit, waiting: &mut BTreeSet<String>) {
         if let Change::Node(delta) = change
             && let Some(node) = delta.new.as_ref().filter(|node| is_unsigned(node))
         {
-            waiting.insert(node.id.clone());
+            waiting.insert(node.node_id());
         }
     }
 }
 
-fn unsigned(tables: &Tables) -> BTreeSet<String> {
-    tables.iter::<Node>().filter(|node| is_unsigned(node)).map(|node| node.id.clone()).collect()
+fn unsigned(tables: &Tables) -> BTreeSet<NodeId> {
+    tables.iter::<Node>().filter(|node| is_unsigned(node)).map(|node| node.node_id()).collect()
 }
 
 /// A renewal is always signed, a new certificate only once the node is accepted.

@@ -6,6 +6,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::NodeId;
+
 /// How many requests are accepted at once.
 const BURST: u32 = 10;
 /// The interval at which another request is accepted.
@@ -17,7 +19,7 @@ const NODES_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// When a node's requests will no longer count.
-    busy_until: HashMap<String, Instant>,
+    busy_until: HashMap<NodeId, Instant>,
 }
 
 impl Throttle {
@@ -30,7 +32,7 @@ impl Throttle {
         let next = until + INTERVAL;
         let is_admitted = next <= now + INTERVAL * BURST;
         if is_admitted {
-            self.busy_until.insert(node_id.to_owned(), next);
+            self.busy_until.insert(node_id.into(), next);
         }
         is_admitted
     }

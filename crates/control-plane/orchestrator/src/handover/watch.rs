@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::{Service, Task, TaskState, TaskStatus};
 use swarm_scheduler::successor::link;
@@ -23,16 +24,16 @@ const CHECKS_MAX: usize = PORTION / 2;
 /// The handovers in progress, by the ID of their old task. All of this is derived from the tables.
 #[derive(Debug, Default)]
 pub(crate) struct Handovers {
-    open: BTreeMap<String, Successor>,
+    open: BTreeMap<TaskId, Successor>,
     /// Those to check in the next plan.
-    changed: BTreeSet<String>,
-    timers: Timers,
+    changed: BTreeSet<TaskId>,
+    timers: Timers<TaskId>,
 }
 
 /// The new task of a handover.
 #[derive(Debug)]
 struct Successor {
-    id: String,
+    id: TaskId,
     /// When it began to wait.
     since: SystemTime,
 }
@@ -45,7 +46,7 @@ impl Handovers {
             self.add(now, task);
             // The last leader may have ended a handover without removing the text.
             if note::is_on(task) {
-                self.changed.insert(task.id.clone());
+                self.changed.insert(task.task_id());
             }
         }
     }
@@ -55,9 +56,9 @@ impl Handovers {
             self.add(now, task);
         }
         if let Some(before) = &delta.old {
-            self.changed.extend(link(before).map(|link| link.task_id.clone()));
+            self.changed.extend(link(before).map(|link| link.task_id.as_str().into()));
             if self.open.contains_key(&before.id) {
-                self.changed.insert(before.id.clone());
+                self.changed.insert(before.task_id());
             }
         }
     }
@@ -87,7 +88,7 @@ impl Handovers {
         plan: &mut Plan,
         restarts: &mut Restarts,
         updates: &Updates,
-    ) -> Vec<String> {
+    ) -> Vec<TaskId> {
         self.changed.extend(self.timers.expire(plan.now));
         let mut ended = Vec::new();
         for old_id in first(&mut self.changed, CHECKS_MAX) {
@@ -105,9 +106,9 @@ impl Handovers {
         if self.open.get(&link.task_id).is_none_or(|known| known.id != task.id) {
             // The clock of the leader that created the task may have been ahead of this one's.
             let since = created_at(task).min(now);
-            self.open.insert(link.task_id.clone(), Successor { id: task.id.clone(), since });
+            self.open.insert(link.task_id.clone().into(), Successor { id: task.task_id(), since });
         }
-        self.changed.insert(link.task_id.clone());
+        self.changed.insert(link.task_id.clone().into());
     }
 
     /// Applies the verdict on a handover. Returns whether the handover goes on.
@@ -155,11 +156,11 @@ impl Handovers {
     ) {
         let report_at = since + REPORT_AFTER;
         if plan.now < report_at {
-            self.timers.add(report_at, &handover.old.id);
+            self.timers.add(report_at, handover.old.task_id());
             return;
         }
         if let Some(until) = until {
-            self.timers.add(until, &handover.old.id);
+            self.timers.add(until, handover.old.task_id());
         }
         if !handover.new.has_ended() {
             note::write(plan, handover, until);

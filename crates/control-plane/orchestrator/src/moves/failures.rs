@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::{MoveFailures, Service, Task, TaskState};
 use swarm_scheduler::INCIDENT;
@@ -118,7 +119,7 @@ pub(super) fn blocked_nodes(
     tables: &Tables,
     service: &Service,
     now: SystemTime,
-) -> BTreeMap<String, SystemTime> {
+) -> BTreeMap<NodeId, SystemTime> {
     let mut ends: BTreeSet<(&str, SystemTime)> = BTreeSet::new();
     let failed = [TaskState::Failed, TaskState::Rejected];
     let tasks = tables.tasks_by_service(&service.id).filter(|task| {
@@ -140,7 +141,7 @@ pub(super) fn blocked_nodes(
         }
     }
     let until = |(node, failures): (&str, Failures)| {
-        failures.back_off_until(now).map(|until| (node.to_owned(), until))
+        failures.back_off_until(now).map(|until| (node.into(), until))
     };
     nodes.into_iter().filter_map(until).collect()
 }

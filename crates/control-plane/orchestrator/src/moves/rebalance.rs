@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_move::Reason;
 use swarm_proto::v1::{Node, Service, Task};
@@ -26,7 +27,7 @@ pub(super) fn step(
     service: &Service,
     options: Rebalance,
     survey: Survey,
-    changed_at: &BTreeMap<String, SystemTime>,
+    changed_at: &BTreeMap<NodeId, SystemTime>,
 ) -> Option<SystemTime> {
     let now = plan.now;
     let cooled_at = |node: &Node| changed_at.get(&node.id).map_or(now, |at| *at + options.cooldown);

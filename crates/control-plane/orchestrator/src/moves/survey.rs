@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::{Service, Task};
 use swarm_store::Tables;
@@ -74,12 +75,12 @@ impl Survey {
     pub(super) fn retried_nodes(
         &self,
         now: SystemTime,
-    ) -> impl Iterator<Item = (String, SystemTime)> {
+    ) -> impl Iterator<Item = (NodeId, SystemTime)> {
         let tasks = self.settled.iter().chain(self.pairs.iter().map(|pair| &pair.new));
         let avoided = tasks.filter(|task| self.avoided.contains(&task.node_id));
         let back_off = self.failures.back_off();
         avoided
-            .map(move |task| (task.node_id.clone(), up_at(task, now)))
+            .map(move |task| (task.node_id(), up_at(task, now)))
             .filter(move |(_, at)| failures::is_within(*at, now, back_off))
             .map(move |(node, at)| (node, at + back_off))
     }

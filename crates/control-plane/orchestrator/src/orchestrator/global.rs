@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 
@@ -26,9 +27,9 @@ pub(crate) fn reconcile(
     updates: &mut Updates,
     service: &Service,
 ) {
-    let mut by_node: BTreeMap<String, Vec<Arc<Task>>> = BTreeMap::new();
+    let mut by_node: BTreeMap<NodeId, Vec<Arc<Task>>> = BTreeMap::new();
     for task in plan.tables.tasks_by_service(&service.id) {
-        by_node.entry(task.node_id.clone()).or_default().push(task.clone());
+        by_node.entry(task.node_id()).or_default().push(task.clone());
     }
     by_node = by_node
         .into_iter()

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::balance::{Site, sites};
 use swarm_store::Tables;
@@ -115,7 +116,7 @@ struct Appraisal<'a> {
 
 impl Appraisal<'_> {
     /// A slot with several tasks is worth as much as the best of them.
-    fn entry(&self, tasks: Slot, sites: &HashMap<String, Site>) -> Entry {
+    fn entry(&self, tasks: Slot, sites: &HashMap<NodeId, Site>) -> Entry {
         let best = tasks.iter().map(|task| (self.worth(task), task.node_id.clone())).min();
         let (worth, node_id) = best.unwrap_or((Worth::Ended, String::new()));
         let site = sites.get(&node_id).cloned().unwrap_or_default();

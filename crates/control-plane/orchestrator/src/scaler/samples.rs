@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::load::TaskLoad;
 use swarm_proto::v1::{Service, TaskState};
 use swarm_store::Tables;
@@ -23,7 +24,7 @@ const FIRST_WARM_UP: Duration = Duration::from_secs(4);
 /// The load of a service, by task.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
-    tasks: BTreeMap<String, Sample>,
+    tasks: BTreeMap<TaskId, Sample>,
     first_report: Option<SystemTime>,
 }
 
@@ -50,7 +51,7 @@ impl Samples {
         let is_first = now < *self.first_report.get_or_insert(now) + FIRST_WARM_UP;
         let known = self.tasks.get(&load.task_id).map(|sample| sample.warm_at);
         let warm_at = known.unwrap_or(now + if is_first { FIRST_WARM_UP } else { WARM_UP });
-        self.tasks.insert(load.task_id.clone(), Sample { load, at: now, warm_at });
+        self.tasks.insert(load.task_id.clone().into(), Sample { load, at: now, warm_at });
     }
 
     /// Also forgets the tasks that no longer serve.

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use swarm_proto::id::TaskId;
+
 /// Which tasks an update has to check.
 #[derive(Clone, Copy)]
 pub(crate) enum Changed<'a> {
     /// All tasks may have changed.
     Everything,
     /// Only these tasks changed, by identifier; time may have passed too.
-    Tasks(&'a BTreeSet<String>),
+    Tasks(&'a BTreeSet<TaskId>),
 }
 
 impl Changed<'_> {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::v1::Task;
 
 use super::changed::Changed;
@@ -17,24 +18,24 @@ use crate::task::has_ended_by_itself;
 #[derive(Debug)]
 pub(super) struct FailureCount {
     /// The monitored tasks, and when each started running.
-    watched: BTreeMap<String, Option<SystemTime>>,
-    failed: BTreeSet<String>,
+    watched: BTreeMap<TaskId, Option<SystemTime>>,
+    failed: BTreeSet<TaskId>,
     slots_total: usize,
 }
 
 impl FailureCount {
     /// For an update of this many slots, which has already created these tasks.
-    pub(super) fn new(slots_total: usize, created: BTreeMap<String, Option<SystemTime>>) -> Self {
+    pub(super) fn new(slots_total: usize, created: BTreeMap<TaskId, Option<SystemTime>>) -> Self {
         Self { watched: created, failed: BTreeSet::new(), slots_total }
     }
 
     /// Adds a new task.
-    pub(super) fn watch(&mut self, id: String) {
+    pub(super) fn watch(&mut self, id: TaskId) {
         self.watched.insert(id, None);
     }
 
     /// The monitored tasks, and when each started running.
-    pub(super) fn watched(&self) -> &BTreeMap<String, Option<SystemTime>> {
+    pub(super) fn watched(&self) -> &BTreeMap<TaskId, Option<SystemTime>> {
         &self.watched
     }
 
@@ -57,13 +58,13 @@ impl FailureCount {
         changed: Changed<'_>,
         period: Duration,
         ratio_max: f32,
-    ) -> Option<String> {
-        let ended: Vec<String> = match changed {
+    ) -> Option<TaskId> {
+        let ended: Vec<TaskId> = match changed {
             Changed::Everything => self.watched.keys().cloned().collect(),
             Changed::Tasks(tasks) => tasks.iter().cloned().collect(),
         };
         let has_failed =
-            |id: &String| plan.tables.get::<Task>(id).is_some_and(|it| has_ended_by_itself(it));
+            |id: &TaskId| plan.tables.get::<Task>(id).is_some_and(|it| has_ended_by_itself(it));
         for id in ended.into_iter().filter(has_failed) {
             let Some(up_at) = self.watched.remove(&id) else { continue };
             let was_up = up_at.map(|at| plan.now.duration_since(at).unwrap_or_default());

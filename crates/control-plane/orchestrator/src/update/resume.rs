@@ -60,14 +60,14 @@ pub(super) fn after_leader_change(plan: &Plan, service: &Service) -> Inherited {
         // The clock of the leader that recorded this time may have been ahead of this one's.
         let up_at = up_at(task).map(|at| at.min(plan.now));
         if is_watched(plan.now, task, up_at, period) {
-            inherited.created.insert(task.id.clone(), up_at);
+            inherited.created.insert(task.task_id(), up_at);
         }
     }
     let tasks = plan.tables.tasks_by_service(&service.id);
     let slots = tasks.filter(|task| is_placed(task)).map(|task| (SlotKey::of(service, task), task));
     inherited.in_flight = slots
         .filter(|(slot, task)| is_coming_up(task) && is_clean(plan, service, slot))
-        .map(|(slot, task)| (slot, task.id.clone()))
+        .map(|(slot, task)| (slot, task.task_id()))
         .collect();
     inherited
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Service, ServiceSpec, Task, UpdateConfig, UpdateStatus, Version};
@@ -61,13 +62,13 @@ pub(super) enum Worker {
     /// task was first seen.
     Placing {
         slot: SlotKey,
-        task: String,
+        task: TaskId,
         refused_at: Option<SystemTime>,
     },
     /// Waits until a new task is running; with start-first, the slot's other tasks are then shut down.
     Starting {
         slot: SlotKey,
-        task: String,
+        task: TaskId,
     },
     /// Waits for the configured delay before the next slot.
     Delaying {
@@ -81,9 +82,9 @@ pub(super) struct Inherited {
     /// How many slots were finished or in progress.
     pub(super) slots: usize,
     /// Their tasks that are still monitored, and when each started running.
-    pub(super) created: BTreeMap<String, Option<SystemTime>>,
+    pub(super) created: BTreeMap<TaskId, Option<SystemTime>>,
     /// The slots whose new task only has to start.
-    pub(super) in_flight: Vec<(SlotKey, String)>,
+    pub(super) in_flight: Vec<(SlotKey, TaskId)>,
     /// How many slots no node could take before the earlier update.
     pub(super) unplaced: usize,
 }
@@ -170,7 +171,7 @@ impl Rollout {
     }
 
     /// The slots whose new tasks have not started running yet.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = (SlotKey, String)> {
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = (SlotKey, TaskId)> {
         self.workers.iter().filter_map(|worker| match worker {
             Worker::Placing { slot, task, .. } | Worker::Starting { slot, task } => {
                 Some((slot.clone(), task.clone()))
@@ -236,7 +237,7 @@ impl Rollout {
                 // If the failures of the first tasks were tolerated, those of their replacements count too. Otherwise
                 // the update would wait forever.
                 if !candidates.iter().any(|id| self.failures.watched().contains_key(id)) {
-                    candidates.into_iter().for_each(|id| self.failures.watch(id));
+                    candidates.into_iter().for_each(|id| self.failures.watch(id.into()));
                 }
                 self.trial.iter_mut().for_each(|trial| trial.is_awaited = true);
                 return false;

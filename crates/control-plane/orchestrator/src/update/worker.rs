@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1::update_config::UpdateOrder;
 use swarm_proto::v1::{Node, Placement, Service, Task, TaskState};
@@ -157,14 +158,14 @@ impl Rollout {
                 // The cancelled successor is no longer updatable, so the second call finds the old task without it.
                 return self.begin(plan, restarts, service, slot);
             }
-            self.failures.watch(new.id.clone());
-            return Worker::Starting { slot, task: new.id.clone() };
+            self.failures.watch(new.task_id());
+            return Worker::Starting { slot, task: new.task_id() };
         }
         if !is_slot_dirty(&plan.tables, service, &tasks) {
             // The task ended before its slot's turn: its replacement is already up to date, and needs no restart delay.
             let restarted = tasks.iter().find(|task| restarts.is_delayed(&task.id)).cloned();
             let Some(restarted) = restarted else { return Worker::Idle };
-            self.failures.watch(restarted.id.clone());
+            self.failures.watch(restarted.task_id());
             return self.adopt(plan, restarts, slot, &tasks, &restarted);
         }
         let clean =
@@ -181,24 +182,24 @@ impl Rollout {
             ..restarts.new_task(plan, service, &slot)
         };
         let id = new.id.clone();
-        self.failures.watch(id.clone());
+        self.failures.watch(id.clone().into());
         plan.create_task(new);
         // Start-first needs a running task to keep. A slot without one has nothing to lose, and stops first.
         let order = if self.is_start_first() && keep_one(plan, &tasks) {
             if may_conflict(service) {
                 // The old task may hold what the new one needs. Only the scheduler's answer shows whether both fit.
-                return Worker::Placing { slot, task: id, refused_at: None };
+                return Worker::Placing { slot, task: id.into(), refused_at: None };
             }
             UpdateOrder::StartFirst
         } else if hand_over(plan, restarts, &tasks, &id) {
-            return Worker::Starting { slot, task: id };
+            return Worker::Starting { slot, task: id.into() };
         } else {
             shut_down(plan, &tasks);
             UpdateOrder::StopFirst
         };
         // The restart delay is for failures, so this start waits only for the tasks that must stop first.
         restarts.delay_start(plan, &id, order, Duration::ZERO);
-        Worker::Starting { slot, task: id }
+        Worker::Starting { slot, task: id.into() }
     }
 
     /// Continues with an up-to-date task that the slot already has.
@@ -212,13 +213,13 @@ impl Rollout {
     ) -> Worker {
         let others: Vec<_> = tasks.iter().filter(|task| task.id != existing.id).cloned().collect();
         if self.is_start_first() && keep_one(plan, &others) {
-            return Worker::Placing { slot, task: existing.id.clone(), refused_at: None };
+            return Worker::Placing { slot, task: existing.task_id(), refused_at: None };
         }
         shut_down(plan, &others);
         if existing.desired_state() < TaskState::Running {
             restarts.delay_start(plan, &existing.id, UpdateOrder::StopFirst, Duration::ZERO);
         }
-        Worker::Starting { slot, task: existing.id.clone() }
+        Worker::Starting { slot, task: existing.task_id() }
     }
 
     /// Starts a new task once it has a node. Shuts down the slot's other tasks if they occupy what it needs.
@@ -227,7 +228,7 @@ impl Rollout {
         plan: &mut Plan,
         restarts: &mut Restarts,
         service: &Service,
-        (slot, task, refused_at): (SlotKey, String, Option<SystemTime>),
+        (slot, task, refused_at): (SlotKey, TaskId, Option<SystemTime>),
         is_freeing: bool,
     ) -> (Worker, bool) {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
@@ -280,7 +281,7 @@ impl Rollout {
         restarts: &mut Restarts,
         service: &Service,
         slot: SlotKey,
-        task: String,
+        task: TaskId,
     ) -> (Worker, bool) {
         let Some(new) = plan.tables.get::<Task>(&task).cloned() else {
             return (self.delay_next(plan.now), false);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use swarm_proto::id::format_id;
+use swarm_proto::id::{NodeId, TaskId, format_id};
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{Annotations, ContainerSpec, Service, Task, TaskSpec, TaskState, TaskStatus};
@@ -38,9 +38,9 @@ pub(crate) struct Answer {
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
     /// By node and service.
-    open: BTreeMap<(String, VersionedService), Probe>,
+    open: BTreeMap<(NodeId, VersionedService), Probe>,
     /// The IDs of probes to delete.
-    finished: BTreeSet<String>,
+    finished: BTreeSet<TaskId>,
     /// When a hold or a probe ends, or a node may be asked again.
     timers: BTreeSet<SystemTime>,
     /// Whether an answer has come since the last plan.
@@ -96,7 +96,7 @@ impl Probes {
                 continue;
             }
             must_wait |= answer.is_none();
-            let key = (info.node.id.clone(), demand.service.clone());
+            let key = (info.node.node_id(), demand.service.clone());
             if !self.open.contains_key(&key) {
                 let id = self.next_id(now);
                 writes.push(Write::CreateTask(Box::new(probe(now, &id, &info.node.id, task))));
@@ -128,7 +128,7 @@ impl Probes {
         let key =
             self.open.iter().find(|(_, probe)| probe.id == task.id).map(|(key, _)| key.clone());
         let Some(key) = key else {
-            self.finished.insert(task.id.clone());
+            self.finished.insert(task.task_id());
             return;
         };
         let has_image = match task.state() {
@@ -138,7 +138,7 @@ impl Probes {
             _ => found_image(task) != Some(false),
         };
         self.open.remove(&key);
-        self.finished.insert(task.id.clone());
+        self.finished.insert(task.task_id());
         self.record(now, tables, nodes, key, has_image);
     }
 
@@ -152,13 +152,7 @@ impl Probes {
     ) {
         let is_local = task.container().is_some_and(|container| container.local_image.is_some());
         if is_local && found_image(task) == Some(false) {
-            self.record(
-                now,
-                tables,
-                nodes,
-                (task.node_id.clone(), VersionedService::of(task)),
-                false,
-            );
+            self.record(now, tables, nodes, (task.node_id(), VersionedService::of(task)), false);
         }
     }
 
@@ -183,13 +177,17 @@ impl Probes {
                 if now < probe.since + PROBE_MAX {
                     self.open.insert(key, probe);
                 } else {
-                    self.finished.insert(probe.id);
+                    self.finished.insert(probe.id.into());
                 }
             }
         }
         // The reaper may have deleted a rejected probe already.
         let stored = std::mem::take(&mut self.finished).into_iter();
-        writes.extend(stored.filter(|id| tables.get::<Task>(id).is_some()).map(Write::DeleteTask));
+        writes.extend(
+            stored
+                .filter(|id| tables.get::<Task>(id).is_some())
+                .map(|id| Write::DeleteTask(id.into())),
+        );
         std::mem::take(&mut self.has_news)
     }
 
@@ -202,7 +200,7 @@ impl Probes {
         now: SystemTime,
         tables: &Tables,
         nodes: &mut Nodes,
-        (node_id, service): (String, VersionedService),
+        (node_id, service): (NodeId, VersionedService),
         has_image: bool,
     ) {
         self.has_news = true;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::id::ServiceId;
 use swarm_proto::v1::{Resource, Service, SlotData, Task};
 use swarm_store::{Change, ControlLoop, Object as _, PORTION, Tables, Write};
 
@@ -30,7 +31,7 @@ pub struct Custody {
     /// The slots to check again when a node, a service or a moving slot changes.
     waiting: BTreeSet<String>,
     /// The IDs of services whose slots may have gaps.
-    unchecked_services: BTreeSet<String>,
+    unchecked_services: BTreeSet<ServiceId>,
     /// When the first of the waiting slots may try to move again.
     retry_at: Option<SystemTime>,
     may_have_leftovers: bool,
@@ -49,7 +50,7 @@ impl ControlLoop for Custody {
             self.unchecked.insert(data.slot);
         }
         tables.iter::<Task>().for_each(|task| self.track(tables, task));
-        self.unchecked_services = tables.iter::<Service>().map(|it| it.id.clone()).collect();
+        self.unchecked_services = tables.iter::<Service>().map(|it| it.service_id()).collect();
     }
 
     fn observe(&mut self, _now: SystemTime, tables: &Tables, change: &Change) {
@@ -63,7 +64,7 @@ impl ControlLoop for Custody {
                 (Some(old), Some(new)) if old.spec != new.spec => {
                     if policy(old).or(policy(new)).is_some() {
                         tables.tasks_by_service(&new.id).for_each(|task| self.track(tables, task));
-                        self.unchecked_services.insert(new.id.clone());
+                        self.unchecked_services.insert(new.service_id());
                     }
                     self.wake();
                 }

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use swarm_proto::id::NodeId;
 use swarm_proto::v1::volume_access_mode::Sharing;
 use swarm_proto::v1::volume_publish_status::State;
 use swarm_proto::v1::volume_spec::VolumeAvailability;
@@ -164,7 +165,7 @@ impl<'a> Choice<'a> {
     fn check_sharing(&self, volume: &Volume, request: &Request) -> Result<(), Obstacle> {
         let sharing = access(volume).1;
         let is_sole_writer = sharing == Sharing::OneWriter && !request.is_read_only;
-        let excludes = |node_id: &String| {
+        let excludes = |node_id: &NodeId| {
             sharing == Sharing::None || (is_exclusive(volume) && *node_id != self.node.id)
         };
         if self.uses.nodes(&volume.id).any(excludes)

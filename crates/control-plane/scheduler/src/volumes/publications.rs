@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use swarm_proto::id::VolumeId;
 use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::volume_publish_status::State;
 use swarm_proto::v1::volume_spec::VolumeAvailability;
@@ -30,9 +31,9 @@ const LOST: &str = "the node was lost, and its cluster volumes are detached";
 pub struct Publications {
     uses: Uses,
     /// The volumes to check in the next plan.
-    changed: BTreeSet<String>,
+    changed: BTreeSet<VolumeId>,
     /// When to check a volume again, because one of its nodes is lost then.
-    due: BTreeSet<(SystemTime, String)>,
+    due: BTreeSet<(SystemTime, VolumeId)>,
 }
 
 impl ControlLoop for Publications {
@@ -42,8 +43,8 @@ impl ControlLoop for Publications {
 
     fn resync(&mut self, _now: SystemTime, tables: &Tables) {
         let uses = Uses::new(tables);
-        let stored = tables.iter::<Volume>().map(|volume| &volume.id);
-        let changed = stored.chain(uses.volumes()).cloned().collect();
+        let stored = tables.iter::<Volume>().map(|volume| volume.volume_id());
+        let changed = stored.chain(uses.volumes().cloned()).collect();
         *self = Self { uses, changed, due: BTreeSet::new() };
     }
 
@@ -52,17 +53,17 @@ impl ControlLoop for Publications {
             Change::Task(delta) => {
                 self.uses.observe(delta);
                 let attachments = delta.old.iter().chain(&delta.new).flat_map(|task| &task.volumes);
-                self.changed.extend(attachments.map(|attachment| attachment.id.clone()));
+                self.changed.extend(attachments.map(|attachment| attachment.id.as_str().into()));
             }
             Change::Volume(Delta { old, new }) => {
-                self.changed.extend(old.iter().chain(new).map(|volume| volume.id.clone()));
+                self.changed.extend(old.iter().chain(new).map(|volume| volume.volume_id()));
             }
             Change::Node(Delta { old: Some(old), new })
                 if new.as_ref().is_none_or(|new| lost_at(new) != lost_at(old)) =>
             {
                 let volumes = tables.iter::<Volume>();
                 let volumes = volumes.filter(|volume| publication(volume, &old.id).is_some());
-                self.changed.extend(volumes.map(|volume| volume.id.clone()));
+                self.changed.extend(volumes.map(|volume| volume.volume_id()));
             }
             _ => {}
         }
@@ -76,14 +77,14 @@ impl ControlLoop for Publications {
         let mut writes = Vec::new();
         for task in self.ended_tasks(now, tables, &changed) {
             self.uses.remove(&task);
-            changed.extend(task.volumes.iter().map(|attachment| attachment.id.clone()));
+            changed.extend(task.volumes.iter().map(|attachment| attachment.id.as_str().into()));
             writes.push(Write::UpdateTask(Box::new(task)));
         }
         for volume in changed.iter().filter_map(|id| tables.get::<Volume>(id)) {
             let publish_status = self.statuses(now, tables, volume);
             let nodes = publish_status.iter().filter_map(|it| tables.get::<Node>(&it.node_id));
             let next = nodes.filter_map(|node| lost_at(node)).filter(|at| *at > now).min();
-            self.due.extend(next.map(|at| (at, volume.id.clone())));
+            self.due.extend(next.map(|at| (at, volume.volume_id())));
             if publish_status != volume.publish_status {
                 let volume = Volume { publish_status, ..Volume::clone(volume) };
                 writes.push(Write::UpdateVolume(Box::new(volume)));
@@ -103,7 +104,7 @@ impl Publications {
         &self,
         now: SystemTime,
         tables: &Tables,
-        volumes: &BTreeSet<String>,
+        volumes: &BTreeSet<VolumeId>,
     ) -> Vec<Task> {
         let mut ended = BTreeMap::new();
         let mut lost = BTreeSet::new();
@@ -161,7 +162,11 @@ impl Publications {
             if is_free && !volume.pending_delete {
                 let node_id = node_id.clone();
                 let serial = tables.version() + 1;
-                statuses.push(VolumePublishStatus { node_id, serial, ..Default::default() });
+                statuses.push(VolumePublishStatus {
+                    node_id: node_id.into(),
+                    serial,
+                    ..Default::default()
+                });
             }
         }
         statuses

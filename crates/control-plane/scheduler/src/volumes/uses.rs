@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use swarm_proto::id::{NodeId, TaskId, VolumeId};
 use swarm_proto::v1::Task;
 use swarm_store::{Delta, Tables};
 
@@ -10,13 +11,13 @@ use crate::task::is_placed;
 
 /// The users of all volumes. Empty while no task has a cluster volume.
 #[derive(Debug, Default)]
-pub(crate) struct Uses(BTreeMap<String, Users>);
+pub(crate) struct Uses(BTreeMap<VolumeId, Users>);
 
 /// The users of one volume.
 #[derive(Debug, Default)]
 struct Users {
     /// Whether a task writes, by node and task.
-    by_node: BTreeMap<String, BTreeMap<String, bool>>,
+    by_node: BTreeMap<NodeId, BTreeMap<TaskId, bool>>,
     writers: usize,
 }
 
@@ -40,9 +41,9 @@ impl Uses {
     pub(crate) fn add(&mut self, task: &Task) {
         let Some(spec) = task.spec.as_ref().filter(|_| !task.volumes.is_empty()) else { return };
         for (attachment, mount) in task.volumes.iter().zip(cluster_mounts(spec)) {
-            let users = self.0.entry(attachment.id.clone()).or_default();
-            let tasks = users.by_node.entry(task.node_id.clone()).or_default();
-            let writes = tasks.entry(task.id.clone()).or_default();
+            let users = self.0.entry(attachment.id.as_str().into()).or_default();
+            let tasks = users.by_node.entry(task.node_id()).or_default();
+            let writes = tasks.entry(task.task_id()).or_default();
             if !mount.readonly && !std::mem::replace(writes, true) {
                 users.writers += 1;
             }
@@ -64,17 +65,17 @@ impl Uses {
     }
 
     /// The volumes that have users.
-    pub(super) fn volumes(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn volumes(&self) -> impl Iterator<Item = &VolumeId> {
         self.0.keys()
     }
 
     /// The nodes with users of a volume.
-    pub(super) fn nodes(&self, volume_id: &str) -> impl Iterator<Item = &String> {
+    pub(super) fn nodes(&self, volume_id: &str) -> impl Iterator<Item = &NodeId> {
         self.0.get(volume_id).into_iter().flat_map(|users| users.by_node.keys())
     }
 
     /// The IDs of the tasks that use a volume on a node.
-    pub(super) fn tasks(&self, volume_id: &str, node_id: &str) -> impl Iterator<Item = &String> {
+    pub(super) fn tasks(&self, volume_id: &str, node_id: &str) -> impl Iterator<Item = &TaskId> {
         let tasks = self.0.get(volume_id).and_then(|users| users.by_node.get(node_id));
         tasks.into_iter().flat_map(BTreeMap::keys)
     }
