@@ -20,6 +20,10 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use crate::ports::{PortMapping, Protocol};
 use crate::{DirectAccess, Error, GatewayMode, Result};
 
+/// The rule that precedes the translation of published ports. A neighbour can send to 127.0.0.1 too, and the kernel
+/// drops such packets only if they stay untranslated. The exception is how Windows reaches the loopback of WSL.
+pub const SKIP_FOREIGN_LOOPBACK: &str = "ip daddr 127.0.0.0/8 iifname != \"loopback0\" return";
+
 /// The link group of all our bridges. With it, the rules of one bridge know the others without naming them.
 pub const BRIDGE_GROUP: u32 = 2377;
 
@@ -115,9 +119,7 @@ impl Rules {
             script.rule("publish", &format!("dnat ip to ip daddr . {protocol} dport map @{one}"));
             script.rule("publish", &format!("dnat ip to {protocol} dport map @{any}"));
         }
-        // A neighbour can send to 127.0.0.1 too. Untranslated, the kernel drops its packets. The exception is how
-        // Windows reaches the loopback of WSL.
-        script.rule("prerouting", "ip daddr 127.0.0.0/8 iifname != \"loopback0\" return");
+        script.rule("prerouting", SKIP_FOREIGN_LOOPBACK);
         script.rule("prerouting", "fib daddr type local jump publish");
         script.rule("output", "fib daddr type local jump publish");
         // route_localnet lets the host reach published ports on 127.0.0.1. Containers must not reach the host's

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use swarm_network::nft::BRIDGE_GROUP;
+use swarm_network::nft::SKIP_FOREIGN_LOOPBACK;
 
 use super::balancing::INDEX_BITS_MAX;
 use super::recipients::NEXT_HOP_PREFIX;
@@ -163,6 +164,7 @@ pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
     script.add("chain", "publish");
     // `host_timeouts` fills this chain separately, because a kernel may lack timeouts for single connections.
     script.add("chain", "timeouts");
+    script.rule("prerouting", SKIP_FOREIGN_LOOPBACK);
     // The host's own connections pass `output` instead of `prerouting`. The check of the destination leaves packets
     // alone that go to the same port on another machine.
     for chain in ["prerouting", "output"] {

@@ -205,12 +205,16 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
     if !can_run() {
         return;
     }
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::swarm(1);
     let daemon = &cluster[0];
     let neighbour = cluster.lab().host("neighbour");
     cluster.load(&probe::image_tar());
     let ports = "-p 127.0.0.1:8001:80 -p 127.0.0.1:8001:80/udp -p 8002:80 -p 8002:80/udp";
     daemon.docker_line(&format!("run -d --name web {ports} {IMAGE} probe --tcp 80 --udp 80")).ok();
+    let ingress = "-p 8003:80 -p 8003:80/udp";
+    daemon
+        .docker_line(&format!("service create -d {ingress} {IMAGE} probe --tcp 80 --udp 80"))
+        .ok();
     let route = format!("ip route add 127.0.0.1 via {}", daemon.host().address());
     neighbour
         .shell(&format!(
@@ -222,8 +226,10 @@ fn a_port_on_loopback_is_closed_to_neighbours() {
     for change in ["true", "nft flush ruleset"] {
         daemon.host().shell(change).ok();
         own.await_answer((Ipv4Addr::LOCALHOST, 8001));
+        own.await_answer((Ipv4Addr::LOCALHOST, 8003));
         other.await_answer((daemon.host().address(), 8002));
-        for to in [8001, 8002].map(|port| (Ipv4Addr::LOCALHOST, port)) {
+        other.await_answer((daemon.host().address(), 8003));
+        for to in [8001, 8002, 8003].map(|port| (Ipv4Addr::LOCALHOST, port)) {
             assert!(other.ask(to).is_err(), "{to:?} after {change}");
             assert!(
                 other.udp(to).and_then(|socket| socket.ask(1)).is_err(),
