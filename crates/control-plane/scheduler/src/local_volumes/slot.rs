@@ -137,11 +137,7 @@ impl<'a, 't> Slot<'a, 't> {
     pub(super) fn site(&self, node_id: &str) -> Site {
         Site {
             node_id: node_id.to_owned(),
-            hostname: self
-                .scene
-                .node(node_id)
-                .map_or(&*self.data.hostname, Node::hostname)
-                .to_owned(),
+            hostname: hostname(node_id, self.scene.node(node_id), self.data).to_owned(),
             service_id: self.service.map_or(&self.data.service_id, |service| &service.id).clone(),
         }
     }
@@ -162,4 +158,27 @@ pub(super) fn meets(constraints: &[String], node: &Node) -> bool {
 
 pub(super) fn has_started(task: &Task) -> bool {
     task.state() >= TaskState::Starting
+}
+
+/// The name under which a record remembers a node. A machine that joins again is recognised by that name, so a node that
+/// was removed before the record knew it must not inherit the name of the data's previous node.
+fn hostname<'a>(node_id: &'a str, node: Option<&'a Node>, data: &'a SlotData) -> &'a str {
+    match node {
+        Some(node) => node.hostname(),
+        None if node_id == data.node_id => &data.hostname,
+        None => node_id,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_keeps_only_its_own_hostname() {
+        let data =
+            SlotData { node_id: "n1".into(), hostname: "alpha".into(), ..SlotData::default() };
+        assert_eq!(hostname("n1", None, &data), "alpha");
+        assert_eq!(hostname("n2", None, &data), "n2");
+    }
 }
