@@ -1,8 +1,8 @@
 //! When a gRPC connection ends because the other end is silent.
 //!
 //! The other program must answer HTTP/2 pings, but a leader with thousands of nodes may get to a ping only after many
-//! seconds. If those connections ended, the nodes would register again, and that load would keep the leader from ever
-//! catching up. So the program has a long time. Its kernel has a shorter one, which detects a machine that is gone.
+//! seconds. If those connections ended, the nodes would register again, which adds to the leader's load. So the program
+//! has a long time. Its kernel has a shorter one, which detects a machine that is gone.
 
 use std::io;
 use std::time::Duration;
