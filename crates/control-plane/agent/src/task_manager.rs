@@ -1,5 +1,5 @@
-//! Runs one task. It asks `swarm_task_rules::lifecycle` for the next step, lets the controller execute it, and records and reports
-//! the result.
+//! Runs one task. It asks `swarm_task_rules::lifecycle` for the next step, lets the controller execute it, and records
+//! and reports the result.
 
 mod stop_delay;
 

@@ -1,4 +1,4 @@
-//! The rules for a task on which managers and nodes must agree: its [`lifecycle`] on a node, the [`labels`] that change
+//! The rules for a task on its node, which managers must know too: its [`lifecycle`], the [`labels`] that change
 //! how it runs, and the [`image`] that it needs.
 //!
 //! Pure: no I/O, no clock.

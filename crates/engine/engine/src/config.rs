@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use crate::api_socket::ApiSocket;
 use crate::defaults::ContainerDefaults;
 
 /// Name of the built-in runtime.
@@ -41,7 +42,7 @@ pub struct EngineConfig {
     /// Options of the resolver for containers, instead of the host's.
     pub dns_options: Vec<String>,
     /// The unix sockets of the API, which containers may mount.
-    pub api_sockets: Vec<crate::ApiSocket>,
+    pub api_sockets: Vec<ApiSocket>,
     /// The host's `resolv.conf`.
     pub resolv_conf: PathBuf,
     /// What `host-gateway` in `--add-host` stands for, instead of the default bridge's addresses.

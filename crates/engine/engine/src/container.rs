@@ -1,7 +1,7 @@
 //! What a container is: its [`Record`] on disk, the [`Container`] in memory, and [`Containers`], which has them all.
 //!
 //! `settings` checks a new container, and `health` judges the results of its probes. `attach` and `logs` read its
-//! output. Whatever needs networks, volumes or images is in the modules above this one.
+//! output. Starting, mounting and connecting a container are in the modules `engine`, `mounts` and `networking`.
 //!
 //! A container has one `operation` lock, held by everything that changes its lifecycle (start, exit, remove, rename).
 //! Stopping and killing only send signals and wait, so they work while others wait for the lock. Reading takes a copy

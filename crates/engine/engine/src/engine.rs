@@ -1,7 +1,8 @@
 //! The [`Engine`]: the lifecycle of containers, which needs all other parts of this crate.
 //!
 //! `open` creates the parts. `lifecycle` has the operations that change a container's state, one file each, and `status`
-//! those that read it. `step` runs the container of a build's step.
+//! those that read it. `streams` serves `docker attach` and `logs`, `commit` makes an image, and `image_users` protects
+//! the images of containers. `step` runs the container of a build's step.
 
 pub(crate) mod commit;
 mod image_users;

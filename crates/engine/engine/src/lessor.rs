@@ -32,7 +32,7 @@ pub struct LeaseRequest {
 /// Gives out addresses on overlay networks.
 pub trait Lessor: Send + Sync {
     /// Gets an address, and makes the network and the endpoint reach [`Overlays`](swarm_overlay::Overlays). The container is locked
-    /// meanwhile, so `Networking::with_lease` waits for it.
+    /// meanwhile, so [`Networking::with_lease`](crate::Networking::with_lease) waits for it.
     fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<Lease>>;
 
     /// The settings of a leased network, if each node creates it for itself. Such a lease has no address.

@@ -6,8 +6,8 @@
 //! between them. Images are in `swarm-image`, and kernel networking is in `swarm-network`.
 //!
 //! [`Engine`] has the lifecycle of containers, and hands out the other parts. Each part owns its state. A module imports
-//! only from the modules after it in this table, and a test checks that. Networks, volumes and images know containers
-//! only through `NetworkUsers`, `MountedBy` and `ImageUsers`.
+//! only from the modules below it in this table, or after it in its row, and a test checks that. Networks, volumes and
+//! images know containers only through `NetworkUsers`, `MountedBy` and `ImageUsers`.
 //!
 //! | modules | what they do |
 //! |---|---|
@@ -16,7 +16,9 @@
 //! | `listing`, `copy`, `exec`, `health_checks` | are `docker ps`, `cp` and `exec`, and probe running containers |
 //! | `plugin_manager`, `log_plugins` | run the managed plugins, and hand the output of containers to plugins |
 //! | `bundle` | describes a container that starts to its shim |
-//! | `mounts`, `networking`, `namespaces` | prepare the host for a container's start, and clean up after its end |
+//! | `mounts` | plans a container's mounts, and mounts their sources on the host |
+//! | `networking` | connects containers to the networks of `network`, and gives the containers their names |
+//! | `namespaces` | lets containers share their IPC and PID namespaces |
 //! | `config_check` | checks the engine's settings |
 //! | `container` | has the records of containers, and their state in memory |
 //! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
@@ -27,7 +29,7 @@
 //! | `machine`, `config`, `defaults` | have the settings and the cgroups, and start the shim and the other applets |
 //! | `api_socket` | keeps a socket of the API alive for the containers that mount it |
 //! | `base_layer` | has the files that Docker adds to every container, such as `/.dockerenv` |
-//! | `scratch`, `propagation` | hand out directories for builds, and read the table of mounts |
+//! | `scratch`, `propagation` | hand out directories for builds, and check the propagation of binds |
 //! | `shim_client`, `container_id` | talk to a shim, and name a container |
 //!
 //! # Invariants
@@ -85,11 +87,9 @@ pub use engine::lifecycle::prune::PruneReport;
 pub use engine::lifecycle::stop::StopOptions;
 pub use engine::lifecycle::wait::WaitCondition;
 pub use engine::status::usage::Usage;
-pub use exec::ExecStreams;
-pub use exec::Execs;
-pub use health_checks::HealthChecks;
-pub use health_checks::Verdict;
+pub use exec::{ExecStreams, Execs};
 pub use health_checks::probe::ProbeError;
+pub use health_checks::{HealthChecks, Verdict};
 pub use lessor::{Lease, LeaseRequest, Lessor};
 pub use listing::Listing;
 pub use listing::selection::ListOptions;

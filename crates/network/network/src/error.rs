@@ -125,12 +125,9 @@ pub enum Error {
     /// A task was cancelled because the process is ending.
     #[error("interrupted: the daemon is shutting down")]
     Interrupted,
-}
-
-impl From<swarm_blocking::Interrupted> for Error {
-    fn from(_: swarm_blocking::Interrupted) -> Self {
-        Self::Interrupted
-    }
+    /// Work on another thread has panicked, or never began.
+    #[error(transparent)]
+    Work(#[from] swarm_blocking::Interrupted),
 }
 
 /// The message includes all causes, since Docker shows them in one line.

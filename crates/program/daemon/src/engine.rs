@@ -410,12 +410,9 @@ impl EngineBackend for EmbeddedEngine {
         let url = options.url;
         let source = url.as_deref().map_or("-".to_owned(), web::without_password);
         let message = Some(options.message).filter(|message| !message.is_empty());
-        let options = ImportOptions {
-            name,
-            config: apply_changes(Default::default(), &options.changes).map_err(refused)?,
-            message: message.or(Some(format!("Imported from {source}"))),
-            platform: platform(options.platform)?,
-        };
+        let message = message.or(Some(format!("Imported from {source}")));
+        let platform = platform(options.platform)?;
+        let changes = options.changes;
         let images = self.engine.images().clone();
         progress::run(|progress| async move {
             let mut archive = archive;
@@ -423,6 +420,8 @@ impl EngineBackend for EmbeddedEngine {
                 archive = web::get(&url).await?.body;
                 progress.send(image::Message::status(format!("Downloading from {source}"))).await;
             }
+            let config = apply_changes(Default::default(), &changes)?;
+            let options = ImportOptions { name, config, message, platform };
             let image = images.import(archive, options).await?;
             Ok(Some(image::Message::status(image.id.as_str())))
         })

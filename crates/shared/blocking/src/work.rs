@@ -1,5 +1,7 @@
 //! Keeps slow work off the runtime's workers. One blocked worker can stop all timers and sockets of the daemon, and the
 //! managers would then consider the node down.
+//!
+//! Work that nobody waits for, or whose caller has an error of its own for a panic, uses tokio's `spawn_blocking`.
 
 use swarm_base::error::Error;
 use tokio::runtime::{Handle, RuntimeFlavor};

@@ -106,7 +106,7 @@ identifiers! {
     SessionId;
     /// Identifies a task.
     TaskId;
-    /// Identifies a cluster volume.
+    /// Identifies a cluster volume in the swarm. The field `VolumeAssignment::volume_id` has the plugin's ID instead.
     VolumeId;
 }
 

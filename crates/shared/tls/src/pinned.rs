@@ -3,7 +3,7 @@
 //! `openssl req -x509` makes a CA certificate that signs itself, and strictly by RFC 5280 a CA certificate is not a
 //! server certificate. Go accepts such a certificate if the pool of roots contains it, so everything made for Docker
 //! relies on that: a registry's certificate in `certs.d`, or one file for both `--tlscacert` and `--tlscert`. rustls
-//! always refuses it. `foreign` has the other differences.
+//! always refuses it. `restated` and `issuers` have the other differences.
 
 use std::sync::Arc;
 

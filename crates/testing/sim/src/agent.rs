@@ -1,5 +1,5 @@
-//! Simulates the agent's task handling: `swarm_task_rules::lifecycle` decides the next step, and each operation takes time and
-//! sometimes fails.
+//! Simulates the agent's task handling: `swarm_task_rules::lifecycle` decides the next step, and each operation takes
+//! time and sometimes fails.
 
 use std::collections::BTreeSet;
 

@@ -117,9 +117,9 @@ async fn attempt(
         }
         match error {
             Some(error) => {
-                warn!(volume.id = %id, ?call, ?error, "a call for a cluster volume failed")
+                warn!(volume.id = id.as_str(), ?call, ?error, "a call for a cluster volume failed")
             }
-            None => info!(volume.id = %id, ?call, "cluster volume changed"),
+            None => info!(volume.id = id.as_str(), ?call, "cluster volume changed"),
         }
         match volume {
             Some(volume) => transaction.update(volume),
@@ -127,7 +127,7 @@ async fn attempt(
         }
     });
     if let Err(error) = recorded.await {
-        warn!(volume.id = %id, ?call, %error, "failed to record a call for a cluster volume");
+        warn!(volume.id = id.as_str(), ?call, %error, "failed to record a call for a cluster volume");
     }
     (id, call)
 }

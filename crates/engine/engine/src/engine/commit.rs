@@ -34,7 +34,6 @@ pub struct CommitOptions {
     pub comment: String,
     /// Settings that replace the container's.
     pub config: ContainerConfig,
-
     /// Whether a running container is paused while its files are read.
     pub pause: bool,
 }

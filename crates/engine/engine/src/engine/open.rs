@@ -71,7 +71,7 @@ impl Engine {
 }
 
 impl Inner {
-    /// Loads the stores, and connects the parts. Each part gets only parts that precede it.
+    /// Loads the stores, and connects the parts. A part gets only parts that exist already, so none refer to each other.
     async fn open(machine: Machine, bridge: Option<Bridge>) -> Result<Self> {
         let machine = Arc::new(machine);
         let config = &machine.config;

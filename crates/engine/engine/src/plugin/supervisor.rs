@@ -1,4 +1,4 @@
-//! The handle of the task that keeps a managed plugin running. The task itself is in `process`.
+//! The handle of the task that keeps a managed plugin running. The task itself is in `plugin_manager::process`.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use futures::future::join_all;
 
-use crate::StopOptions;
+use super::stop::StopOptions;
 use crate::container::{Container, Record};
 use crate::engine::Engine;
 
