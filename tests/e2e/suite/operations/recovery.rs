@@ -367,6 +367,10 @@ fn a_stock_worker_comes_back_to_a_new_cluster() {
     stock.docker(&["swarm", "join", "--token", &token, "10.77.0.1:2377"]).ok();
     cluster[1].kill();
     force(&cluster[0], &[]);
+    // The stock agent waits up to 8 s between attempts, and draws the dead manager for half of them.
+    wait_until(PATIENCE * 4, "the stock worker's return", || {
+        nodes(&cluster[0]).contains(&"stock: Ready".to_owned()).then_some(())
+    });
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Down", "stock: Ready"]);
 }
 
