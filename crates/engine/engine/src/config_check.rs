@@ -3,8 +3,7 @@
 use std::net::IpAddr;
 use std::path::Component;
 
-use bollard_stubs::models::HostConfig;
-use bollard_stubs::models::HostConfigLogConfig;
+use bollard_stubs::models::{HostConfig, HostConfigLogConfig};
 use swarm_base::error::{Error, Result};
 use swarm_oci::spec::ulimits;
 

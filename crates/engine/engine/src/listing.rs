@@ -14,8 +14,7 @@ use bollard_stubs::models::{
 };
 use swarm_base::error::Result;
 use swarm_docker_values::{human_duration, timestamp};
-use swarm_image::Digest;
-use swarm_image::ImageStore;
+use swarm_image::{Digest, ImageStore};
 
 use self::selection::{ListOptions, Selection};
 use crate::container::list_entry::Surroundings;

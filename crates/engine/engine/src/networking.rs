@@ -19,8 +19,7 @@ mod proxy;
 mod resolver;
 mod restore;
 
-use std::sync::Arc;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use swarm_events::EventBus;
 use tokio::sync::watch;

@@ -15,12 +15,11 @@ use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::StoreAddress;
 use super::hosts::Hosts;
 use super::tls::Tls;
 use super::{
-    ANSWER_BYTES_MAX, Claim, Continuity, Holding, REQUEST_TIMEOUT, Session, Store, StoreError,
-    TellHolder, TellValues,
+    ANSWER_BYTES_MAX, Claim, Continuity, Holding, REQUEST_TIMEOUT, Session, Store, StoreAddress,
+    StoreError, TellHolder, TellValues,
 };
 use pb::compare::{CompareTarget, TargetUnion};
 use pb::kv_client::KvClient;

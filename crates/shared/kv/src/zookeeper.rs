@@ -16,10 +16,9 @@ use async_trait::async_trait;
 use tokio::sync::Mutex;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
-use super::StoreAddress;
 use super::{
-    CONNECT_TIMEOUT, Claim, Continuity, Holding, REQUEST_TIMEOUT, Session, Store, StoreError,
-    TellHolder, TellValues,
+    CONNECT_TIMEOUT, Claim, Continuity, Holding, REQUEST_TIMEOUT, Session, Store, StoreAddress,
+    StoreError, TellHolder, TellValues,
 };
 
 /// Timeout of the session for reads and claims. ZooKeeper itself detects that an agent is gone.

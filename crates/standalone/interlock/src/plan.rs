@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::labels::LabelError;
-use crate::labels::{Labels, is_name};
+use crate::labels::{LabelError, Labels, is_name};
 use crate::omissions::{Omissions, Origin};
 
 /// The default interval between health checks of a server, in milliseconds.

@@ -11,9 +11,8 @@ use swarm_proto::v1::{Node, Service, Task, TaskState};
 
 use crate::dirty::{is_dirty, suits};
 use crate::plan::Plan;
-use crate::restart::Restarts;
-use crate::restart::hold;
 use crate::restart::policy::updatable;
+use crate::restart::{Restarts, hold};
 use crate::slot::SlotKey;
 use crate::task::{is_invalid, is_serving};
 use crate::update::Updates;

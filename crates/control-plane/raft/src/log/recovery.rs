@@ -9,12 +9,11 @@ use std::path::{Path, PathBuf};
 use raft::eraftpb::Entry;
 
 use super::batch::{self, Item};
-use super::directory;
 use super::error::{LogError, corrupt, place, storage};
 use super::frame::{self, Found};
 use super::segment::{self, HEADER_BYTES, Header, Segment};
 use super::segment_index::SegmentIndex;
-use super::{Recovered, snapshot_file};
+use super::{Recovered, directory, snapshot_file};
 use crate::sealer::Sealer;
 
 /// Where the log continues.

@@ -8,8 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use swarm_network::nft::BRIDGE_GROUP;
-use swarm_network::nft::SKIP_FOREIGN_LOOPBACK;
+use swarm_network::nft::{BRIDGE_GROUP, SKIP_FOREIGN_LOOPBACK};
 
 use super::balancing::INDEX_BITS_MAX;
 use super::recipients::NEXT_HOP_PREFIX;

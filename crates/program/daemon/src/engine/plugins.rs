@@ -7,9 +7,8 @@ use bollard_stubs::models::SystemInfo;
 use serde_json::{Map, Value, json};
 use swarm_api::engine_backend::{BodyReader, EngineResult, ProgressStream};
 use swarm_api::{ApiError, Filters, PluginBackend, PullPlugin};
-use swarm_engine::Engine;
 use swarm_engine::plugin::Kind;
-use swarm_engine::{InstallRequest, PluginManager};
+use swarm_engine::{Engine, InstallRequest, PluginManager};
 use swarm_image::Reference;
 
 use super::error::refused;

@@ -15,9 +15,8 @@ use super::driver::{Driver, Reported};
 use super::records::Mounted;
 use super::verbs::{describe, is_plugin, lookup_failed};
 use crate::plugin::{Failure, Kind};
-use crate::volume::Volumes;
 use crate::volume::store::ANONYMOUS_LABEL;
-use crate::volume::{CreateVolume, copy_up};
+use crate::volume::{CreateVolume, Volumes, copy_up};
 
 impl Volumes {
     /// Creates the volumes of a new container that belong to plugins.
