@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::{self, Stream};
 use swarm_proto::Channel;
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, SubscriptionId};
 use swarm_proto::v1::log_broker_client::LogBrokerClient;
 use swarm_proto::v1::{LogContext, LogMessage, PublishLogsMessage, SubscriptionMessage};
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ pub(crate) struct Subscriptions {
     node_id: NodeId,
     worker: Arc<Worker>,
     broker: LogBrokerClient<Channel>,
-    running: HashMap<String, JoinHandle<()>>,
+    running: HashMap<SubscriptionId, JoinHandle<()>>,
 }
 
 impl Drop for Subscriptions {
@@ -66,7 +66,7 @@ impl Subscriptions {
         let broker = self.broker.clone();
         let id = message.id.clone();
         let publisher = tokio::spawn(publish(node_id, worker, broker, message));
-        self.running.insert(id, publisher);
+        self.running.insert(id.into(), publisher);
     }
 }
 
@@ -80,7 +80,7 @@ async fn publish(
     let (sink, lines) = mpsc::channel(LINES_WAITING_MAX);
     let reading = tokio::spawn(read_all(node_id, worker, message, sink));
     let abort = AbortOnDrop(reading);
-    if let Err(status) = broker.publish_logs(messages(id.clone(), lines)).await {
+    if let Err(status) = broker.publish_logs(messages(id.clone().into(), lines)).await {
         debug!(subscription.id = id, %status, "publishing logs ended");
     }
     drop(abort);
@@ -96,7 +96,7 @@ impl Drop for AbortOnDrop {
 
 /// Packs the lines into messages, followed by one that closes the subscription.
 fn messages(
-    id: String,
+    id: SubscriptionId,
     lines: mpsc::Receiver<LogMessage>,
 ) -> impl Stream<Item = PublishLogsMessage> + Send + 'static {
     let last = id.clone();
@@ -105,11 +105,11 @@ fn messages(
         if lines.recv_many(&mut messages, LINES_PER_MESSAGE_MAX).await == 0 {
             return None;
         }
-        let batch = PublishLogsMessage { subscription_id: id.clone(), messages, close: false };
+        let batch = PublishLogsMessage { subscription_id: id.to_string(), messages, close: false };
         Some((batch, (id, lines)))
     });
     batches.chain(stream::once(async move {
-        PublishLogsMessage { subscription_id: last, messages: Vec::new(), close: true }
+        PublishLogsMessage { subscription_id: last.into(), messages: Vec::new(), close: true }
     }))
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use swarm_proto::id::{NodeId, SessionId};
 
 use crate::Invitation;
 use crate::datagram::{DATAGRAM_BYTES, Datagram, Kind, Name, is_signed};
@@ -28,15 +29,15 @@ struct State {
     /// The secret from which the nodes' keys are derived; `None` while this manager is not the leader.
     secret: Option<Vec<u8>>,
     /// The invitation and number of the latest heartbeat of each node that uses no valid invitation.
-    uninvited: HashMap<String, (u64, u64)>,
+    uninvited: HashMap<NodeId, (u64, u64)>,
     by_id: HashMap<u64, Session>,
-    by_node: HashMap<String, u64>,
+    by_node: HashMap<NodeId, u64>,
 }
 
 #[derive(Debug)]
 struct Session {
-    node_id: String,
-    session_id: String,
+    node_id: NodeId,
+    session_id: SessionId,
     node: Name,
     key: Key,
     heard: u64,
@@ -62,7 +63,7 @@ impl State {
         let is_new = known
             .is_none_or(|(id, number)| *id != heartbeat.invitation || *number < heartbeat.number);
         if is_new {
-            self.uninvited.insert(node_id.to_owned(), (heartbeat.invitation, heartbeat.number));
+            self.uninvited.insert(node_id.into(), (heartbeat.invitation, heartbeat.number));
         }
         Some(is_new)
     }
@@ -89,8 +90,8 @@ impl Sessions {
         let node = Name::new(node_id)?;
         let invitation = Invitation::new(addr, Key::derive(state.secret.as_ref()?, node_id));
         let session = Session {
-            node_id: node_id.to_owned(),
-            session_id: session_id.to_owned(),
+            node_id: node_id.into(),
+            session_id: session_id.into(),
             node,
             key: invitation.key.clone(),
             heard: 0,
@@ -99,7 +100,7 @@ impl Sessions {
             from: None,
         };
         state.uninvited.remove(node_id);
-        if let Some(old) = state.by_node.insert(node_id.to_owned(), invitation.id) {
+        if let Some(old) = state.by_node.insert(node_id.into(), invitation.id) {
             state.by_id.remove(&old);
         }
         state.by_id.insert(invitation.id, session);
@@ -110,7 +111,7 @@ impl Sessions {
     pub fn dismiss(&self, node_id: &str, session_id: &str) {
         let mut state = self.state();
         let Some(id) = state.by_node.get(node_id).copied() else { return };
-        if state.by_id.get(&id).is_some_and(|session| session.session_id == session_id) {
+        if state.by_id.get(&id).is_some_and(|session| session.session_id.as_str() == session_id) {
             state.by_node.remove(node_id);
             state.by_id.remove(&id);
         }

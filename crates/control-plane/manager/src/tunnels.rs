@@ -19,7 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future};
 use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, Waiting, authorizer, channel, standing};
-use swarm_proto::id::{NodeId, new_id};
+use swarm_proto::id::{NodeId, TunnelId, new_id};
 use swarm_proto::tunnels::{Chunk, ListenRequest, Offer, PeerRequest, tunnels_server};
 use swarm_proto::v1::{Node, Task};
 use swarm_store::{Store, Tables};
@@ -53,7 +53,7 @@ struct State {
     /// The newest stream of offers of each node.
     listeners: HashMap<NodeId, mpsc::Sender<Waiting<Offer>>>,
     /// Tunnels that are offered, by the ID of their node and their own.
-    offered: HashMap<(NodeId, String), Offered>,
+    offered: HashMap<(NodeId, TunnelId), Offered>,
 }
 
 struct Offered {
@@ -78,7 +78,7 @@ impl Opener {
 }
 
 /// Withdraws an offer when its call ends for any reason.
-struct OfferGuard<'a>(&'a Tunnels, (NodeId, String));
+struct OfferGuard<'a>(&'a Tunnels, (NodeId, TunnelId));
 
 impl Drop for OfferGuard<'_> {
     fn drop(&mut self) {
@@ -124,7 +124,7 @@ impl Tunnels {
         offer: Offer,
         chunks: Chunks,
     ) -> Result<Chunks, Status> {
-        let guard = OfferGuard(self, (node.node_id(), offer.tunnel_id.clone()));
+        let guard = OfferGuard(self, (node.node_id(), offer.tunnel_id.clone().into()));
         let from_opener = self.guarded(chunks, opener, &node.id);
         let (from_node, accepted) = oneshot::channel();
         self.state().offered.insert(guard.1.clone(), Offered { from_opener, from_node });
@@ -200,7 +200,8 @@ impl tunnels_server::Tunnels for Tunnels {
         let node_id = self.caller(&request, &[Role::Worker, Role::Manager])?;
         let (Chunk { tunnel_id, .. }, chunks) = split_first(request).await?;
         let unknown = || Status::not_found("no such tunnel is offered to this node");
-        let offered = self.state().offered.remove(&(node_id, tunnel_id)).ok_or_else(unknown)?;
+        let offered =
+            self.state().offered.remove(&(node_id, tunnel_id.into())).ok_or_else(unknown)?;
         offered.from_node.send(chunks).map_err(|_| unknown())?;
         Ok(Response::new(offered.from_opener))
     }

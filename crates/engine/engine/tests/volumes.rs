@@ -244,8 +244,8 @@ fn filling_a_volume_follows_no_link_that_appears_in_it() {
     std::thread::scope(|scope| {
         let copy = scope.spawn(|| store.copy_up("data", rootfs.path(), "/".as_ref()));
         while !directory.exists() && !copy.is_finished() {}
-        let flags = rustix::fs::RenameFlags::EXCHANGE;
-        rustix::fs::renameat_with(rustix::fs::CWD, &link, rustix::fs::CWD, &directory, flags)
+        let flags = nix::fcntl::RenameFlags::RENAME_EXCHANGE;
+        nix::fcntl::renameat2(nix::fcntl::AT_FDCWD, &link, nix::fcntl::AT_FDCWD, &directory, flags)
             .expect("swap");
     });
     std::fs::remove_dir_all(link).expect("remove");

@@ -8,8 +8,12 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::{fs, io};
 
-use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, fstat, openat, unlinkat};
-use rustix::io::Errno;
+use nix::NixPath;
+use nix::dir::{Dir, Type};
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, OFlag, openat};
+use nix::sys::stat::{Mode, fstat};
+use nix::unistd::{UnlinkatFlags, unlinkat};
 
 /// A directory above the one that is being emptied.
 struct Level {
@@ -27,12 +31,12 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
         return fs::remove_file(path);
     }
 
-    let mut directory = open(CWD, path)?;
+    let mut directory = open(AT_FDCWD, path)?;
     let mut levels = Vec::new();
     let mut left = remove_files(&directory)?;
     loop {
         if let Some(entered) = left.pop() {
-            let Some(inner) = unless_gone(open(&directory, &entered))? else { continue };
+            let Some(inner) = unless_gone(open(&directory, &*entered))? else { continue };
             levels.push(Level { identity: identity(&directory)?, entered, left });
             (left, directory) = (remove_files(&inner)?, inner);
         } else if let Some(level) = levels.pop() {
@@ -41,7 +45,7 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
             if identity(&directory)? != level.identity {
                 return Err(io::Error::other("a folder was moved while it was being removed"));
             }
-            unless_gone(unlinkat(&directory, &level.entered, AtFlags::REMOVEDIR))?;
+            unless_gone(unlinkat(&directory, &*level.entered, UnlinkatFlags::RemoveDir))?;
             left = level.left;
         } else {
             return fs::remove_dir(path);
@@ -52,24 +56,24 @@ pub fn remove_tree(path: impl AsRef<Path>) -> io::Result<()> {
 /// Removes all entries but the subdirectories, whose names it returns.
 fn remove_files(directory: &OwnedFd) -> io::Result<Vec<CString>> {
     let mut subdirectories = Vec::new();
-    for entry in Dir::read_from(directory)? {
+    for entry in Dir::from_fd(open(directory, ".")?)? {
         let entry = entry?;
         let name = entry.file_name();
         let removed = match entry.file_type() {
             _ if name == c"." || name == c".." => continue,
-            FileType::Directory => Err(Errno::ISDIR),
-            _ => unlinkat(directory, name, AtFlags::empty()),
+            Some(Type::Directory) => Err(Errno::EISDIR),
+            _ => unlinkat(directory, name, UnlinkatFlags::NoRemoveDir),
         };
         match removed {
-            Err(Errno::ISDIR) => subdirectories.push(name.to_owned()),
+            Err(Errno::EISDIR) => subdirectories.push(name.to_owned()),
             removed => _ = unless_gone(removed)?,
         }
     }
     Ok(subdirectories)
 }
 
-fn open(directory: impl AsFd, name: impl rustix::path::Arg) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+fn open(directory: impl AsFd, name: &(impl NixPath + ?Sized)) -> Result<OwnedFd, Errno> {
+    let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     openat(directory, name, flags, Mode::empty())
 }
 
@@ -79,7 +83,7 @@ fn identity(directory: &OwnedFd) -> io::Result<(u64, u64)> {
 
 fn unless_gone<T>(result: Result<T, Errno>) -> io::Result<Option<T>> {
     match result {
-        Err(Errno::NOENT) => Ok(None),
+        Err(Errno::ENOENT) => Ok(None),
         result => Ok(Some(result?)),
     }
 }
@@ -99,9 +103,9 @@ mod tests {
         }
         symlink(&kept, tree.join("one/link")).expect("a link");
         fs::write(tree.join("two/file"), "").expect("a file");
-        let mut directory = open(CWD, &tree).expect("open");
+        let mut directory = open(AT_FDCWD, &tree).expect("open");
         for _ in 0..20_000 {
-            rustix::fs::mkdirat(&directory, "d", Mode::RWXU).expect("a directory");
+            nix::sys::stat::mkdirat(&directory, "d", Mode::S_IRWXU).expect("a directory");
             directory = open(&directory, "d").expect("open");
         }
         drop(directory);

@@ -8,10 +8,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 
-use rustix::fs::{
-    AtFlags, CWD, Timespec, Timestamps, XattrFlags, getxattr, listxattr, listxattr_query,
-    readlinkat, removexattr, setxattr, utimensat,
-};
+use nix::fcntl::{AT_FDCWD, readlinkat};
+use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::time::TimeSpec;
+use rustix::fs::{XattrFlags, getxattr, listxattr, listxattr_query, removexattr, setxattr};
 use rustix::io::Errno;
 use swarm_files::root::through_proc;
 
@@ -33,8 +33,8 @@ pub(crate) fn read(handle: &OwnedFd, entry: &Entry) -> io::Result<Attributes> {
         };
         attributes.extended.push(ExtendedAttribute { name, value: buffer[..length].to_vec() });
     }
-    if entry.kind().is_symlink() {
-        attributes.target = readlinkat(handle, "", Vec::new())?.into_bytes();
+    if entry.is_symlink() {
+        attributes.target = readlinkat(handle, "")?.into_encoded_bytes();
     }
     Ok(attributes)
 }
@@ -53,19 +53,22 @@ pub(crate) fn apply(handle: &OwnedFd, entry: &Entry, attributes: &Attributes) ->
                 .map_err(|errno| failed(name, errno))?;
         }
     }
-    if !entry.kind().is_symlink() {
+    if !entry.is_symlink() {
         fs::set_permissions(&path, Permissions::from_mode(entry.mode))?;
     }
     set_times(handle, entry)
 }
 
 pub(crate) fn set_times(handle: &OwnedFd, entry: &Entry) -> io::Result<()> {
-    let timespec = |time: Time| Timespec { tv_sec: time.seconds, tv_nsec: time.nanos.into() };
-    let times = Timestamps {
-        last_access: timespec(entry.accessed),
-        last_modification: timespec(entry.modified),
-    };
-    Ok(utimensat(CWD, through_proc(handle), &times, AtFlags::empty())?)
+    let timespec = |time: Time| TimeSpec::new(time.seconds, time.nanos.into());
+    let [accessed, modified] = [entry.accessed, entry.modified].map(timespec);
+    Ok(utimensat(
+        AT_FDCWD,
+        &through_proc(handle),
+        &accessed,
+        &modified,
+        UtimensatFlags::FollowSymlink,
+    )?)
 }
 
 /// Names the attribute, since a file system may lack a whole kind, as ZFS lacks access lists by default.

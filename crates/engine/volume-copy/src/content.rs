@@ -4,8 +4,9 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt as _;
 
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
-use rustix::io::Errno;
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::unistd::{Whence, lseek};
 use sha2::{Digest as _, Sha256};
 use swarm_files::space::Space;
 
@@ -69,9 +70,15 @@ pub(crate) fn receive(
                 progress(bytes.len() as u64);
             }
             Frame::Hole(range) if is_inside(range) => {
-                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-                fallocate(file, flags, range.start, range.end - range.start)
-                    .map_err(at(&entry.path))?;
+                let flags =
+                    FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+                fallocate(
+                    file,
+                    flags,
+                    range.start.cast_signed(),
+                    (range.end - range.start).cast_signed(),
+                )
+                .map_err(at(&entry.path))?;
             }
             Frame::Compare(range)
                 if is_inside(range) && range.end - range.start <= WINDOW_BYTES =>
@@ -122,12 +129,13 @@ fn send_block(
 
 /// The next range with data, from `position` up to `size` at most. If there is none, an empty range at `size`.
 fn next_data(file: &File, position: u64, size: u64) -> io::Result<Range> {
-    let found = seek(file, SeekFrom::Data(position))
-        .and_then(|start| Ok((start, seek(file, SeekFrom::Hole(start))?)));
+    let seek = |from: u64, whence| lseek(file, from.cast_signed(), whence).map(i64::cast_unsigned);
+    let found = seek(position, Whence::SeekData)
+        .and_then(|start| Ok((start, seek(start, Whence::SeekHole)?)));
     match found {
         // The container may have made a hole there between the two calls.
         Ok((start, end)) => Ok(Range { start: start.min(size), end: end.max(start + 1).min(size) }),
-        Err(Errno::NXIO) => Ok(Range { start: size, end: size }),
+        Err(Errno::ENXIO) => Ok(Range { start: size, end: size }),
         Err(error) => Err(error.into()),
     }
 }
@@ -162,5 +170,5 @@ fn read(file: &File, block: Range) -> io::Result<Vec<u8>> {
 fn check_space(file: &File) -> io::Result<()> {
     let disk = Space::of(file)?;
     let reserve = RESERVE_BYTES_MAX.min(disk.total_bytes / 20);
-    if disk.free_bytes < reserve { Err(Errno::NOSPC.into()) } else { Ok(()) }
+    if disk.free_bytes < reserve { Err(Errno::ENOSPC.into()) } else { Ok(()) }
 }

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
+use nix::sys::stat::{FileStat, SFlag};
 use prost::{Message, Oneof};
-use rustix::fs::{FileType, Stat};
 
 #[derive(Clone, PartialEq, Oneof)]
 pub(crate) enum Frame {
@@ -172,9 +172,9 @@ pub(crate) struct Range {
 }
 
 impl Entry {
-    pub(crate) fn new(path: Vec<u8>, status: &Stat) -> Self {
-        let kind = FileType::from_raw_mode(status.st_mode);
-        let size = if kind.is_file() { status.st_size.unsigned_abs() } else { 0 };
+    pub(crate) fn new(path: Vec<u8>, status: &FileStat) -> Self {
+        let kind = kind(status.st_mode);
+        let size = if kind == SFlag::S_IFREG { status.st_size.unsigned_abs() } else { 0 };
         Self {
             path,
             mode: status.st_mode,
@@ -189,13 +189,30 @@ impl Entry {
                 inode: status.st_ino,
                 changed: Time::new(status.st_ctime, status.st_ctime_nsec),
             },
-            has_links: !kind.is_dir() && status.st_nlink > 1,
+            has_links: kind != SFlag::S_IFDIR && status.st_nlink > 1,
             is_settled: false,
         }
     }
 
-    pub(crate) fn kind(&self) -> FileType {
-        FileType::from_raw_mode(self.mode)
+    pub(crate) fn kind(&self) -> SFlag {
+        kind(self.mode)
+    }
+
+    pub(crate) fn is_dir(&self) -> bool {
+        self.kind() == SFlag::S_IFDIR
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.kind() == SFlag::S_IFREG
+    }
+
+    pub(crate) fn is_symlink(&self) -> bool {
+        self.kind() == SFlag::S_IFLNK
+    }
+
+    pub(crate) fn has_known_kind(&self) -> bool {
+        let special = [SFlag::S_IFCHR, SFlag::S_IFBLK, SFlag::S_IFIFO, SFlag::S_IFSOCK];
+        self.is_dir() || self.is_file() || self.is_symlink() || special.contains(&self.kind())
     }
 
     /// Whether both entries are the same file of one machine, in any state.
@@ -208,15 +225,18 @@ impl Entry {
     /// Whether this entry has the status that a copy of `original` must have. A directory gets its times last.
     pub(crate) fn mirrors(&self, original: &Self) -> bool {
         let status = |entry: &Self| (entry.mode, entry.uid, entry.gid, entry.size, entry.device);
-        status(self) == status(original)
-            && (self.kind().is_dir() || self.modified == original.modified)
+        status(self) == status(original) && (self.is_dir() || self.modified == original.modified)
     }
 }
 
 impl Time {
-    fn new(seconds: i64, nanos: u64) -> Self {
+    fn new(seconds: i64, nanos: i64) -> Self {
         Self { seconds, nanos: u32::try_from(nanos).unwrap_or_default() }
     }
+}
+
+fn kind(mode: u32) -> SFlag {
+    SFlag::from_bits_truncate(mode)
 }
 
 /// The order of paths in a walk: a directory comes right before its content.

@@ -6,7 +6,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, linkat, statat};
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::sys::stat::fstatat;
+use nix::unistd::linkat;
 use swarm_files::tree_removal::remove_tree;
 
 use crate::frame::{Entry, Time, Version};
@@ -35,7 +37,7 @@ impl Links {
     /// Records the copy that is at the entry's path.
     pub(crate) fn add(&self, tree: &Tree, entry: &Entry) -> io::Result<()> {
         let (directory, name) = tree.place(&entry.path)?;
-        Ok(linkat(directory, name, CWD, self.path(entry), AtFlags::empty())?)
+        Ok(linkat(directory, name, AT_FDCWD, &self.path(entry), AtFlags::empty())?)
     }
 
     /// Makes the entry's path a name of the recorded copy.
@@ -43,11 +45,13 @@ impl Links {
         let recorded = self.path(entry);
         let inode = recorded.symlink_metadata()?.ino();
         let (directory, name) = tree.place(&entry.path)?;
-        if statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|it| it.st_ino == inode) {
+        if fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)
+            .is_ok_and(|it| it.st_ino == inode)
+        {
             return Ok(());
         }
         tree.remove(&entry.path)?;
-        Ok(linkat(CWD, recorded, directory, name, AtFlags::empty())?)
+        Ok(linkat(AT_FDCWD, &recorded, directory, name, AtFlags::empty())?)
     }
 
     pub(crate) fn finish(self) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Follows the sender's listing through the receiver's own tree: checks each path, removes what the sender does not
 //! have, and creates the directories.
 
-use rustix::fs::{FileType, Mode, mkdirat};
+use nix::sys::stat::{Mode, mkdirat};
 
 use crate::error::{CopyError, Result, at};
 use crate::frame::{Entry, compare};
@@ -40,9 +40,9 @@ impl<'a> Merge<'a> {
                 break;
             }
         }
-        if entry.kind().is_dir() {
+        if entry.is_dir() {
             let (directory, name) = self.tree.place(&entry.path).map_err(at(&entry.path))?;
-            mkdirat(directory, name, Mode::RWXU).map_err(at(&entry.path))?;
+            mkdirat(directory, name, Mode::S_IRWXU).map_err(at(&entry.path))?;
         }
         Ok(None)
     }
@@ -68,7 +68,7 @@ impl<'a> Merge<'a> {
     fn check(&mut self, entry: &Entry) -> Result<()> {
         let (parent, name) = split(&entry.path);
         let is_valid = match self.last_path.replace(entry.path.clone()) {
-            None => entry.path.is_empty() && entry.kind().is_dir(),
+            None => entry.path.is_empty() && entry.is_dir(),
             Some(last) => {
                 while let Some(left) = self.open.pop_if(|directory| directory.path != parent) {
                     self.closed.push(left);
@@ -80,11 +80,11 @@ impl<'a> Merge<'a> {
                     && compare(&last, &entry.path).is_lt()
             }
         };
-        let is_linked_directory = entry.kind().is_dir() && entry.has_links;
-        if !is_valid || is_linked_directory || entry.kind() == FileType::Unknown {
+        let is_linked_directory = entry.is_dir() && entry.has_links;
+        if !is_valid || is_linked_directory || !entry.has_known_kind() {
             return Err(CopyError::Protocol("an invalid entry"));
         }
-        if entry.kind().is_dir() {
+        if entry.is_dir() {
             self.open.push(entry.clone());
         }
         Ok(())

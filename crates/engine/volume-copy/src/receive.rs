@@ -9,7 +9,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FileType, Mode, mknodat, symlinkat};
+use nix::sys::stat::{Mode, mknodat};
+use nix::unistd::symlinkat;
 use swarm_files::root::through_proc;
 
 use crate::attributes;
@@ -151,7 +152,7 @@ impl<S: Read + Write> Receiver<'_, S> {
             create(self.tree, entry, &attributes).map_err(at(path))?;
         }
         let handle = self.tree.handle(path).map_err(at(path))?;
-        if entry.kind().is_file() {
+        if entry.is_file() {
             content::receive(self.wire, entry, &open(&handle).map_err(at(path))?, self.progress)?;
         } else if self.wire.receive()? != Frame::End(()) {
             return Err(CopyError::Protocol("content for a file that has none"));
@@ -176,7 +177,7 @@ fn choose(entry: &Entry, own: Option<Entry>, is_known: bool) -> Action {
         Some(own) if is_known && own.mirrors(entry) => Action::Keep,
         // A write to a file with several names would also change the others, which may be other files by now.
         Some(own) if own.size >= COMPARED_BYTES_MIN && !own.has_links => Action::Update,
-        _ if entry.kind().is_dir() => Action::Update,
+        _ if entry.is_dir() => Action::Update,
         _ => Action::Replace,
     }
 }
@@ -185,9 +186,10 @@ fn choose(entry: &Entry, own: Option<Entry>, is_known: bool) -> Action {
 fn create(tree: &Tree, entry: &Entry, attributes: &Attributes) -> io::Result<()> {
     tree.remove(&entry.path)?;
     let (directory, name) = tree.place(&entry.path)?;
-    match entry.kind() {
-        FileType::Symlink => symlinkat(OsStr::from_bytes(&attributes.target), directory, name)?,
-        kind => mknodat(directory, name, kind, Mode::RUSR | Mode::WUSR, entry.device)?,
+    if entry.is_symlink() {
+        symlinkat(OsStr::from_bytes(&attributes.target), directory, name)?;
+    } else {
+        mknodat(directory, name, entry.kind(), Mode::S_IRUSR | Mode::S_IWUSR, entry.device)?;
     }
     Ok(())
 }

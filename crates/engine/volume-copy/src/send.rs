@@ -10,7 +10,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{FsWord, OFlags, fstat, fstatfs, syncfs};
+use nix::fcntl::OFlag;
+use nix::sys::stat::fstat;
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
+use nix::unistd::syncfs;
 use swarm_files::root::through_proc;
 
 use crate::error::{CopyError, Result, at, shown};
@@ -20,8 +23,6 @@ use crate::walk::Walk;
 use crate::wire::Wire;
 use crate::{attributes, content};
 
-/// The type of a tmpfs in statfs(2).
-const TMPFS_MAGIC: FsWord = 0x0102_1994;
 /// How many entries are listed for each round trip.
 const LISTING_ENTRIES_MAX: usize = 1024;
 /// Keeps a listing of long paths within a frame.
@@ -69,7 +70,7 @@ fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     // A write through a memory mapping changes the ctime only if the page was clean. Pages of tmpfs never are.
     if pass == Pass::Live {
-        if fstatfs(&tree.root)?.f_type == TMPFS_MAGIC {
+        if fstatfs(&tree.root)?.filesystem_type() == TMPFS_MAGIC {
             return Ok(Time { seconds: i64::MIN, nanos: 0 });
         }
         syncfs(&tree.root)?;
@@ -106,9 +107,9 @@ fn send_entry(
         };
     };
     wire.send(Frame::Attributes(attributes::read(&handle, entry).map_err(at(path))?))?;
-    if entry.kind().is_file() {
+    if entry.is_file() {
         let mut options = File::options();
-        options.read(true).custom_flags(OFlags::NOATIME.bits().cast_signed());
+        options.read(true).custom_flags(OFlag::O_NOATIME.bits());
         let file = options.open(through_proc(&handle)).map_err(at(path))?;
         content::send(wire, entry, &file, has_base)?;
     }

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{FileType, XattrFlags, lgetxattr, lremovexattr, lsetxattr};
+use nix::sys::stat::SFlag;
+use rustix::fs::{XattrFlags, lgetxattr, lremovexattr, lsetxattr};
 use tempfile::TempDir;
 
 use crate::error::Result;
@@ -206,20 +207,20 @@ fn a_path_that_is_too_long_fails_the_pass() {
 
 #[test]
 fn invalid_frames_change_nothing_outside() {
-    let entry = |path: &str, kind: FileType| Entry {
+    let entry = |path: &str, kind: SFlag| Entry {
         path: path.into(),
-        mode: kind.as_raw_mode() | 0o777,
+        mode: kind.bits() | 0o777,
         size: 4,
         ..Entry::default()
     };
-    let root = || entry("", FileType::Directory);
-    let file = |path| entry(path, FileType::RegularFile);
+    let root = || entry("", SFlag::S_IFDIR);
+    let file = |path| entry(path, SFlag::S_IFREG);
     let listing = |entries| Frame::Listing(Listing { entries });
     let begin =
         |target: &str| Frame::Attributes(Attributes { target: target.into(), extended: vec![] });
     let to_file =
         |frame| vec![listing(vec![root(), file("f")]), begin(""), Frame::End(()), begin(""), frame];
-    let link = entry("link", FileType::Symlink);
+    let link = entry("link", SFlag::S_IFLNK);
     for (frames, expect) in [
         (vec![listing(vec![])], "without a root"),
         (vec![listing(vec![file("")])], "invalid entry"),

@@ -7,9 +7,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
+use nix::errno::Errno;
 use nix::fcntl::{OFlag, ResolveFlag};
-use rustix::fs::{AtFlags, unlinkat};
-use rustix::io::Errno;
+use nix::unistd::{UnlinkatFlags, unlinkat};
 use swarm_files::root::{open_resolved, through_proc};
 use swarm_files::tree_removal::remove_tree;
 
@@ -39,9 +39,9 @@ impl Tree {
     /// Removes a file of any type, if it exists.
     pub(crate) fn remove(&self, path: &[u8]) -> io::Result<()> {
         let (directory, name) = self.place(path)?;
-        match unlinkat(&directory, name, AtFlags::empty()) {
-            Ok(()) | Err(Errno::NOENT) => Ok(()),
-            Err(Errno::ISDIR) => remove_tree(through_proc(&directory).join(name)),
+        match unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir) {
+            Ok(()) | Err(Errno::ENOENT) => Ok(()),
+            Err(Errno::EISDIR) => remove_tree(through_proc(&directory).join(name)),
             Err(error) => Err(error.into()),
         }
     }
@@ -57,5 +57,8 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
 
 /// Whether an error means that a container has removed the file, or has replaced it or one of its directories.
 pub(crate) fn is_gone(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
+    matches!(
+        error.raw_os_error().map(Errno::from_raw),
+        Some(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP)
+    )
 }

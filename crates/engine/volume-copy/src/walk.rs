@@ -3,8 +3,10 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, fstat, openat, statat};
-use rustix::io::Errno;
+use nix::dir::Dir;
+use nix::errno::Errno;
+use nix::fcntl::{AtFlags, OFlag, openat};
+use nix::sys::stat::{Mode, fstat, fstatat};
 
 use crate::error::{Result, at};
 use crate::frame::Entry;
@@ -16,6 +18,7 @@ pub(crate) const PATH_BYTES_MAX: usize = 4095;
 const NAMES_MAX: usize = if cfg!(test) { 64 } else { 256 * 1024 };
 /// The size of a part when the directories above hold all names.
 const PART_NAMES_MIN: usize = 16;
+const DIRECTORY_FLAGS: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
 /// A walk in progress.
 pub(crate) struct Walk<'a> {
@@ -58,14 +61,14 @@ impl<'a> Walk<'a> {
             let separator: &[u8] = if level.path.is_empty() { b"" } else { b"/" };
             let path = [&level.path, separator, &name].concat();
             if path.len() > PATH_BYTES_MAX {
-                return Err(at(&path)(Errno::NAMETOOLONG));
+                return Err(at(&path)(Errno::ENAMETOOLONG));
             }
-            let entry = match statat(&level.directory, name, AtFlags::SYMLINK_NOFOLLOW) {
+            let entry = match fstatat(&level.directory, &*name, AtFlags::AT_SYMLINK_NOFOLLOW) {
                 Ok(status) => Entry::new(path, &status),
-                Err(Errno::NOENT) => continue,
+                Err(Errno::ENOENT) => continue,
                 Err(error) => return Err(at(&path)(error)),
             };
-            self.unentered = entry.kind().is_dir().then(|| entry.path.clone());
+            self.unentered = entry.is_dir().then(|| entry.path.clone());
             return Ok(Some(entry));
         }
         Ok(None)
@@ -81,11 +84,11 @@ impl<'a> Walk<'a> {
             Some(level) => (level.directory.as_fd(), split(path).1),
             None => (self.tree.root.as_fd(), &b"."[..]),
         };
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let directory = match openat(parent, name, flags, Mode::empty()).map_err(io::Error::from) {
-            Err(error) if is_gone(&error) => return Ok(()),
-            opened => opened?,
-        };
+        let directory =
+            match openat(parent, name, DIRECTORY_FLAGS, Mode::empty()).map_err(io::Error::from) {
+                Err(error) if is_gone(&error) => return Ok(()),
+                opened => opened?,
+            };
         let next_part = Some(Vec::new());
         self.levels.push(Level { directory, path: path.to_vec(), names: Vec::new(), next_part });
         Ok(())
@@ -111,7 +114,7 @@ impl Level {
     fn read_part(&mut self, after: &[u8], room: usize) -> io::Result<()> {
         let mut names = Vec::new();
         let mut has_more = false;
-        for entry in Dir::read_from(&self.directory)? {
+        for entry in Dir::openat(&self.directory, ".", DIRECTORY_FLAGS, Mode::empty())? {
             let entry = entry?;
             let name = entry.file_name().to_bytes();
             if name > after && name != b"." && name != b".." {

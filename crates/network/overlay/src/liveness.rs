@@ -19,6 +19,7 @@ mod words;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::NetworkId;
 use swarm_proto::liveness::message::Kind;
 use swarm_wireguard::PrivateKey;
 
@@ -66,8 +67,8 @@ pub(crate) struct Monitor {
     words: Words,
     next_round: Instant,
     /// The networks that were carriers in the last round.
-    known: BTreeSet<String>,
-    first_visits: VecDeque<(String, NodeNumber)>,
+    known: BTreeSet<NetworkId>,
+    first_visits: VecDeque<(NetworkId, NodeNumber)>,
 }
 
 impl Monitor {
@@ -124,19 +125,19 @@ impl Monitor {
 
     fn visit_new_networks(&mut self, step: &mut Step<'_>) {
         let carriers = step.carriers;
-        self.known.retain(|id| carriers.iter().any(|carrier| carrier.id == id));
+        self.known.retain(|id| carriers.iter().any(|carrier| carrier.id == id.as_str()));
         for carrier in carriers {
             if !self.known.contains(carrier.id) {
-                self.known.insert(carrier.id.to_owned());
+                self.known.insert(carrier.id.into());
                 let hosts =
                     carrier.ring().filter(|node| carrier.backends_on(*node).next().is_some());
-                self.first_visits.extend(hosts.map(|node| (carrier.id.to_owned(), node)));
+                self.first_visits.extend(hosts.map(|node| (carrier.id.into(), node)));
             }
         }
         for (id, node) in
             self.first_visits.drain(..self.first_visits.len().min(FIRST_VISITS_PER_ROUND))
         {
-            if let Some(carrier) = carriers.iter().find(|carrier| carrier.id == id) {
+            if let Some(carrier) = carriers.iter().find(|carrier| carrier.id == id.as_str()) {
                 self.silence.probe(step, (carrier.path, node), false);
                 self.words.ask_soon(carrier, node);
             }

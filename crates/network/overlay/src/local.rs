@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use swarm_network::Attachment;
 use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::id::ContainerId;
 use swarm_proto::network::recipient;
 
 use crate::own_routing::OwnRouting;
@@ -27,7 +28,7 @@ pub(crate) type Locals = BTreeMap<Ipv4Addr, Local>;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Local {
     pub(crate) version: u32,
-    pub(crate) container_id: String,
+    pub(crate) container_id: ContainerId,
     pub(crate) attachment: Attachment,
     /// On the ingress network: all addresses of the container, with their prefixes.
     pub(crate) addresses: Vec<IpNet>,

@@ -13,6 +13,7 @@ use swarm_base::Backoff;
 use swarm_dns::Supervisor;
 use swarm_network::{AttachRequest, Attachment};
 use swarm_proto::endpoints::Frame;
+use swarm_proto::id::{ContainerId, NetworkId};
 use swarm_proto::v1::Network;
 use swarm_wireguard::Launch;
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
@@ -85,7 +86,7 @@ impl Overlays {
     /// connected. `launch` starts the WireGuard process when a network needs it.
     pub async fn restore(
         &self,
-        kept: BTreeSet<(String, String)>,
+        kept: BTreeSet<(NetworkId, ContainerId)>,
         dns: Supervisor,
         launch: Launch,
     ) -> Result<()> {
@@ -161,17 +162,18 @@ impl Overlays {
     }
 
     /// The endpoints of a container, by the IDs of their networks.
-    pub fn endpoints(&self, container: &str) -> Vec<(String, Attachment)> {
+    pub fn endpoints(&self, container: &str) -> Vec<(NetworkId, Attachment)> {
         let entries = self.inner.shared.lock();
         let endpoints = entries.iter().filter_map(|(id, entry)| {
-            let local = entry.locals.values().find(|local| local.container_id == container)?;
+            let local =
+                entry.locals.values().find(|local| local.container_id.as_str() == container)?;
             Some((id.clone(), local.attachment.clone()))
         });
         endpoints.collect()
     }
 
     /// The containers on a network, by their IDs.
-    pub fn attachments(&self, network: &str) -> Vec<(String, Attachment)> {
+    pub fn attachments(&self, network: &str) -> Vec<(ContainerId, Attachment)> {
         let locals = self.inner.shared.locals(network);
         locals
             .values()
@@ -209,7 +211,7 @@ impl Overlays {
             let netns = request.netns.clone();
             let attachment =
                 overlays.change(move |state| state.attach(&network, address, &request)).await??;
-            overlays.watch_routing(container, netns, false).await;
+            overlays.watch_routing(container.into(), netns, false).await;
             Ok(attachment)
         })
         .await
@@ -248,9 +250,10 @@ impl Overlays {
         let mut all = Vec::new();
         for mut checked in self.change(move |state| state.check(snapshot)).await? {
             if let Some(dns) = self.inner.dns.get().filter(|_| !checked.containers.is_empty()) {
+                let containers = checked.containers.into_iter().map(String::from).collect();
                 checked
                     .differences
-                    .extend(dns.compare(&checked.id, checked.zone, checked.containers).await);
+                    .extend(dns.compare(&checked.id, checked.zone, containers).await);
             }
             all.extend(
                 checked.differences.iter().map(|text| format!("network {}: {text}", checked.name)),

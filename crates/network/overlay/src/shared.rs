@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use swarm_proto::id::NetworkId;
 use swarm_proto::v1::Network;
 
 use crate::local::Locals;
@@ -11,7 +12,7 @@ use crate::view::NetworkView;
 
 /// By the IDs of networks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedNetworks(Arc<Mutex<BTreeMap<String, NetworkEntry>>>);
+pub(crate) struct SharedNetworks(Arc<Mutex<BTreeMap<NetworkId, NetworkEntry>>>);
 
 #[derive(Debug, Default)]
 pub(crate) struct NetworkEntry {
@@ -31,17 +32,17 @@ impl SharedNetworks {
         network: &str,
         change: impl FnOnce(&mut Locals) -> T,
     ) -> T {
-        change(Arc::make_mut(&mut self.lock().entry(network.to_owned()).or_default().locals))
+        change(Arc::make_mut(&mut self.lock().entry(network.into()).or_default().locals))
     }
 
     pub(crate) fn define(&self, id: &str, network: &NetworkView) {
         let mut entries = self.lock();
-        let entry = entries.entry(id.to_owned()).or_default();
+        let entry = entries.entry(id.into()).or_default();
         (entry.definition, entry.is_retired) =
             (Some(network.definition.clone()), network.is_retired);
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<String, NetworkEntry>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<NetworkId, NetworkEntry>> {
         self.0.lock()
     }
 }

@@ -16,6 +16,7 @@ use std::thread::JoinHandle;
 use swarm_base::log::causes;
 use swarm_dns::ZoneChange;
 use swarm_proto::endpoints::Frame;
+use swarm_proto::id::{ContainerId, NetworkId};
 
 use crate::definition::Definition;
 use crate::journal::Journal;
@@ -41,7 +42,7 @@ pub(crate) struct OverlayState {
     /// The thread of the module `overlays::watcher`, until it has no more work.
     pub(crate) watcher: Option<JoinHandle<()>>,
     pub(crate) shared: SharedNetworks,
-    routers: BTreeMap<String, Router>,
+    routers: BTreeMap<NetworkId, Router>,
     host: Option<Host>,
     filter: VxlanFilter,
     /// Set by [`OverlayState::restore`].
@@ -51,7 +52,7 @@ pub(crate) struct OverlayState {
     /// Set once the machine shuts down.
     is_ingress_closed: bool,
     /// Why networks could not be set up, by their IDs.
-    failures: BTreeMap<String, String>,
+    failures: BTreeMap<NetworkId, String>,
     /// The changes that the DNS server has yet to get.
     pub(crate) zone_changes: Vec<ZoneChange>,
 }
@@ -88,15 +89,20 @@ impl OverlayState {
     }
 
     /// Takes over the routers, with only these pairs of a network and a container.
-    pub(crate) fn restore(&mut self, kept: &BTreeSet<(String, String)>, encryption: Encryption) {
+    pub(crate) fn restore(
+        &mut self,
+        kept: &BTreeSet<(NetworkId, ContainerId)>,
+        encryption: Encryption,
+    ) {
         self.encryption = Some(encryption);
         let mut changes = Changes::default();
-        let known: Vec<String> = self.shared.lock().keys().cloned().collect();
+        let known: Vec<NetworkId> = self.shared.lock().keys().cloned().collect();
         for id in &known {
             self.shared.change_locals(id, |locals| {
-                let is_kept = |container: &String| kept.contains(&(id.clone(), container.clone()));
+                let is_kept =
+                    |container: &ContainerId| kept.contains(&(id.clone(), container.clone()));
                 let others = locals.extract_if(.., |_, local| !is_kept(&local.container_id));
-                others.for_each(|(_, local)| local.delete(&self.directory.join(id)));
+                others.for_each(|(_, local)| local.delete(&self.directory.join(id.as_str())));
             });
             changes.add_all(id);
         }
@@ -167,7 +173,7 @@ impl OverlayState {
             let updated = match outdated {
                 Outdated::Parts(parts) if !self.failures.contains_key(&id) => {
                     self.update(&id, &parts).or_else(|error| {
-                        tracing::info!(network.id = id, error = causes(&error), "a change failed");
+                        tracing::info!(network.id = %id, error = causes(&error), "a change failed");
                         self.synchronize(&id)
                     })
                 }
@@ -183,7 +189,7 @@ impl OverlayState {
         let Err(error) = result.map_err(|error| causes(&error)) else {
             return drop(self.failures.remove(id));
         };
-        if self.failures.insert(id.to_owned(), error.clone()).as_ref() != Some(&error) {
+        if self.failures.insert(id.into(), error.clone()).as_ref() != Some(&error) {
             tracing::error!(network.id = id, error, "an overlay network failed; retrying");
         }
     }
@@ -235,7 +241,7 @@ impl OverlayState {
         self.filter.synchronize(id, &plan, &tunnel)?;
         let mut router = Router::open(self.netns(id), definition.clone(), tunnel)?;
         let synchronized = router.synchronize(&plan);
-        self.routers.insert(id.to_owned(), router);
+        self.routers.insert(id.into(), router);
         synchronized?;
         if definition.is_ingress {
             self.publish_ports(id, true)?;

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::EndpointRecord;
 use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::id::NetworkId;
 
 use crate::definition::Path;
 use crate::node_number::NodeNumber;
@@ -18,7 +19,7 @@ pub(crate) struct Suspensions {
     /// The tunnels through which no probe is answered.
     pub(crate) silent: BTreeSet<Target>,
     /// By network and address: the records of the tasks that have ended by their own node's word.
-    pub(crate) ended: BTreeMap<String, BTreeMap<Ipv4Addr, EndpointRecord>>,
+    pub(crate) ended: BTreeMap<NetworkId, BTreeMap<Ipv4Addr, EndpointRecord>>,
 }
 
 /// The suspensions that concern one network.

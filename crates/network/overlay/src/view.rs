@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use swarm_proto::endpoints::{EndpointRecord, Frame, NetworkUpdate, Peer, ServiceRecord};
+use swarm_proto::id::{NetworkId, ServiceId};
 use swarm_proto::v1::Network;
 
 use crate::node_number::NodeNumber;
@@ -17,7 +18,7 @@ pub(crate) struct OverlayView {
     pub(crate) peers: BTreeMap<NodeNumber, Peer>,
     /// Increases whenever one of the fields above may have changed.
     pub(crate) peers_version: u64,
-    pub(crate) networks: BTreeMap<String, NetworkView>,
+    pub(crate) networks: BTreeMap<NetworkId, NetworkView>,
 }
 
 #[derive(Debug, Default)]
@@ -25,9 +26,9 @@ pub(crate) struct NetworkView {
     pub(crate) definition: Arc<Network>,
     /// The managers no longer send it. It stays until its last container on this node has ended.
     pub(crate) is_retired: bool,
-    pub(crate) services: BTreeMap<String, ServiceRecord>,
+    pub(crate) services: BTreeMap<ServiceId, ServiceRecord>,
     pub(crate) endpoints: BTreeMap<Ipv4Addr, EndpointRecord>,
-    by_service: BTreeSet<(String, Ipv4Addr)>,
+    by_service: BTreeSet<(ServiceId, Ipv4Addr)>,
     by_node: BTreeSet<(NodeNumber, Ipv4Addr)>,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct NetworkView {
 pub(crate) enum Part {
     Peer(NodeNumber),
     Endpoint(Ipv4Addr),
-    Service(String),
+    Service(ServiceId),
 }
 
 /// What must be planned again on one network.
@@ -48,18 +49,18 @@ pub(crate) enum Outdated {
 
 /// What must be planned again, by the ID of the network.
 #[derive(Debug, Default)]
-pub(crate) struct Changes(pub(crate) BTreeMap<String, Outdated>);
+pub(crate) struct Changes(pub(crate) BTreeMap<NetworkId, Outdated>);
 
 impl Changes {
     pub(crate) fn add(&mut self, network: &str, parts: impl IntoIterator<Item = Part>) {
-        let outdated = self.0.entry(network.to_owned());
+        let outdated = self.0.entry(network.into());
         if let Outdated::Parts(known) = outdated.or_insert(Outdated::Parts(BTreeSet::new())) {
             known.extend(parts);
         }
     }
 
     pub(crate) fn add_all(&mut self, network: &str) {
-        self.0.insert(network.to_owned(), Outdated::All);
+        self.0.insert(network.into(), Outdated::All);
     }
 }
 
@@ -69,7 +70,7 @@ impl OverlayView {
         let own_before = self.own_settings();
         let changed_peers = self.apply_peers(&frame);
         for (id, network) in &mut self.networks {
-            if frame.is_snapshot || frame.removed_networks.contains(id) {
+            if frame.is_snapshot || frame.removed_networks.iter().any(|it| it == id) {
                 network.is_retired = true;
                 changes.add(id, []);
             }
@@ -95,8 +96,8 @@ impl OverlayView {
 
     /// Frames that lead from nothing to this view.
     pub(crate) fn frames(&self) -> [Frame; 2] {
-        let update = |(id, network): (&String, &NetworkView)| NetworkUpdate {
-            id: id.clone(),
+        let update = |(id, network): (&NetworkId, &NetworkView)| NetworkUpdate {
+            id: id.to_string(),
             definition: Some(Network::clone(&network.definition)),
             services: network.services.values().cloned().collect(),
             endpoints: network.endpoints.values().cloned().collect(),
@@ -111,7 +112,7 @@ impl OverlayView {
             ..Frame::default()
         };
         let retired = self.networks.iter().filter(|(_, network)| network.is_retired);
-        let removed_networks = retired.map(|(id, _)| id.clone()).collect();
+        let removed_networks = retired.map(|(id, _)| id.to_string()).collect();
         [snapshot, Frame { removed_networks, ..Frame::default() }]
     }
 
@@ -145,26 +146,27 @@ impl OverlayView {
     fn apply_update(&mut self, update: NetworkUpdate, changes: &mut Changes) {
         let id = update.id;
         if let Some(definition) = update.definition.map(Arc::new) {
-            self.networks.insert(id.clone(), NetworkView { definition, ..NetworkView::default() });
+            self.networks
+                .insert(id.clone().into(), NetworkView { definition, ..NetworkView::default() });
             changes.add_all(&id);
         }
         let Some(network) = self.networks.get_mut(&id) else { return };
         let mut parts = Vec::new();
         for service in update.removed_services {
             network.services.remove(&service);
-            parts.push(Part::Service(service));
+            parts.push(Part::Service(service.into()));
         }
         for address in update.removed_endpoints {
             parts.extend(network.remove_endpoint(address.into()));
         }
         for service in update.services {
-            parts.push(Part::Service(service.id.clone()));
-            network.services.insert(service.id.clone(), service);
+            parts.push(Part::Service(service.id.as_str().into()));
+            network.services.insert(service.id.as_str().into(), service);
         }
         for endpoint in update.endpoints {
             let address = endpoint.address.into();
             parts.extend(network.remove_endpoint(address));
-            network.by_service.insert((endpoint.service_id.clone(), address));
+            network.by_service.insert((endpoint.service_id.as_str().into(), address));
             network.by_node.insert((NodeNumber::of(endpoint.node), address));
             network.endpoints.insert(address, endpoint);
             parts.extend(network.parts_of(address));
@@ -176,7 +178,7 @@ impl OverlayView {
 impl NetworkView {
     /// The endpoints of a service, by address. Attached containers have an empty service ID.
     pub(crate) fn endpoints_of(&self, service: &str) -> impl Iterator<Item = &EndpointRecord> {
-        let bound = |address| (service.to_owned(), address);
+        let bound = |address| (ServiceId::from(service), address);
         let keys = self.by_service.range(bound(Ipv4Addr::UNSPECIFIED)..=bound(Ipv4Addr::BROADCAST));
         keys.filter_map(|(_, address)| self.endpoints.get(address))
     }
@@ -199,7 +201,10 @@ impl NetworkView {
     /// The parts that depend on the endpoint with this address.
     pub(crate) fn parts_of(&self, address: Ipv4Addr) -> Vec<Part> {
         let others = self.endpoints.get(&address).into_iter().flat_map(|endpoint| {
-            [Part::Service(endpoint.service_id.clone()), Part::Peer(NodeNumber::of(endpoint.node))]
+            [
+                Part::Service(endpoint.service_id.as_str().into()),
+                Part::Peer(NodeNumber::of(endpoint.node)),
+            ]
         });
         others.chain([Part::Endpoint(address)]).collect()
     }
@@ -208,7 +213,7 @@ impl NetworkView {
         let parts = self.parts_of(address);
         if let Some(endpoint) = self.endpoints.remove(&address) {
             self.by_node.remove(&(NodeNumber::of(endpoint.node), address));
-            self.by_service.remove(&(endpoint.service_id, address));
+            self.by_service.remove(&(endpoint.service_id.into(), address));
         }
         parts
     }

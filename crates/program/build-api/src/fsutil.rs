@@ -15,19 +15,19 @@ mod tests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rustix::fs::FileType;
+use nix::sys::stat::SFlag;
 
 /// The only extended attribute that images keep. Others could mislead overlayfs or the cache.
 const CAPABILITY: &str = "security.capability";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// The types in Go's `FileMode`. A character device has two bits, and a regular file has none.
-const TYPES: [(u32, FileType); 5] = [
-    (1 << 31, FileType::Directory),
-    (1 << 27, FileType::Symlink),
-    (1 << 26 | 1 << 21, FileType::CharacterDevice),
-    (1 << 26, FileType::BlockDevice),
-    (1 << 25, FileType::Fifo),
+const TYPES: [(u32, SFlag); 5] = [
+    (1 << 31, SFlag::S_IFDIR),
+    (1 << 27, SFlag::S_IFLNK),
+    (1 << 26 | 1 << 21, SFlag::S_IFCHR),
+    (1 << 26, SFlag::S_IFBLK),
+    (1 << 25, SFlag::S_IFIFO),
 ];
 /// Setuid, setgid and sticky in Go's `FileMode` and in the kernel's.
 const SPECIAL_BITS: [(u32, u32); 3] = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
@@ -88,9 +88,9 @@ impl Packet {
 
 impl Stat {
     /// A socket counts as a regular file, as in BuildKit.
-    fn file_type(&self) -> FileType {
+    fn file_type(&self) -> SFlag {
         let found = TYPES.iter().find(|(bits, _)| self.mode & bits == *bits);
-        found.map_or(FileType::RegularFile, |(_, file_type)| *file_type)
+        found.map_or(SFlag::S_IFREG, |(_, file_type)| *file_type)
     }
 
     fn permissions(&self) -> u32 {
@@ -101,7 +101,8 @@ impl Stat {
 
 /// Converts the kernel's mode.
 fn go_mode(mode: u32) -> u32 {
-    let file_type = TYPES.iter().find(|(_, file_type)| *file_type == FileType::from_raw_mode(mode));
+    let file_type =
+        TYPES.iter().find(|(_, file_type)| *file_type == SFlag::from_bits_truncate(mode));
     let special = SPECIAL_BITS.iter().filter(|(_, bit)| mode & bit != 0);
     special.fold(mode & 0o777 | file_type.map_or(0, |(bits, _)| *bits), |mode, (go, _)| mode | go)
 }

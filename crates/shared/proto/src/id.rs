@@ -10,6 +10,8 @@ use std::borrow::Borrow;
 use std::fmt::{self, Write as _};
 use std::ops::Deref;
 
+use serde::{Deserialize, Serialize};
+
 /// How many characters an identifier has.
 pub const ID_LENGTH: usize = 25;
 
@@ -19,7 +21,7 @@ pub type IdSource = Box<dyn FnMut() -> String + Send>;
 macro_rules! identifiers {
     ($($(#[$doc:meta])* $name:ident;)*) => {
         $($(#[$doc])*
-        #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub struct $name(String);
 
         impl $name {
@@ -92,7 +94,11 @@ macro_rules! identifiers {
 identifiers! {
     /// Identifies a config.
     ConfigId;
-    /// Identifies an image. Unlike the others, it is the digest of the image's config.
+    /// Identifies a container. Unlike the swarm's identifiers, it has 64 hexadecimal digits.
+    ContainerId;
+    /// Identifies an engine outside swarm mode.
+    EngineId;
+    /// Identifies an image. It is the digest of the image's config.
     ImageId;
     /// Identifies a network.
     NetworkId;
@@ -104,8 +110,12 @@ identifiers! {
     ServiceId;
     /// Identifies a node's session with the dispatcher.
     SessionId;
+    /// Identifies a subscription to the logs of tasks.
+    SubscriptionId;
     /// Identifies a task.
     TaskId;
+    /// Identifies a stream that the leader has offered to a node.
+    TunnelId;
     /// Identifies a cluster volume in the swarm. The field `VolumeAssignment::volume_id` has the plugin's ID instead.
     VolumeId;
 }

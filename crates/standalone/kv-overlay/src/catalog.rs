@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use swarm_allocator::network::allocate;
+use swarm_proto::id::{EngineId, NetworkId};
 use swarm_proto::network::VNI_OPTION;
 use swarm_proto::v1::{Network, Node, NodeStatus};
 use swarm_store::{Object as _, Tables};
@@ -30,7 +31,7 @@ pub(crate) struct Catalog {
     #[serde(with = "crate::format::networks")]
     pub(crate) networks: Vec<Network>,
     /// By the IDs of the engines.
-    pub(crate) engines: BTreeMap<String, Registration>,
+    pub(crate) engines: BTreeMap<EngineId, Registration>,
     /// Numbers are given in turn, so that one returns only after all the others.
     last_number: u16,
     /// Random, and set when a daemon begins a catalog from nothing. If it changes, the store has lost its data.
@@ -38,7 +39,7 @@ pub(crate) struct Catalog {
     pub(crate) origin: Option<u32>,
     /// The IDs of the networks that were removed last, oldest first. No engine writes them back.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
-    removed: VecDeque<String>,
+    removed: VecDeque<NetworkId>,
 }
 
 /// An engine, as the end of tunnels.
@@ -86,7 +87,8 @@ impl Catalog {
         // The allocator chooses no subnet that has the address of a node.
         for (id, engine) in &self.engines {
             let status = NodeStatus { addr: engine.address.to_string(), ..NodeStatus::default() };
-            let _ = tables.create(Node { id: id.clone(), status: Some(status), ..Node::default() });
+            let _ =
+                tables.create(Node { id: id.to_string(), status: Some(status), ..Node::default() });
         }
         let mut network = allocate(&tables, requested)?;
         let driver = requested.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
@@ -115,14 +117,14 @@ impl Catalog {
             return;
         }
         self.networks.retain(|network| network.id != id);
-        self.removed.push_back(id.to_owned());
+        self.removed.push_back(id.into());
         if self.removed.len() > REMOVALS_MAX {
             self.removed.pop_front();
         }
     }
 
     pub(crate) fn was_removed(&self, id: &str) -> bool {
-        self.removed.iter().any(|removed| removed == id)
+        self.removed.iter().any(|removed| removed.as_str() == id)
     }
 
     /// Whether the store has lost a network, and no other one has taken its name or its VXLAN ID since. Another one
@@ -160,7 +162,7 @@ impl Catalog {
                 self.last_number
             }
         };
-        self.engines.insert(id.to_owned(), Registration { number, ..wanted.clone() });
+        self.engines.insert(id.into(), Registration { number, ..wanted.clone() });
         Ok(number)
     }
 

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Frame, NetworkUpdate, Peer};
+use swarm_proto::id::NetworkId;
 use swarm_proto::network::VXLAN_PORT;
 use swarm_proto::v1::Network;
 
@@ -20,7 +21,7 @@ pub(crate) struct Frames {
     /// Zero before the first frame.
     own_number: u32,
     peers: BTreeMap<u32, Peer>,
-    networks: BTreeMap<String, Records>,
+    networks: BTreeMap<NetworkId, Records>,
 }
 
 impl Frames {
@@ -57,9 +58,9 @@ impl Frames {
                 };
                 frame.networks.push(update);
             }
-            self.networks.insert(network.id.clone(), records);
+            self.networks.insert(network.network_id(), records);
         }
-        frame.removed_networks = earlier.into_keys().collect();
+        frame.removed_networks = earlier.into_keys().map(String::from).collect();
         (frame != Frame::default()).then_some(Frame {
             is_snapshot,
             own_number,
@@ -90,7 +91,7 @@ fn peers(catalog: &Catalog, own: &str) -> BTreeMap<u32, Peer> {
     };
     let engines = catalog.engines.iter();
     let engines =
-        engines.filter(|(id, it)| *id == own || !it.is_lost || !live.contains(&it.address));
+        engines.filter(|(id, it)| id.as_str() == own || !it.is_lost || !live.contains(&it.address));
     engines.map(|(_, engine)| (engine.number.into(), peer(engine))).collect()
 }
 

@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use swarm_proto::id::EngineId;
+
 /// Since when each engine has had no claim.
 #[derive(Debug, Default)]
-pub(crate) struct Absences(BTreeMap<String, Instant>);
+pub(crate) struct Absences(BTreeMap<EngineId, Instant>);
 
 impl Absences {
     /// The engines that have had no claim for `patience`. `alive` is none while the claims are unknown.
@@ -16,9 +18,9 @@ impl Absences {
         &mut self,
         now: Instant,
         patience: Duration,
-        engines: impl Iterator<Item = &'a String>,
-        alive: Option<&BTreeSet<String>>,
-    ) -> Vec<String> {
+        engines: impl Iterator<Item = &'a EngineId>,
+        alive: Option<&BTreeSet<EngineId>>,
+    ) -> Vec<EngineId> {
         let absent = engines.filter(|id| alive.is_some_and(|alive| !alive.contains(*id)));
         self.0 = absent.map(|id| (id.clone(), self.0.get(id).copied().unwrap_or(now))).collect();
         let overdue = self.0.iter().filter(|(_, since)| now.duration_since(**since) >= patience);

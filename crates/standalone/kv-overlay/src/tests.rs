@@ -336,7 +336,7 @@ fn version_1_keeps_its_text() {
 #[test]
 fn only_an_unbroken_absence_counts() {
     let start = Instant::now();
-    let engines = ["a".to_owned()];
+    let engines = ["a".into()];
     let mut absences = Absences::default();
     let nobody = BTreeSet::new();
     let all = BTreeSet::from(engines.clone());

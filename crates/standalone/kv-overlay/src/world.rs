@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_proto::id::NetworkId;
 use swarm_proto::v1::Network;
 
 use crate::Error;
@@ -20,7 +21,7 @@ pub(crate) struct World {
     pub(crate) is_known: bool,
     pub(crate) catalog: Arc<Catalog>,
     /// By the IDs of their networks.
-    pub(crate) rosters: BTreeMap<String, Arc<Roster>>,
+    pub(crate) rosters: BTreeMap<NetworkId, Arc<Roster>>,
     /// The networks of an earlier catalog, which a daemon that did not know them has replaced after a loss of data.
     pub(crate) lost_networks: Vec<Network>,
     /// The documents that are in the store.
@@ -42,7 +43,7 @@ impl World {
             let read = match name.as_str() {
                 CATALOG => decode(name, text).map(|catalog| self.catalog = Arc::new(catalog)),
                 id if is_network_id(id) => decode(name, text)
-                    .map(|roster| drop(self.rosters.insert(name.clone(), Arc::new(roster)))),
+                    .map(|roster| drop(self.rosters.insert(name.clone().into(), Arc::new(roster)))),
                 _ => Err(Error::Unreadable {
                     key: name.escape_debug().to_string(),
                     problem: "it is no network's ID".to_owned(),
@@ -57,7 +58,7 @@ impl World {
         self.rosters.retain(|id, roster| {
             let exists = self.catalog.network(id).is_some()
                 || self.lost_networks.iter().any(|network| network.id == *id);
-            documents.contains_key(id) || (exists && !roster.is_closed)
+            documents.contains_key(id.as_str()) || (exists && !roster.is_closed)
         });
         errors
     }
@@ -68,8 +69,8 @@ impl World {
     }
 
     /// The rosters that are no longer in the store, by the IDs of their networks.
-    pub(crate) fn lost_rosters(&self) -> impl Iterator<Item = (&String, &Arc<Roster>)> {
-        self.rosters.iter().filter(|(id, _)| !self.texts.contains_key(*id))
+    pub(crate) fn lost_rosters(&self) -> impl Iterator<Item = (&NetworkId, &Arc<Roster>)> {
+        self.rosters.iter().filter(|(id, _)| !self.texts.contains_key(id.as_str()))
     }
 
     pub(crate) fn has_endpoints_of(&self, engine: &str) -> bool {
@@ -77,7 +78,7 @@ impl World {
     }
 
     /// The networks whose removal has begun and is not complete.
-    pub(crate) fn half_removed(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn half_removed(&self) -> impl Iterator<Item = &NetworkId> {
         let rosters = self.rosters.iter();
         rosters
             .filter(|(id, roster)| roster.is_closed || self.catalog.was_removed(id))

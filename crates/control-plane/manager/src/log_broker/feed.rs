@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_dispatcher::Waiting;
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, SubscriptionId};
 use swarm_proto::v1::SubscriptionMessage;
 use tokio::sync::mpsc;
 
@@ -18,7 +18,7 @@ pub(super) struct Listener {
     node_id: NodeId,
     id: ListenerId,
     /// The subscriptions that the node knows.
-    sent: BTreeSet<String>,
+    sent: BTreeSet<SubscriptionId>,
 }
 
 impl Drop for Listener {
@@ -61,7 +61,11 @@ impl Listener {
         let wanted = self.term.read(|registry| registry.for_node(&self.node_id));
         let (kept, ended): (BTreeSet<_>, BTreeSet<_>) =
             std::mem::take(&mut self.sent).into_iter().partition(|id| wanted.contains_key(id));
-        let close = |id| SubscriptionMessage { id, close: true, ..SubscriptionMessage::default() };
+        let close = |id: SubscriptionId| SubscriptionMessage {
+            id: id.into(),
+            close: true,
+            ..SubscriptionMessage::default()
+        };
         let mut messages: Vec<SubscriptionMessage> = ended.into_iter().map(close).collect();
         self.sent = wanted.keys().cloned().collect();
         messages.extend(

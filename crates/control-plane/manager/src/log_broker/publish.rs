@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt as _};
 use swarm_ca::rpc_error_text;
-use swarm_proto::id::NodeId;
+use swarm_proto::id::{NodeId, SubscriptionId};
 use swarm_proto::v1::PublishLogsMessage;
 use tonic::Status;
 
@@ -16,7 +16,7 @@ use super::term::{Outbox, Term};
 pub(super) struct Publisher {
     term: Arc<Term>,
     node_id: NodeId,
-    current: Option<(String, Outbox)>,
+    current: Option<(SubscriptionId, Outbox)>,
     /// The error to report. Until anything else is known, it is a dropped call.
     error: Option<String>,
 }
@@ -83,14 +83,14 @@ impl Publisher {
             return Err(Status::invalid_argument("missing subscription ID"));
         }
         match &self.current {
-            Some((current, outbox)) if current == id => Ok(outbox.clone()),
+            Some((current, outbox)) if current.as_str() == id => Ok(outbox.clone()),
             Some(_) => {
                 Err(Status::invalid_argument("different subscription IDs in the same session"))
             }
             None => {
                 let outbox =
                     self.term.outbox(id, &self.node_id).ok_or_else(unknown_subscription)?;
-                self.current = Some((id.to_owned(), outbox.clone()));
+                self.current = Some((id.into(), outbox.clone()));
                 Ok(outbox)
             }
         }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_proto::id::{NodeId, ServiceId, TaskId};
+use swarm_proto::id::{NodeId, ServiceId, SubscriptionId, TaskId};
 use swarm_proto::v1::{Node, SubscriptionMessage, Task, TaskState};
 use swarm_store::Tables;
 
@@ -24,7 +24,7 @@ pub(super) struct IncompleteLogs {
 /// All subscriptions and the listening nodes.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
-    subscriptions: BTreeMap<String, Subscription>,
+    subscriptions: BTreeMap<SubscriptionId, Subscription>,
     listeners: BTreeMap<NodeId, ListenerId>,
     /// Whether nodes are still reconnecting after a change of the leader. Until then, clients that follow don't get
     /// reports about missing nodes.
@@ -90,7 +90,7 @@ impl Registry {
         if !(self.is_gathering && subscription.follows()) {
             subscription.miss(&self.listeners);
         }
-        self.subscriptions.insert(subscription.message.id.clone(), subscription);
+        self.subscriptions.insert(subscription.message.id.as_str().into(), subscription);
     }
 
     /// Removes a subscription.
@@ -164,7 +164,7 @@ impl Registry {
     }
 
     /// The subscriptions that the node has to serve.
-    pub(super) fn for_node(&self, node_id: &str) -> BTreeMap<String, SubscriptionMessage> {
+    pub(super) fn for_node(&self, node_id: &str) -> BTreeMap<SubscriptionId, SubscriptionMessage> {
         let affected = self
             .subscriptions
             .iter()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use swarm_proto::id::SubscriptionId;
 use swarm_proto::v1::{LogMessage, SubscriptionMessage};
 use swarm_store::{Change, Commit, Delta, Tables, Watch};
 use tokio::sync::{mpsc, watch};
@@ -29,7 +30,7 @@ pub(super) struct Term {
 
 struct State {
     registry: Registry,
-    outboxes: BTreeMap<String, Outbox>,
+    outboxes: BTreeMap<SubscriptionId, Outbox>,
 }
 
 impl Term {
@@ -103,7 +104,7 @@ impl Term {
         tables: &Tables,
     ) -> mpsc::Receiver<Vec<LogMessage>> {
         let (outbox, messages) = mpsc::channel(OUTBOX_BATCHES_MAX);
-        self.state().outboxes.insert(message.id.clone(), outbox);
+        self.state().outboxes.insert(message.id.as_str().into(), outbox);
         self.change(|registry| registry.subscribe(message, tables));
         messages
     }

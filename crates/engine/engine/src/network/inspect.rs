@@ -17,7 +17,9 @@ impl Networks {
     fn describe(&self, network: &Network) -> NetworkInspect {
         let definition = network.definition.clone();
         let attachments = network.attachments().into_iter();
-        let attachments = attachments.chain(self.overlays.attachments(&definition.id));
+        let on_overlay = self.overlays.attachments(&definition.id).into_iter();
+        let attachments =
+            attachments.chain(on_overlay.map(|(id, attachment)| (id.into(), attachment)));
         let containers =
             attachments.map(|(id, attachment)| (id.clone(), self.describe_member(&id, attachment)));
         let subnets = definition.subnets.iter().map(|subnet| show(network, subnet)).collect();

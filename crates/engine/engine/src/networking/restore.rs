@@ -21,12 +21,14 @@ impl Networking {
         let mut kept = BTreeSet::new();
         for id in unreadable {
             let endpoints = self.networks.overlays().endpoints(id.as_str()).into_iter();
-            kept.extend(endpoints.map(|(network_id, _)| (network_id, id.to_string())));
+            kept.extend(endpoints.map(|(network_id, _)| (network_id, id.as_str().into())));
         }
         for record in &mut records {
             self.restore_leases(record);
             let leases = record.sandbox.leases.values();
-            kept.extend(leases.map(|lease| (lease.network_id.clone(), record.id.to_string())));
+            kept.extend(
+                leases.map(|lease| (lease.network_id.as_str().into(), record.id.as_str().into())),
+            );
         }
         self.restore_endpoints(&mut records, unreadable).await;
         for (container, record) in running.into_iter().zip(&mut records) {
@@ -65,7 +67,10 @@ impl Networking {
             let name = &network.definition.name;
             let sandbox = &mut record.sandbox;
             if record.networks.contains_key(name) && !sandbox.leases.contains_key(name) {
-                sandbox.leases.insert(name.clone(), Lease { network_id, address: attachment.ipv4 });
+                sandbox.leases.insert(
+                    name.clone(),
+                    Lease { network_id: network_id.into(), address: attachment.ipv4 },
+                );
                 sandbox.attachments.insert(name.clone(), attachment);
                 sandbox.ingress =
                     sandbox.ingress.take().or(network.definition.ingress.then(|| name.clone()));

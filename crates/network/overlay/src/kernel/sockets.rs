@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use swarm_base::log::causes;
 use swarm_network::netns;
 use swarm_network::packet::{self, ArpSocket};
+use swarm_proto::id::NetworkId;
 
 use super::router::Router;
 use crate::definition::Path;
@@ -24,7 +25,7 @@ const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
-    by_network: BTreeMap<String, Slot>,
+    by_network: BTreeMap<NetworkId, Slot>,
     /// Closing a socket takes milliseconds, which must not be spent while the state is locked.
     unused: Vec<Link>,
 }
@@ -50,7 +51,7 @@ impl Sockets {
     pub(crate) fn follow<'a>(
         &mut self,
         now: Instant,
-        routers: impl Iterator<Item = (&'a String, &'a Router)>,
+        routers: impl Iterator<Item = (&'a NetworkId, &'a Router)>,
     ) {
         let mut old = std::mem::take(&mut self.by_network);
         for (id, router) in routers {
@@ -63,7 +64,7 @@ impl Sockets {
             }
             let socket = netns::run_in(&router.netns, || ArpSocket::open(index)).flatten();
             if let (Err(error), None) = (&socket, known) {
-                tracing::warn!(network.id = id, error = causes(error), "can't probe other nodes");
+                tracing::warn!(network.id = %id, error = causes(error), "can't probe other nodes");
             }
             let link = socket.ok().map(|socket| Link { socket, opened_at: now, has_frames: false });
             self.by_network.insert(id.clone(), Slot { identity, tried_at: now, link });
@@ -72,7 +73,7 @@ impl Sockets {
     }
 
     /// The open sockets, by network.
-    pub(crate) fn links_mut(&mut self) -> impl Iterator<Item = (&String, &mut Link)> {
+    pub(crate) fn links_mut(&mut self) -> impl Iterator<Item = (&NetworkId, &mut Link)> {
         self.by_network.iter_mut().filter_map(|(id, slot)| Some((id, slot.link.as_mut()?)))
     }
 

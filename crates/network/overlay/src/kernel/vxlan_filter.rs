@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarm_base::log::causes;
 use swarm_network::firewall::{self, Family, Guard};
 use swarm_network::nft::{self, elements::Elements};
+use swarm_proto::id::NetworkId;
 
 use super::faults;
 use super::router::elements;
@@ -24,7 +25,7 @@ use crate::view::Part;
 pub(crate) struct VxlanFilter {
     rules: Arc<Mutex<Rules>>,
     /// The identifier of each network.
-    vnis: BTreeMap<String, u32>,
+    vnis: BTreeMap<NetworkId, u32>,
     /// Restores the table after another firewall has removed it.
     guard: Option<Guard>,
 }
@@ -41,7 +42,7 @@ impl VxlanFilter {
         if plan.definition.is_encrypted {
             return Ok(());
         }
-        self.vnis.insert(id.to_owned(), tunnel.vni);
+        self.vnis.insert(id.into(), tunnel.vni);
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
         plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.needed_end(*node)));

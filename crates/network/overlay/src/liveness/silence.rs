@@ -249,8 +249,9 @@ fn outdate(step: &mut Step<'_>, (path, node): Target) {
         if network.definition.is_encrypted() == (path == Path::Encrypted)
             && network.has_endpoints_on(node)
         {
-            let services =
-                network.endpoints_on(node).map(|record| Part::Service(record.service_id.clone()));
+            let services = network
+                .endpoints_on(node)
+                .map(|record| Part::Service(record.service_id.as_str().into()));
             step.changes.add(id, services);
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::id::NetworkId;
 use swarm_proto::liveness::message::Kind;
 use swarm_proto::liveness::{Answer, Backend, Notice, Question};
 use swarm_proto::network::recipient;
@@ -24,7 +25,7 @@ const NOTICE_ROUNDS: std::ops::RangeInclusive<u64> = 1..=6;
 const RECHECK_ROUNDS: u64 = 2;
 
 /// A network's ID, and a node on it.
-type Host = (String, NodeNumber);
+type Host = (NetworkId, NodeNumber);
 
 #[derive(Debug)]
 pub(super) struct Words {
@@ -36,7 +37,7 @@ pub(super) struct Words {
     /// By nonce.
     open: BTreeMap<u64, Asked>,
     /// The round in which each task of this node was first seen to have ended, while the managers still send to it.
-    own_ended: BTreeMap<(String, Ipv4Addr), u64>,
+    own_ended: BTreeMap<(NetworkId, Ipv4Addr), u64>,
     /// The last node that had its turn.
     visited: Option<Host>,
 }
@@ -63,7 +64,7 @@ impl Words {
 
     pub(super) fn ask_soon(&mut self, carrier: &Carrier<'_>, node: NodeNumber) {
         if carrier.backends_on(node).next().is_some() {
-            self.due.insert((carrier.id.to_owned(), node), ATTEMPTS);
+            self.due.insert((carrier.id.into(), node), ATTEMPTS);
         }
     }
 
@@ -95,7 +96,7 @@ impl Words {
         let is_awaited = self
             .open
             .get(&answer.nonce)
-            .is_some_and(|asked| asked.host.0 == carrier.id && asked.host.1 == from);
+            .is_some_and(|asked| asked.host.0.as_str() == carrier.id && asked.host.1 == from);
         if !is_awaited || !self.signatures.is_from(carrier, from, answer) {
             return;
         }
@@ -103,7 +104,7 @@ impl Words {
         if !self.open.values().any(|other| other.host == asked.host && other.round == asked.round) {
             self.due.remove(&asked.host);
         }
-        let ended = step.suspensions.ended.entry(carrier.id.to_owned()).or_default();
+        let ended = step.suspensions.ended.entry(carrier.id.into()).or_default();
         for record in
             carrier.backends_on(from).filter(|record| asked.backends.contains(&backend(record)))
         {
@@ -139,7 +140,8 @@ impl Words {
     }
 
     fn ask(&mut self, step: &mut Step<'_>, host: Host) {
-        let Some(position) = step.carriers.iter().position(|carrier| carrier.id == host.0) else {
+        let Some(position) = step.carriers.iter().position(|carrier| carrier.id == host.0.as_str())
+        else {
             return;
         };
         let backends: Vec<Backend> =
@@ -165,7 +167,7 @@ impl Words {
             let mut has_news = false;
             let own = carrier.backends_on(step.view.own);
             for record in own.filter(|record| !is_served_here(carrier, backend(record))) {
-                let key = (carrier.id.to_owned(), record.address.into());
+                let key = (carrier.id.into(), record.address.into());
                 let since = before.get(&key).copied().unwrap_or(self.round);
                 has_news |= NOTICE_ROUNDS.contains(&(self.round - since));
                 self.own_ended.insert(key, since);
@@ -179,14 +181,13 @@ impl Words {
     /// The node whose turn it is. This makes up for lost notices, and serves a node that alone has no manager.
     fn next_visit(&mut self, carriers: &[Carrier<'_>]) -> Option<Host> {
         let first = carriers.first()?;
-        let (id, node) =
-            self.visited.take().unwrap_or_else(|| (first.id.to_owned(), first.view.own));
+        let (id, node) = self.visited.take().unwrap_or_else(|| (first.id.into(), first.view.own));
         let later = carriers.iter().filter(|carrier| carrier.id >= id.as_str());
-        let starts =
-            later.map(|carrier| (carrier, if carrier.id == id { node } else { NodeNumber(0) }));
+        let starts = later
+            .map(|carrier| (carrier, if carrier.id == id.as_str() { node } else { NodeNumber(0) }));
         let mut starts = starts.chain(carriers.iter().map(|carrier| (carrier, NodeNumber(0))));
-        self.visited = starts
-            .find_map(|(carrier, from)| Some((carrier.id.to_owned(), carrier.node_after(from)?)));
+        self.visited =
+            starts.find_map(|(carrier, from)| Some((carrier.id.into(), carrier.node_after(from)?)));
         self.visited.clone()
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use swarm_base::log::causes;
 use swarm_network::netlink::RoutingChanges;
 use swarm_network::netns;
+use swarm_proto::id::{ContainerId, NetworkId};
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -25,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The task of each container. Dropping its set ends it.
 #[derive(Debug, Default)]
-pub(super) struct RoutingWatches(Mutex<HashMap<String, JoinSet<()>>>);
+pub(super) struct RoutingWatches(Mutex<HashMap<ContainerId, JoinSet<()>>>);
 
 impl Overlays {
     pub(super) fn watch_host_routing(&self) {
@@ -37,7 +38,7 @@ impl Overlays {
 
     /// Follows the containers of the previous daemon, which may have changed their routing meanwhile.
     pub(super) async fn watch_all_routing(&self) {
-        let namespaces: HashMap<String, PathBuf> = {
+        let namespaces: HashMap<ContainerId, PathBuf> = {
             let entries = self.inner.shared.lock();
             let locals = entries.values().flat_map(|entry| entry.locals.values());
             locals
@@ -50,7 +51,12 @@ impl Overlays {
     }
 
     /// Follows a container, unless it is followed already.
-    pub(super) async fn watch_routing(&self, container: String, netns: PathBuf, is_outdated: bool) {
+    pub(super) async fn watch_routing(
+        &self,
+        container: ContainerId,
+        netns: PathBuf,
+        is_outdated: bool,
+    ) {
         if self.inner.routing_watches.0.lock().contains_key(&container) {
             return;
         }
@@ -74,7 +80,7 @@ impl Overlays {
                 self.inner.routing_watches.0.lock().insert(container, task);
             }
             Err(error) => tracing::warn!(
-                container.id = container,
+                container.id = %container,
                 error = causes(&error),
                 "can't follow a container's routing"
             ),
@@ -89,10 +95,11 @@ impl Overlays {
     }
 
     async fn update_routing(&self, container: &str, netns: &Path) -> Result<()> {
-        let endpoints: Vec<(String, Definition, Local)> = {
+        let endpoints: Vec<(NetworkId, Definition, Local)> = {
             let entries = self.inner.shared.lock();
             let own = entries.iter().filter_map(|(id, entry)| {
-                let local = entry.locals.values().find(|local| local.container_id == container)?;
+                let local =
+                    entry.locals.values().find(|local| local.container_id.as_str() == container)?;
                 Some((id.clone(), Definition::of(entry.definition.as_ref()?).ok()?, local.clone()))
             });
             own.collect()
@@ -121,7 +128,7 @@ async fn follow_host(inner: Weak<Inner>, changes: RoutingChanges) -> Option<()> 
 
 async fn follow(
     inner: Weak<Inner>,
-    container: String,
+    container: ContainerId,
     netns: PathBuf,
     changes: RoutingChanges,
     is_outdated: bool,
@@ -136,7 +143,7 @@ async fn follow(
         if let Err(error) = (Overlays { inner }).update_routing(&container, &netns).await {
             // The container may just have ended.
             tracing::debug!(
-                container.id = container,
+                container.id = %container,
                 error = causes(&error),
                 "can't read a container's routing"
             );
@@ -146,7 +153,7 @@ async fn follow(
 }
 
 /// Runs in a container's namespace. Returns the networks on which its routing has changed.
-fn inspect(endpoints: Vec<(String, Definition, Local)>) -> Result<Vec<(String, OwnRouting)>> {
+fn inspect(endpoints: Vec<(NetworkId, Definition, Local)>) -> Result<Vec<(NetworkId, OwnRouting)>> {
     let seen = container::observe()?;
     let mut changed = Vec::new();
     for (id, definition, local) in endpoints {
@@ -155,7 +162,7 @@ fn inspect(endpoints: Vec<(String, Definition, Local)>) -> Result<Vec<(String, O
             && let Err(error) = container::route_forwarded_answers(&local.attachment)
         {
             tracing::warn!(
-                container.id = local.container_id,
+                container.id = %local.container_id,
                 error = causes(&error),
                 "a task's guests can't answer on ingress ports"
             );

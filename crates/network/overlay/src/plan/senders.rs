@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use swarm_proto::id::NetworkId;
+
 use crate::node_number::NodeNumber;
 
 /// Which packets are ours.
@@ -20,7 +22,7 @@ pub(crate) struct Scope {
 
 #[derive(Debug, Default)]
 pub(crate) struct Senders {
-    by_network: BTreeMap<String, BTreeMap<NodeNumber, IpAddr>>,
+    by_network: BTreeMap<NetworkId, BTreeMap<NodeNumber, IpAddr>>,
     /// How many tunnels lead to each address.
     counts: BTreeMap<IpAddr, usize>,
     /// The addresses that have come or gone since [`Senders::take_changes`].
@@ -31,7 +33,7 @@ impl Senders {
     /// Sets or removes the tunnel of a network to a node.
     pub(crate) fn set(&mut self, network: &str, node: NodeNumber, end: Option<IpAddr>) {
         let old = match end {
-            Some(end) => self.by_network.entry(network.to_owned()).or_default().insert(node, end),
+            Some(end) => self.by_network.entry(network.into()).or_default().insert(node, end),
             None => self.by_network.get_mut(network).and_then(|ends| ends.remove(&node)),
         };
         end.into_iter().for_each(|end| self.count(end, 1));

@@ -93,7 +93,7 @@ pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {
         address(last),
         Local {
             version: 1,
-            container_id: String::new(),
+            container_id: "".into(),
             attachment,
             addresses,
             is_ready,

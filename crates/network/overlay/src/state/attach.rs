@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use swarm_network::netlink::delete_link_promptly;
 use swarm_network::{AttachRequest, Attachment, netns};
 use swarm_proto::endpoints::{EndpointRecord, endpoint_record};
+use swarm_proto::id::NetworkId;
 
 use super::OverlayState;
 use crate::kernel::container;
@@ -71,7 +72,7 @@ impl OverlayState {
             let attachment = attachment.clone();
             let local = Local {
                 version: VERSION,
-                container_id,
+                container_id: container_id.into(),
                 attachment,
                 addresses,
                 is_ready: None,
@@ -102,7 +103,7 @@ impl OverlayState {
 
     /// Records on all networks whether this node itself knows that a container can take connections.
     pub(crate) fn set_ready(&mut self, container_id: &str, is_ready: bool) {
-        let networks: Vec<String> = self.routers.keys().cloned().collect();
+        let networks: Vec<NetworkId> = self.routers.keys().cloned().collect();
         for id in networks {
             let Some(address) = self.address_of(&id, container_id) else { continue };
             self.change_local(&id, address, |local| local.is_ready = Some(is_ready));
@@ -131,13 +132,16 @@ impl OverlayState {
             && let Err(error) = local.save(&self.directory.join(id))
         {
             let error = swarm_base::log::causes(&error);
-            tracing::warn!(container.id = local.container_id, error, "can't save an endpoint");
+            tracing::warn!(container.id = %local.container_id, error, "can't save an endpoint");
         }
     }
 
     fn address_of(&self, id: &str, container_id: &str) -> Option<Ipv4Addr> {
         let locals = self.shared.locals(id);
-        locals.iter().find(|(_, local)| local.container_id == container_id).map(|(at, _)| *at)
+        locals
+            .iter()
+            .find(|(_, local)| local.container_id.as_str() == container_id)
+            .map(|(at, _)| *at)
     }
 
     fn reconcile_address(&mut self, id: &str, address: Ipv4Addr) {

@@ -7,6 +7,7 @@ use swarm_network::netlink::Netlink;
 use swarm_network::netns;
 use swarm_proto::endpoints::Frame;
 use swarm_proto::endpoints::endpoint_record::State as EndpointState;
+use swarm_proto::id::ContainerId;
 
 use super::{OverlayState, plan};
 use crate::definition::Definition;
@@ -29,7 +30,7 @@ pub(crate) struct Checked {
     pub(crate) differences: Vec<String>,
     /// What the DNS server must answer, and to which containers.
     pub(crate) zone: Zone,
-    pub(crate) containers: Vec<String>,
+    pub(crate) containers: Vec<ContainerId>,
 }
 
 impl OverlayState {
@@ -43,7 +44,7 @@ impl OverlayState {
         let mut all = Vec::new();
         for id in view.networks.keys() {
             let mut checked =
-                Checked { id: id.clone(), name: name(&view, id), ..Checked::default() };
+                Checked { id: id.to_string(), name: name(&view, id), ..Checked::default() };
             if let Err(error) = self.check_network(&view, &mut checked) {
                 checked.differences.push(causes(&error));
             }
@@ -55,7 +56,7 @@ impl OverlayState {
         {
             let differences = vec!["the node should not have this network".to_owned()];
             all.push(Checked {
-                id: id.clone(),
+                id: id.to_string(),
                 name: name(&self.view, id),
                 differences,
                 ..Default::default()

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use swarm_proto::id::NetworkId;
+
 use super::OverlayState;
 use crate::definition::Path;
 use crate::kernel::router::Router;
@@ -26,7 +28,7 @@ impl OverlayState {
             let others =
                 ring.map(|(node, _)| *node).filter(|node| *node != own && !absent.contains(node));
             let carried = others.filter_map(|node| {
-                let has_node = |(id, router): &(&String, &Router)| {
+                let has_node = |(id, router): &(&NetworkId, &Router)| {
                     router.definition.is_ingress || self.view.networks[*id].has_endpoints_on(node)
                 };
                 Some((routers.iter().position(has_node)?, node))
@@ -50,7 +52,7 @@ impl OverlayState {
     }
 
     /// The routers of the networks that work, and that the managers still send.
-    pub(super) fn active_routers(&self) -> impl Iterator<Item = (&String, &Router)> {
+    pub(super) fn active_routers(&self) -> impl Iterator<Item = (&NetworkId, &Router)> {
         self.routers.iter().filter(|(id, _)| {
             !self.failures.contains_key(*id)
                 && self.view.networks.get(*id).is_some_and(|network| !network.is_retired)

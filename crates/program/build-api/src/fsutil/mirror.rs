@@ -11,8 +11,15 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, XattrFlags};
-use rustix::io::Errno;
+use nix::errno::Errno;
+use nix::fcntl::{AtFlags, OFlag, openat};
+use nix::sys::stat::{
+    FchmodatFlags, FileStat, Mode, SFlag, UtimensatFlags, fchmod, fchmodat, fstatat, futimens,
+    makedev, mkdirat, mknodat, utimensat,
+};
+use nix::sys::time::TimeSpec;
+use nix::unistd::{UnlinkatFlags, symlinkat, unlinkat};
+use rustix::fs::{XattrFlags, fsetxattr};
 
 use super::backlog::Backlog;
 use super::{CAPABILITY, NANOS_PER_SECOND, Packet, Stat};
@@ -75,18 +82,18 @@ impl Mirror {
     pub(super) fn add(&mut self, stat: &Stat) -> io::Result<Need> {
         let path = stat.path.as_slice();
         let old = if self.enter(path)? {
-            match sys::statat(&self.root, path, AtFlags::SYMLINK_NOFOLLOW) {
-                Err(Errno::NOENT) => None,
+            match fstatat(&self.root, path, AtFlags::AT_SYMLINK_NOFOLLOW) {
+                Err(Errno::ENOENT) => None,
                 found => Some(found?),
             }
         } else {
             None
         };
         let file_type = stat.file_type();
-        let is_hard_link = file_type == FileType::RegularFile && !stat.link.is_empty();
+        let is_hard_link = file_type == SFlag::S_IFREG && !stat.link.is_empty();
         let is_kept = old.is_some_and(|old| {
-            FileType::from_raw_mode(old.st_mode) == file_type
-                && (file_type == FileType::Directory || is_hard_link || looks_unchanged(&old, stat))
+            SFlag::from_bits_truncate(old.st_mode) == file_type
+                && (file_type == SFlag::S_IFDIR || is_hard_link || looks_unchanged(&old, stat))
         });
         // A file is never changed in place, since it may have other hard links.
         if old.is_some() && !is_kept {
@@ -94,9 +101,9 @@ impl Mirror {
         }
         let later = || Packet { stat: Some(stat.clone()), ..Packet::default() };
         match file_type {
-            FileType::Directory => {
+            SFlag::S_IFDIR => {
                 if !is_kept {
-                    sys::mkdirat(&self.root, path, Mode::RWXU)?;
+                    mkdirat(&self.root, path, Mode::S_IRWXU)?;
                 }
                 if !old.is_some_and(|old| is_kept && has_same_access(&old, stat)) {
                     self.set_access(stat)?;
@@ -107,13 +114,13 @@ impl Mirror {
             _ if is_hard_link => self.links.push(&later())?,
             _ if is_kept && stat.size == 0 => {}
             _ if is_kept && !self.is_suspect(stat) => return Ok(Need::Proof),
-            FileType::RegularFile => return Ok(Need::Content),
+            SFlag::S_IFREG => return Ok(Need::Content),
             _ => {
-                if file_type == FileType::Symlink {
-                    sys::symlinkat(stat.link.as_slice(), &self.root, path)?;
+                if file_type == SFlag::S_IFLNK {
+                    symlinkat(stat.link.as_slice(), &self.root, path)?;
                 } else {
-                    let device = sys::makedev(stat.major as u32, stat.minor as u32);
-                    sys::mknodat(&self.root, path, file_type, Mode::empty(), device)?;
+                    let device = makedev(stat.major.cast_unsigned(), stat.minor.cast_unsigned());
+                    mknodat(&self.root, path, file_type, Mode::empty(), device)?;
                 }
                 self.set_access(stat)?;
                 self.set_time(stat)?;
@@ -124,20 +131,20 @@ impl Mirror {
 
     /// Opens a file that [`add`](Self::add) has kept.
     pub(super) fn open_kept(&self, stat: &Stat) -> io::Result<File> {
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        Ok(sys::openat(&self.root, stat.path.as_slice(), flags, Mode::empty())?.into())
+        let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        Ok(openat(&self.root, stat.path.as_slice(), flags, Mode::empty())?.into())
     }
 
     /// Creates a new file in the place of a kept one.
     pub(super) fn replace(&self, stat: &Stat) -> io::Result<File> {
-        sys::unlinkat(&self.root, stat.path.as_slice(), AtFlags::empty())?;
+        unlinkat(&self.root, stat.path.as_slice(), UnlinkatFlags::NoRemoveDir)?;
         self.create(stat)
     }
 
     /// Creates a file that [`add`](Self::add) has asked for. This fails if the copy has kept one.
     pub(super) fn create(&self, stat: &Stat) -> io::Result<File> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        Ok(sys::openat(&self.root, stat.path.as_slice(), flags, Mode::RUSR | Mode::WUSR)?.into())
+        let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
+        Ok(openat(&self.root, stat.path.as_slice(), flags, Mode::S_IRUSR | Mode::S_IWUSR)?.into())
     }
 
     /// Ends the list, and removes what it did not have.
@@ -162,7 +169,7 @@ impl Mirror {
     /// Whether a file that looks unchanged is compared however large the context is.
     fn is_suspect(&mut self, stat: &Stat) -> bool {
         // Archives and reproducible builds stamp files with whole seconds, so such a time says nothing.
-        if times(stat).last_modification.tv_nsec == 0 {
+        if modified(stat).tv_nsec() == 0 {
             return true;
         }
         let is_wanted =
@@ -225,16 +232,16 @@ impl Mirror {
 
     fn set_access(&self, stat: &Stat) -> io::Result<()> {
         std::os::unix::fs::lchown(self.resolve(&stat.path), Some(stat.uid), Some(stat.gid))?;
-        if stat.file_type() != FileType::Symlink {
-            let mode = Mode::from_raw_mode(stat.permissions());
-            sys::chmodat(&self.root, stat.path.as_slice(), mode, AtFlags::empty())?;
+        if stat.file_type() != SFlag::S_IFLNK {
+            let mode = Mode::from_bits_truncate(stat.permissions());
+            fchmodat(&self.root, stat.path.as_slice(), mode, FchmodatFlags::FollowSymlink)?;
         }
         Ok(())
     }
 
     fn set_time(&self, stat: &Stat) -> io::Result<()> {
-        let path = stat.path.as_slice();
-        Ok(sys::utimensat(&self.root, path, &times(stat), AtFlags::SYMLINK_NOFOLLOW)?)
+        let (path, time) = (stat.path.as_slice(), modified(stat));
+        Ok(utimensat(&self.root, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
     }
 
     fn resolve(&self, path: &[u8]) -> PathBuf {
@@ -252,12 +259,12 @@ impl Directory {
 pub(super) fn complete(file: &File, stat: &Stat, digest: &[u8; 32]) -> io::Result<()> {
     // A change of the owner clears setuid bits and capabilities.
     std::os::unix::fs::fchown(file, Some(stat.uid), Some(stat.gid))?;
-    sys::fchmod(file, Mode::from_raw_mode(stat.permissions()))?;
+    fchmod(file, Mode::from_bits_truncate(stat.permissions()))?;
     if let Some(value) = stat.attributes.get(CAPABILITY) {
-        sys::fsetxattr(file, CAPABILITY, value, XattrFlags::empty())?;
+        fsetxattr(file, CAPABILITY, value, XattrFlags::empty())?;
     }
     swarm_builder::remember_digest(file, digest);
-    Ok(sys::futimens(file, &times(stat))?)
+    Ok(futimens(file, &modified(stat), &modified(stat))?)
 }
 
 /// Puts a path in front of an error.
@@ -270,26 +277,21 @@ fn is_clean(path: &[u8]) -> bool {
 }
 
 /// Setting a capability does not change the time, so a file that has one never looks unchanged.
-fn looks_unchanged(old: &sys::Stat, stat: &Stat) -> bool {
-    let time = times(stat).last_modification;
-    stat.file_type() == FileType::RegularFile
-        && i128::from(old.st_mtime) == i128::from(time.tv_sec)
-        && i128::from(old.st_mtime_nsec) == i128::from(time.tv_nsec)
+fn looks_unchanged(old: &FileStat, stat: &Stat) -> bool {
+    stat.file_type() == SFlag::S_IFREG
+        && TimeSpec::new(old.st_mtime, old.st_mtime_nsec) == modified(stat)
         && old.st_size == stat.size
         && has_same_access(old, stat)
         && !stat.attributes.contains_key(CAPABILITY)
 }
 
-fn has_same_access(old: &sys::Stat, stat: &Stat) -> bool {
+fn has_same_access(old: &FileStat, stat: &Stat) -> bool {
     (old.st_mode & 0o7777, old.st_uid, old.st_gid) == (stat.permissions(), stat.uid, stat.gid)
 }
 
-fn times(stat: &Stat) -> Timestamps {
-    let time = Timespec {
-        tv_sec: stat.modified_nanos.div_euclid(NANOS_PER_SECOND),
-        tv_nsec: stat.modified_nanos.rem_euclid(NANOS_PER_SECOND) as _,
-    };
-    Timestamps { last_access: time, last_modification: time }
+fn modified(stat: &Stat) -> TimeSpec {
+    let nanos = stat.modified_nanos;
+    TimeSpec::new(nanos.div_euclid(NANOS_PER_SECOND), nanos.rem_euclid(NANOS_PER_SECOND))
 }
 
 fn remove(path: &Path) -> io::Result<()> {

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use rustix::fs::FileType;
+use nix::sys::stat::{SFlag, major, minor};
 use tokio::sync::mpsc;
 
 use super::{Kind, NANOS_PER_SECOND, Packet, Stat, go_mode};
@@ -41,8 +41,8 @@ pub(crate) fn send(
         let metadata = root.join(&path).symlink_metadata()?;
         let stat = sender.describe(&path, &metadata)?;
         match stat.file_type() {
-            FileType::Directory => pending.extend(sender.children(&path)?),
-            FileType::RegularFile => drop(sender.files.insert(id, path)),
+            SFlag::S_IFDIR => pending.extend(sender.children(&path)?),
+            SFlag::S_IFREG => drop(sender.files.insert(id, path)),
             _ => {}
         }
         id += 1;
@@ -93,8 +93,8 @@ impl Sender<'_> {
             size: if metadata.is_dir() { 0 } else { metadata.len() as i64 },
             modified_nanos: seconds.saturating_add(metadata.mtime_nsec()),
             link: link.into_os_string().into_vec(),
-            major: rustix::fs::major(metadata.rdev()).into(),
-            minor: rustix::fs::minor(metadata.rdev()).into(),
+            major: major(metadata.rdev()).cast_signed(),
+            minor: minor(metadata.rdev()).cast_signed(),
             ..Stat::default()
         })
     }

@@ -45,8 +45,7 @@ fn a_copy_follows_its_directory_and_keeps_unchanged_files() {
     fs::hard_link(from.join("a/file"), from.join("hard")).unwrap();
     symlink("/etc", from.join("link")).unwrap();
     std::os::unix::net::UnixListener::bind(from.join("socket")).unwrap();
-    let fifo = (from.join("fifo"), rustix::fs::Mode::RUSR);
-    rustix::fs::mknodat(rustix::fs::CWD, fifo.0, FileType::Fifo, fifo.1, 0).unwrap();
+    nix::unistd::mkfifo(&from.join("fifo"), nix::sys::stat::Mode::S_IRUSR).unwrap();
     fs::set_permissions(from.join(odd), fs::Permissions::from_mode(0o4751)).unwrap();
     assert_eq!(sync(from, to), 7);
     let metadata = |name: &str| to.join(name).symlink_metadata().unwrap();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use swarm_kv::{Claim, StoreError};
+use swarm_proto::id::EngineId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout_at};
 
@@ -41,9 +42,10 @@ impl ClusterStore {
     }
 
     pub(super) async fn observe(&self) {
-        let alive = watch::Sender::<Option<BTreeSet<String>>>::default();
-        let mut tell =
-            |ids: Vec<String>, _| drop(alive.send_replace(Some(ids.into_iter().collect())));
+        let alive = watch::Sender::<Option<BTreeSet<EngineId>>>::default();
+        let mut tell = |ids: Vec<String>, _| {
+            drop(alive.send_replace(Some(ids.into_iter().map(EngineId::from).collect())))
+        };
         loop {
             // Each watch starts the count again.
             alive.send_replace(None);
@@ -55,7 +57,7 @@ impl ClusterStore {
         }
     }
 
-    async fn judge(&self, alive: &watch::Sender<Option<BTreeSet<String>>>) {
+    async fn judge(&self, alive: &watch::Sender<Option<BTreeSet<EngineId>>>) {
         let mut absences = Absences::default();
         let mut failures = Failures::default();
         loop {
@@ -80,7 +82,7 @@ impl ClusterStore {
                     {
                         return Ok(());
                     }
-                    tracing::warn!(engine.id = id, has_endpoints, "an engine is lost");
+                    tracing::warn!(engine.id = %id, has_endpoints, "an engine is lost");
                     self.change(CATALOG, |catalog: &mut Catalog| {
                         catalog.give_up(&id, has_endpoints);
                         Ok(())

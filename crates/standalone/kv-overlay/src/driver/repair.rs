@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use ipnet::Ipv4Net;
 use swarm_engine::Lease;
+use swarm_proto::id::NetworkId;
 use tokio::time::{sleep, timeout};
 
 use super::{ClusterStore, Failures, RETRY_DELAY};
@@ -58,8 +59,9 @@ impl ClusterStore {
         let registered = self.repair_registration(world).await;
         let removals = world.half_removed().map(|id| self.finish_removal(id));
         let removed: Result<()> = join_all(removals).await.into_iter().collect();
-        let listed = world.catalog.networks.iter().map(|network| &network.id);
-        let ids: BTreeSet<&String> = listed.chain(world.rosters.keys()).collect();
+        let listed = world.catalog.networks.iter().map(|network| network.id.as_str());
+        let ids: BTreeSet<&str> =
+            listed.chain(world.rosters.keys().map(NetworkId::as_str)).collect();
         let empty = Roster::default();
         let rosters = ids
             .into_iter()
@@ -111,12 +113,12 @@ impl ClusterStore {
             };
             self.change(id, correct).await?;
         }
-        let stored: BTreeSet<&String> = own.iter().map(|(_, it)| &it.container).collect();
+        let stored: BTreeSet<&str> = own.iter().map(|(_, it)| it.container.as_str()).collect();
         for (container, attachment) in self.engine.networks().overlays().attachments(id) {
-            if !stored.contains(&container) {
+            if !stored.contains(container.as_str()) {
                 let own = Ipv4Net::new(attachment.ipv4, attachment.prefix_len);
                 let own = own.unwrap_or_else(|_| attachment.ipv4.into());
-                is_complete &= self.restore(id, own, container).await?;
+                is_complete &= self.restore(id, own, container.into()).await?;
             }
         }
         Ok(is_complete)
