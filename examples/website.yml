@@ -14,12 +14,10 @@ services:
       - --providers.swarm.refreshseconds=5
     ports:
       - "80:80"
-    volumes:
-      # Traefik reads the labels of services through this socket, which gives it control of the swarm.
-      - /var/run/docker.sock:/var/run/docker.sock
     deploy:
-      placement:
-        constraints: [node.role==manager]
+      labels:
+        # Traefik reads the labels of services through a socket that can't change anything.
+        swarm.api: read
 
   web:
     image: nginx:stable

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -21,7 +21,10 @@ const FILES: [&str; 18] = [
     "swarm/liveness.proto",
     "swarm/load.proto",
     "swarm/tunnels.proto",
+    "swarm/users.proto",
 ];
+
+const AS_JSON: &str = r#"#[derive(serde::Serialize, serde::Deserialize)] #[serde(default, rename_all = "PascalCase")]"#;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -55,6 +58,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.ContainerSpec.image_lookup")
         .boxed(".swarm.tunnels.v1.Chunk.peer")
         .bytes(".swarm.tunnels.v1.Chunk.data")
+        .type_attribute(".swarm.users.v1.AuditEntry", AS_JSON)
         .codec_path("crate::codec::LeanCodec")
         .compile_fds(descriptors)?;
     Ok(())

@@ -3,4 +3,6 @@
 mod confinement;
 mod guards;
 mod other_users;
+mod read_only_socket;
 mod request_bodies;
+mod users;

@@ -5,6 +5,7 @@
 //! `daemon/cluster/executor/container`.
 
 mod access;
+mod api_socket;
 mod attachment;
 mod cluster_volumes;
 mod controller;
@@ -26,5 +27,6 @@ mod privileges;
 mod readiness;
 mod spec;
 
+pub use api_socket::read_only_socket;
 pub use executor::{ContainerExecutor, ExecutorConfig};
 pub use generic::{GenericResourceError, parse_generic_resources};

@@ -50,6 +50,7 @@ pub use config::AgentConfig;
 pub use connector::{AdmitError, Connection, Connector};
 pub use container::{
     ContainerExecutor, ExecutorConfig, GenericResourceError, parse_generic_resources,
+    read_only_socket,
 };
 pub use controller::{Controller, ControllerError, Executor, LogSink, Progress};
 pub use dependencies::Dependencies;

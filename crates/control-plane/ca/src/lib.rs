@@ -33,6 +33,7 @@ mod signer;
 pub mod tls;
 mod token;
 mod unlock_key;
+pub mod users;
 
 pub use chain::NodeCertificate;
 pub use cipher::{Cipher, SEALED_FORM, SecretKey};

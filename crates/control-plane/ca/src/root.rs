@@ -115,13 +115,13 @@ impl RootCa {
     /// Issues another root's certificate, in PEM, so that certificates signed by the other root chain up to either
     /// root.
     pub fn cross_sign(&self, root_pem: &[u8]) -> Result<Vec<u8>, CaError> {
-        let signer = self.signer.as_ref().ok_or(CaError::NoSigner)?;
+        let signer = self.signer()?;
         signer.cross_sign(&pem::certificates(root_pem)?[0])
     }
 
     /// A signing request for this root's own key, in PEM, with which another CA can cross-sign the root.
     pub(crate) fn signing_request(&self) -> Result<Vec<u8>, CaError> {
-        self.signer.as_ref().ok_or(CaError::NoSigner)?.request()
+        self.signer()?.request()
     }
 
     /// Whether all of the root's certificates remain valid for at least this long.
@@ -183,7 +183,7 @@ impl RootCa {
         identity: &Identity,
         validity: Validity,
     ) -> Result<Vec<u8>, CaError> {
-        let signer = self.signer.as_ref().ok_or(CaError::NoSigner)?;
+        let signer = self.signer()?;
         let mut chain = signer.sign(csr_pem, identity, validity)?;
         chain.extend_from_slice(&self.intermediates);
         Ok(chain)
@@ -203,6 +203,10 @@ impl RootCa {
         let request = crate::SigningRequest::generate()?;
         let chain = self.sign(request.csr_pem(), identity, expiry)?;
         Ok((request.key_pem().to_vec(), chain))
+    }
+
+    pub(crate) fn signer(&self) -> Result<&Signer, CaError> {
+        self.signer.as_deref().ok_or(CaError::NoSigner)
     }
 
     pub(crate) fn roots(&self) -> &Arc<RootCertStore> {

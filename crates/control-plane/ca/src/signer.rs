@@ -1,4 +1,4 @@
-//! Signs node certificates. It takes only the public key from a request; the CA sets everything else.
+//! Signs certificates. It takes only the public key from a request; the CA sets everything else.
 //!
 //! Mirrors SwarmKit's `SigningPolicy` and `PrepareCSR`.
 
@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SubjectPublicKeyInfo,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
+    SubjectPublicKeyInfo,
 };
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
@@ -46,6 +47,11 @@ impl Validity {
             expiry
         };
         Self { not_before: now - BACKDATE, not_after: now + expiry }
+    }
+
+    /// The validity of a certificate that is issued at `now`, and ends at `not_after`.
+    pub(crate) fn until(now: SystemTime, not_after: SystemTime) -> Self {
+        Self { not_before: now - BACKDATE, not_after }
     }
 
     /// The validity in a certificate.
@@ -153,6 +159,36 @@ impl Signer {
         let certificate = params.signed_by(&key, &self.issuer).map_err(CaError::Sign)?;
         Ok(pem::encode("CERTIFICATE", certificate.der()))
     }
+
+    /// Issues a certificate for a user or for the server that users call. No node can use it: it names neither a role
+    /// nor a swarm, and serves only one end of a connection.
+    pub(crate) fn sign_outsider(
+        &self,
+        key: &impl PublicKeyData,
+        outsider: &Outsider<'_>,
+        validity: Validity,
+    ) -> Result<CertificateDer<'static>, CaError> {
+        let (name, hosts, purpose) = match *outsider {
+            Outsider::User(name) => (name, &[][..], ExtendedKeyUsagePurpose::ClientAuth),
+            Outsider::Server(hosts) => ("swarm-api", hosts, ExtendedKeyUsagePurpose::ServerAuth),
+        };
+        let mut params = CertificateParams::new(hosts).map_err(CaError::Sign)?;
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![purpose];
+        params.use_authority_key_identifier_extension = true;
+        validity.apply(&mut params);
+        Ok(params.signed_by(key, &self.issuer).map_err(CaError::Sign)?.into())
+    }
+}
+
+/// The subject of a certificate that is not a node's.
+pub(crate) enum Outsider<'a> {
+    User(&'a str),
+    /// With its host names and IP addresses.
+    Server(&'a [String]),
 }
 
 /// The node's DNS names: its role, its ID and, for managers, the name of the CA.
@@ -166,7 +202,7 @@ fn alternative_names(identity: &Identity) -> Result<Vec<SanType>, CaError> {
 }
 
 /// The public key in a request. The request's own signature proves that the sender has the private key.
-fn public_key(csr_pem: &[u8]) -> Result<SubjectPublicKeyInfo, CaError> {
+pub(crate) fn public_key(csr_pem: &[u8]) -> Result<SubjectPublicKeyInfo, CaError> {
     let invalid = |what: &str| CaError::InvalidSigningRequest(what.to_owned());
     let der = CertificateSigningRequestDer::from_pem_slice(csr_pem)
         .map_err(|_| invalid("not a PEM request"))?;

@@ -44,12 +44,15 @@ pub fn for_raft(config: &ClientConfig) -> ClientConfig {
 /// A plain stream of bytes between two nodes, for images and volumes.
 pub const PEER_PROTOCOL: &[u8] = b"swarm-peer";
 
-/// The client configuration for such a stream.
-pub fn for_peer(config: &ClientConfig) -> ClientConfig {
+/// The client configuration for a connection that carries this protocol instead of gRPC.
+pub fn for_protocol(config: &ClientConfig, protocol: &[u8]) -> ClientConfig {
     let mut config = config.clone();
-    config.alpn_protocols = vec![PEER_PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![protocol.to_vec()];
     config
 }
+
+/// HTTP/1.1 from a worker to a manager's Docker API, for the tasks that have the read-only socket.
+pub const API_PROTOCOL: &[u8] = b"swarm-api";
 
 /// A node's server configuration. It verifies client certificates but does not require one, since joining nodes have
 /// none.
@@ -68,7 +71,7 @@ pub(crate) fn server(root: &RootCa, node: &NodeCertificate) -> Result<ServerConf
         .map_err(CaError::Tls)?;
     config.alpn_protocols = alpn();
     config.alpn_protocols.insert(0, RAFT_PROTOCOL.to_vec());
-    config.alpn_protocols.push(PEER_PROTOCOL.to_vec());
+    config.alpn_protocols.extend([PEER_PROTOCOL, API_PROTOCOL].map(<[u8]>::to_vec));
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -50,6 +50,7 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.images.v1.Images",
     "swarm.load.v1.Load",
     "swarm.absences.v1.Absences",
+    "swarm.users.v1.Users",
 ];
 /// Reads that every manager answers from its own replica, once it has caught up with the leader. Nodes are not among
 /// them, because only the leader knows which are reachable.
@@ -70,6 +71,7 @@ const READS: [&str; 13] = [
 ];
 /// The root certificates are the same on every manager.
 const ROOT_CERTIFICATE: &str = "/docker.swarmkit.v1.CA/GetRootCACertificate";
+const LIST_USERS: &str = "/swarm.users.v1.Records/ListUsers";
 /// Without a leader, any manager can still confirm to an existing member that it is one.
 const JOIN: &str = "/docker.swarmkit.v1.RaftMembership/Join";
 /// Calls with a streaming request, which cannot be retried.
@@ -80,7 +82,8 @@ const REQUEST_STREAMS: [&str; 4] = [
     "/swarm.tunnels.v1.Tunnels/Accept",
 ];
 /// The services whose calls all have one response, not a stream.
-const UNARY_SERVICES: [&str; 5] = [
+const UNARY_SERVICES: [&str; 6] = [
+    "swarm.users.v1.Users",
     "docker.swarmkit.v1.Control",
     "docker.swarmkit.v1.CA",
     "docker.swarmkit.v1.NodeCA",
@@ -104,6 +107,10 @@ pub(crate) async fn forward_to_leader(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
+    if path == LIST_USERS {
+        // A user who was just added or removed through this manager must show as such. Without a leader, the last state does.
+        leaders.caught_up().await;
+    }
     if !is_for_leader(path)
         || (leaders.is_leading() && (!is_query(path) || leaders.is_confirmed_leader().await))
         || (path == ROOT_CERTIFICATE && leaders.knows_cluster())

@@ -91,6 +91,9 @@ async fn read_body(request: Request) -> Result<Request, Status> {
 
 fn admits(path: &str) -> Admits {
     let service = path.trim_start_matches('/').split('/').next().unwrap_or_default();
+    if service.starts_with("swarm.users.v1.") {
+        return Admits::Managers;
+    }
     match service.strip_prefix("docker.swarmkit.v1.").unwrap_or_default() {
         "CA" | "NodeCA" => Admits::Anyone,
         "Control" | "Logs" | "RaftMembership" | "Health" | "Watch" => Admits::Managers,

@@ -15,6 +15,7 @@
 //! | `start`, `term`, `task_thread` | start a manager in stages, and run the leader's duties on threads of their own |
 //! | `gate`, `forward` | refuse callers before their request is read, and pass calls to the leader |
 //! | `control` | the Control service: validates, reads and changes the cluster's objects |
+//! | `access` | admits users and workers to the Docker API, changes users, and collects the audit logs |
 //! | `control_driver` | runs the control loops, which nothing else does |
 //! | `attachments` | attaches a node's own containers to overlay networks |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
@@ -37,6 +38,7 @@
 //!   does not start.
 //! - A backup is checked completely before anything is created from it.
 
+mod access;
 mod attachments;
 mod backup;
 mod bootstrap;

@@ -37,6 +37,8 @@ pub struct ManagerConfig {
     pub listener: TcpListener,
     /// Gets the connections on which other nodes read images and volumes from this one.
     pub peers: Option<swarm_transport::PeerSink>,
+    /// Gets the connections of users and workers to the Docker API.
+    pub reception: swarm_access::Reception,
     /// The address that nodes dial, `ip:port`. The IP address is unspecified if this node does not know it.
     pub advertise_addr: String,
     /// This node's certificate and the root.

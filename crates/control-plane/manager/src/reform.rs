@@ -37,7 +37,8 @@ pub(crate) fn reform(transaction: &mut Transaction<'_>, own: &str) -> Result<(),
         cluster.restore_count += 1;
         transaction.update(cluster)?;
     }
-    Ok(())
+    let suspensions = swarm_access::users::suspend_all(transaction.tables());
+    suspensions.into_iter().try_for_each(|write| transaction.write(write))
 }
 
 fn data_path_port(transaction: &Transaction<'_>) -> u32 {

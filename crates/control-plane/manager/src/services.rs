@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarm_access::AuditLog;
 use swarm_ca::{Identity, TlsMaterials};
 use swarm_dispatcher::{Config as DispatcherConfig, Dispatcher, EndpointsService};
 use swarm_orchestrator::Reports;
@@ -9,6 +10,8 @@ use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
+use swarm_proto::users::records_server::RecordsServer;
+use swarm_proto::users::users_server::UsersServer;
 use swarm_proto::v1::WeightedPeer;
 use swarm_proto::v1::ca_server::CaServer;
 use swarm_proto::v1::control_server::ControlServer;
@@ -28,6 +31,7 @@ use tokio::task::JoinHandle;
 use tonic::service::{Routes, RoutesBuilder};
 use tracing::error;
 
+use crate::access::{Records, Users};
 use crate::attachments::Attachments;
 use crate::control::Control;
 use crate::forward::{Leaders, forward_to_leader};
@@ -56,6 +60,8 @@ pub(crate) struct Services {
     health: Health,
     attachments: Attachments,
     tunnels: Tunnels,
+    users: Users,
+    records: Records,
 }
 
 impl Services {
@@ -63,6 +69,7 @@ impl Services {
         store: &Store,
         identity: &Identity,
         group: &Group,
+        audit_log: AuditLog,
         peers: watch::Receiver<Vec<WeightedPeer>>,
     ) -> Self {
         let dispatcher_config = DispatcherConfig {
@@ -88,11 +95,14 @@ impl Services {
             health: Health::new(store.clone(), organization),
             tunnels: Tunnels::new(store.clone(), images.clone()),
             images,
+            users: Users { store: store.clone() },
+            records: Records { group: group.clone(), audit_log },
             attachments: Attachments::new(store.clone(), organization),
         }
     }
 
-    pub(crate) fn routes(&self, identity: &Identity, leaders: Arc<Leaders>) -> Routes {
+    /// The services as this manager provides them itself, whether it leads or not.
+    pub(crate) fn own_routes(&self) -> Routes {
         let mut routes = RoutesBuilder::default();
         let control = ControlServer::new(self.control.clone());
         routes
@@ -110,12 +120,19 @@ impl Services {
             .add_service(TunnelsServer::new(self.tunnels.clone()))
             .add_service(RaftServer::new(self.raft.clone()))
             .add_service(RaftMembershipServer::new(self.membership.clone()))
+            .add_service(UsersServer::new(self.users.clone()))
+            .add_service(RecordsServer::new(self.records.clone()))
             .add_service(HealthServer::new(self.health.clone()));
+        routes.routes()
+    }
+
+    /// The services as callers get them: behind the gate, and from the leader where that is needed.
+    pub(crate) fn routes(&self, identity: &Identity, leaders: Arc<Leaders>) -> Routes {
         let layer = axum::middleware::from_fn_with_state(leaders, forward_to_leader);
         let gate = Gate::new(&identity.organization);
         // The last layer added is the first to see a call.
         let gate = axum::middleware::from_fn_with_state(gate, admit);
-        routes.routes().into_axum_router().layer(layer).layer(gate).into()
+        self.own_routes().into_axum_router().layer(layer).layer(gate).into()
     }
 }
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
+use swarm_access::Reception;
 use swarm_ca::{CertificateFiles, Identity, RaftKeys, TlsMaterials};
 use swarm_dispatcher::Dispatcher;
 use swarm_heartbeat::Listener;
@@ -30,6 +31,7 @@ use tokio::task::JoinSet;
 use tonic::service::Routes;
 use tracing::warn;
 
+use crate::access::{Door, Keeper};
 use crate::bootstrap::Bootstrap;
 use crate::changes;
 use crate::forward::Leaders;
@@ -107,6 +109,8 @@ struct Base {
     peers: watch::Sender<Vec<WeightedPeer>>,
     services: Services,
     routes: Routes,
+    door: Door,
+    keeper: Keeper,
 }
 
 /// [`ManagerConfig`] without the listener, which the server owns.
@@ -134,7 +138,7 @@ impl Prepared {
         };
         let advertised_addr = advertised_addr(&config, member.as_ref());
         refuse_copy(&config, member.as_ref(), &advertised_addr).await?;
-        let base = Base::new(identity, advertised_addr, &config.materials)?;
+        let base = Base::new(identity, advertised_addr, &config.materials, &config.reception)?;
         Ok(Self { config, base, member, asking })
     }
 
@@ -146,7 +150,11 @@ impl Prepared {
             config.listener,
             config.materials.clone(),
             base.routes.clone(),
-            Lanes { express: Some(base.raft_runtime.handle()), peers: config.peers },
+            Lanes {
+                express: Some(base.raft_runtime.handle()),
+                peers: config.peers,
+                api: Some(Arc::new(base.door.clone())),
+            },
         );
         let config = Settings {
             raft_dir: config.raft_dir,
@@ -223,6 +231,7 @@ impl Admitted {
         let mut tasks = JoinSet::new();
         tasks.spawn(watch_members(group.clone(), own.raft_id, base.peers));
         tasks.spawn(changes::report(store.clone(), raft.clone(), config.listener_of_changes));
+        tasks.spawn(base.keeper.run(raft.clone()));
         tasks.spawn(record_log(raft.clone(), file, config.raft_dir));
         tasks.spawn(announce(group.clone(), own, config.remotes));
         let (set_conflict, conflict) = watch::channel(String::new());
@@ -294,6 +303,7 @@ impl Base {
         identity: Identity,
         advertised_addr: String,
         materials: &TlsMaterials,
+        reception: &Reception,
     ) -> Result<Self, ManagerError> {
         let proposer = Arc::new(RaftProposer::default());
         let store = Store::new(proposer.clone());
@@ -307,9 +317,13 @@ impl Base {
         );
         let group = Group::new(members.clone(), transport, store.clone(), materials.clone());
         let (peers, watched_peers) = watch::channel(Vec::new());
-        let services = Services::new(&store, &identity, &group, watched_peers);
+        let services =
+            Services::new(&store, &identity, &group, reception.audit_log.clone(), watched_peers);
         let leaders = Arc::new(Leaders::new(group.clone(), advertised_addr.clone()));
-        let routes = services.routes(&identity, leaders);
+        let routes = services.routes(&identity, leaders.clone());
+        let last_state = local_from(identity.clone(), None, services.own_routes());
+        let (door, keeper) =
+            Door::new(store.clone(), &identity, leaders, last_state, reception.clone());
         Ok(Self {
             identity,
             advertised_addr,
@@ -321,6 +335,8 @@ impl Base {
             peers,
             services,
             routes,
+            door,
+            keeper,
         })
     }
 }

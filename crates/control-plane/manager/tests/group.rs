@@ -102,6 +102,7 @@ impl World {
             raft_id: 0,
             listener,
             peers: None,
+            reception: swarm_access::Reception::new(directory.join("audit")).0,
             advertise_addr: addr,
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,

@@ -68,6 +68,7 @@ impl World {
             raft_id: 7,
             listener,
             peers: None,
+            reception: swarm_access::Reception::new(directory.path().join("audit")).0,
             advertise_addr: addr.clone(),
             renewer: Renewer::new(materials.clone(), files.clone()),
             files,

@@ -1,7 +1,7 @@
 //! How this node's agent finds a manager: the one in this process if there is one, otherwise one of the known ones.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
@@ -9,14 +9,17 @@ use swarm_agent::{AdmitError, Connection, Connector};
 use swarm_ca::{Role, TlsMaterials};
 use swarm_proto::Channel;
 use swarm_proto::v1::SessionMessage;
-use swarm_transport::Credentials;
+use swarm_transport::{ByteStream, Credentials, connect_api};
 use tokio::sync::watch;
 
 use crate::cluster_identity::{Peer, Search, ask_all, left_out};
+use crate::error::NodeError;
 use crate::remotes::Remotes;
 
 /// The name that logs use for the manager in this process.
 const LOCAL: &str = "local";
+/// How long one manager may take to accept a connection to its API, before the next one is tried.
+const API_CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The managers that this node can connect to.
 pub(crate) struct Managers {
@@ -80,6 +83,24 @@ impl Managers {
         }
         let address = state.remotes.in_order(rand::random).into_iter().next()?;
         swarm_transport::connect(&address, Credentials::Member(materials.clone())).ok()
+    }
+
+    /// A connection to the Docker API of the first manager that serves it.
+    pub(crate) async fn connect_to_api(&self) -> Result<Box<dyn ByteStream>, NodeError> {
+        let addresses = self.state().remotes.in_order(rand::random);
+        let mut failures = Vec::new();
+        for address in addresses {
+            let connecting = connect_api(&address, &self.materials);
+            match tokio::time::timeout(API_CONNECT_MAX, connecting).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => failures.push(format!("{address}: {error}")),
+                Err(_) => failures.push(format!("{address}: no answer")),
+            }
+        }
+        Err(NodeError::unavailable(format!(
+            "no manager serves the API to this node ({})",
+            failures.join("; ")
+        )))
     }
 
     fn dial(&self, address: &str) -> Option<Channel> {

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarm_access::Reception;
 use swarm_base::Backoff;
 use swarm_ca::{CertificateFiles, Role, TlsMaterials};
 use swarm_csi::Plugins;
@@ -29,6 +30,7 @@ use tracing::{info, warn};
 use crate::connector::Managers;
 use crate::error::NodeError;
 use crate::log_removal;
+use crate::options::NodeConfig;
 use crate::state::{Record, StateDirectory};
 
 /// The first delay after a manager failed to start. It doubles up to [`RETRY_MAX`].
@@ -55,6 +57,7 @@ pub(crate) struct ManagerSupervisor {
     renewer: Renewer,
     managers: Arc<Managers>,
     listener_of_changes: mpsc::Sender<Event>,
+    reception: Reception,
     csi_plugins: Plugins,
     peers: Peers,
     address_change: Notify,
@@ -98,7 +101,7 @@ impl ManagerSupervisor {
         files: CertificateFiles,
         renewer: Renewer,
         managers: Arc<Managers>,
-        listener_of_changes: mpsc::Sender<Event>,
+        config: &NodeConfig,
     ) -> Self {
         let initial_raft_id = AtomicU64::new(record.get().raft_id);
         let forced = AtomicBool::new(record.get().force_new_cluster);
@@ -109,7 +112,8 @@ impl ManagerSupervisor {
             files,
             renewer,
             managers,
-            listener_of_changes,
+            listener_of_changes: config.listener_of_changes.clone(),
+            reception: config.reception.clone(),
             csi_plugins: Plugins::default(),
             peers: Peers::default(),
             address_change: Notify::new(),
@@ -210,6 +214,7 @@ impl ManagerSupervisor {
             raft_id: self.initial_raft_id.load(Ordering::Relaxed),
             listener,
             peers: Some(self.peers.sink()),
+            reception: self.reception.clone(),
             advertise_addr: saved.advertise_addr.clone(),
             materials: self.materials.clone(),
             files: self.files.clone(),

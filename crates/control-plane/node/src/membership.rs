@@ -7,13 +7,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use swarm_agent::{Agent, AgentConfig, Executor};
+use swarm_agent::{Agent, AgentConfig};
 use swarm_ca::{CertificateFiles, Role, RootCa, TlsMaterials, UnlockKey};
 use swarm_csi::NodeVolumes;
-use swarm_manager::BackupDirectory;
 use swarm_proto::Channel;
 use swarm_proto::v1::issuance_status::State;
-use swarm_proto::v1::watch_message::Event;
 use swarm_proto::v1::{NodeTlsInfo, SessionMessage};
 use swarm_transport::Renewer;
 use tokio::sync::{mpsc, watch};
@@ -25,6 +23,7 @@ use crate::backups::run_backups;
 use crate::connector::{Managers, managers_in};
 use crate::error::{ErrorClass, NodeError};
 use crate::manager_supervisor::{ManagerSupervisor, StartMode};
+use crate::options::NodeConfig;
 use crate::role::WantedRole;
 use crate::state::{Record, SavedMembership, StateDirectory};
 
@@ -51,11 +50,10 @@ impl Membership {
         directory: &StateDirectory,
         saved: SavedMembership,
         files: CertificateFiles,
-        executor: Arc<dyn Executor>,
         mode: StartMode,
-        backups: Option<BackupDirectory>,
-        listener_of_changes: mpsc::Sender<Event>,
+        config: &NodeConfig,
     ) -> Result<Self, NodeError> {
+        let executor = config.executor.clone();
         let materials = files.load().map_err(|error| {
             NodeError::system(format!("this node's certificate cannot be used: {error}"))
         })?;
@@ -70,7 +68,7 @@ impl Membership {
             files.clone(),
             renewer.clone(),
             managers.clone(),
-            listener_of_changes,
+            config,
         );
         let csi_plugins = volumes.as_ref().map(NodeVolumes::plugins).unwrap_or_default();
         let peers = executor.peers().cloned().unwrap_or_default();
@@ -122,7 +120,7 @@ impl Membership {
         tasks.spawn(address_watch::watch(record.clone(), supervisor.clone()));
         let runner = supervisor.clone();
         tasks.spawn(async move { runner.run().await });
-        if let Some(directory) = backups {
+        if let Some(directory) = config.backups.clone() {
             tasks.spawn(run_backups(supervisor.clone(), directory));
         }
         let connector = managers.clone();
@@ -156,6 +154,10 @@ impl Membership {
 
     pub(crate) fn known_managers(&self) -> Vec<(String, String)> {
         self.managers.list()
+    }
+
+    pub(crate) fn managers(&self) -> Arc<Managers> {
+        self.managers.clone()
     }
 
     pub(crate) fn is_manager(&self) -> bool {

@@ -11,6 +11,7 @@ use swarm_base::Backoff;
 use swarm_ca::{CaError, CertificateFiles};
 use swarm_manager::MetricsView;
 use swarm_proto::Channel;
+use swarm_transport::ByteStream;
 use tracing::{info, warn};
 
 use crate::address_watch;
@@ -182,6 +183,15 @@ impl Node {
         }
     }
 
+    /// Connects to the Docker API of a manager, for a task that has the read-only socket.
+    ///
+    /// # Errors
+    /// If this node is in no swarm, or no manager answers.
+    pub async fn connect_to_api(&self) -> Result<Box<dyn ByteStream>, NodeError> {
+        let managers = self.current().membership.as_ref().map(Membership::managers);
+        managers.ok_or_else(NodeError::not_a_manager)?.connect_to_api().await
+    }
+
     /// The ID of this node's cluster and the data for the manager's metrics. Empty and None if there are none.
     pub async fn figures(&self) -> (String, Option<MetricsView>) {
         let found = {
@@ -235,11 +245,8 @@ impl Node {
     ) -> Result<(), NodeError> {
         let directory = &self.shared.directory;
         directory.save(&saved).map_err(|error| NodeError::system(error.to_string()))?;
-        let executor = self.shared.config.executor.clone();
-        let backups = self.shared.config.backups.clone();
-        let changes = self.shared.config.listener_of_changes.clone();
         let membership =
-            Membership::start(directory, saved, files, executor, mode, backups, changes).await?;
+            Membership::start(directory, saved, files, mode, &self.shared.config).await?;
         membership.wait_until_ready().await;
         let mut current = self.current();
         current.error.clear();

@@ -30,6 +30,8 @@ pub struct NodeConfig {
     pub backups: Option<BackupDirectory>,
     /// Receives the cluster's changes, except those of tasks, while this node is a manager.
     pub listener_of_changes: mpsc::Sender<Event>,
+    /// Receives the connections of users and workers to the Docker API, while this node is a manager.
+    pub reception: swarm_access::Reception,
 }
 
 /// The options of `docker swarm init`.

@@ -83,7 +83,7 @@ impl Port {
         let listener = swarm_base::listen_tcp(addr).and_then(TcpListener::from_std);
         let listener =
             listener.inspect_err(|error| debug!(%addr, %error, "can't listen for peers"));
-        let lanes = Lanes { express: None, peers: Some(self.sink()) };
+        let lanes = Lanes { peers: Some(self.sink()), ..Lanes::default() };
         let forever = std::future::pending();
         let serving = serve(listener.ok()?, materials.clone(), Routes::default(), lanes, forever);
         // If the server fails, readers use the tunnel.

@@ -1,7 +1,8 @@
-//! Which nodes can take a task whose labels ask for a readiness check, a stop delay, privileges or devices.
+//! Which nodes can take a task whose labels ask for a readiness check, a stop delay, the API socket, privileges
+//! or devices.
 
 use swarm_proto::v1::{Node, Task, TaskPolicy};
-use swarm_task_rules::labels::{Access, Readiness, stop_delay};
+use swarm_task_rules::labels::{Access, Readiness, api, stop_delay};
 
 use crate::local_volumes::VolumeNeeds;
 use crate::refusal::{Refusal, STOCK_OR_OLDER};
@@ -12,6 +13,7 @@ pub(crate) struct PolicyNeeds {
     access: Access,
     has_readiness: bool,
     has_stop_delay: bool,
+    has_api_socket: bool,
     pub(crate) volumes: VolumeNeeds,
 }
 
@@ -21,6 +23,7 @@ impl PolicyNeeds {
             access: Access::of(task),
             has_readiness: Readiness::of(task).is_some(),
             has_stop_delay: !stop_delay::of(task.service_annotations.as_ref()).is_zero(),
+            has_api_socket: api::has_socket(task),
             volumes: VolumeNeeds::of(task),
         }
     }
@@ -35,6 +38,9 @@ impl PolicyNeeds {
         }
         if self.has_stop_delay && !policy.is_some_and(|policy| policy.delays_stops) {
             return Err(Refusal::Lacks("stop delays", STOCK_OR_OLDER.to_owned()));
+        }
+        if self.has_api_socket && !policy.is_some_and(|policy| policy.serves_api) {
+            return Err(Refusal::Lacks("read-only API sockets", STOCK_OR_OLDER.to_owned()));
         }
         self.volumes.check(node)
     }
@@ -54,7 +60,12 @@ mod tests {
             "readiness checks not available on 1 node: stock Docker Engine or older version";
         let delaying = || Some(TaskPolicy { delays_stops: true, ..TaskPolicy::default() });
         let no_delay = "stop delays not available on 1 node: stock Docker Engine or older version";
+        let serving = Some(TaskPolicy { serves_api: true, ..TaskPolicy::default() });
+        let no_socket =
+            "read-only API sockets not available on 1 node: stock Docker Engine or older version";
         for (name, value, policy, expect) in [
+            ("swarm.api", "read", serving, ""),
+            ("swarm.api", "read", plain(), no_socket),
             ("swarm.stop-delay", "20s", delaying(), ""),
             ("swarm.stop-delay", "20s", plain(), no_delay),
             ("swarm.stop-delay", "20s", None, no_delay),

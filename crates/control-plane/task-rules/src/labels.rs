@@ -1,8 +1,10 @@
-//! The labels of a service that change how a node runs its tasks: readiness, privileges, devices and the stop delay.
+//! The labels of a service that change how a node runs its tasks: readiness, privileges, devices, the API
+//! socket and the stop delay.
 //!
 //! A task has a copy of its service's labels. Managers read them to validate and place it, and its node to run it.
 
 pub mod access;
+pub mod api;
 mod error;
 pub mod readiness;
 pub mod stop_delay;
@@ -25,7 +27,7 @@ pub fn differ(old: Option<&Annotations>, new: Option<&Annotations>) -> bool {
     fn label<'a>(annotations: Option<&'a Annotations>, name: &str) -> Option<&'a String> {
         annotations?.labels.get(name)
     }
-    let mut names = access::LABELS.iter().chain(&readiness::LABELS);
+    let mut names = access::LABELS.iter().chain(&readiness::LABELS).chain(&api::LABELS);
     names.any(|name| label(old, name) != label(new, name))
         // Nodes don't tell `keep` from `move`.
         || VolumePolicy::of(old).is_some() != VolumePolicy::of(new).is_some()
@@ -60,6 +62,7 @@ mod tests {
             ("privileged=true", "privileged=true;hold=1s", false),
             ("", "privileged=true", true),
             ("devices=/dev/fuse", "", true),
+            ("api=read", "", true),
             ("", "volumes=keep", true),
             ("volumes=keep", "volumes=move;volumes.give-up=a", false),
             ("ready.http=80/a", "ready.http=80/b", true),

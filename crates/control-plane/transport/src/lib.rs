@@ -5,6 +5,7 @@
 //! SwarmKit's package `ca` that use the network.
 
 mod anonymous_peers;
+mod api_door;
 mod authorize;
 mod certificate_client;
 mod connect;
@@ -14,6 +15,7 @@ mod peer;
 mod renew;
 mod serve;
 
+pub use api_door::{ApiConnection, ApiDoor, Proof, connect_api};
 pub use authorize::{Admission, Authorizer, ForwardedCaller, require};
 pub use certificate_client::{
     CertificateRequest, IssuedCertificate, cluster_lock, download_root_ca, request_certificate,

@@ -153,6 +153,7 @@ mod tests {
         let addr = listener.local_addr().expect("an address");
         let (sink, mut accepted) = tokio::sync::mpsc::unbounded_channel();
         let lanes = Lanes {
+            api: None,
             express: None,
             peers: Some(std::sync::Arc::new(move |_, stream| drop(sink.send(stream)))),
         };

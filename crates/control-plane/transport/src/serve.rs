@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
@@ -28,10 +28,12 @@ use tonic::transport::server::Connected;
 use tracing::debug;
 
 use crate::anonymous_peers::{AnonymousPeers, PeerSlot};
+use crate::api_door::{ApiConnection, ApiDoor, Proof, is_user};
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
 use crate::liveness::Watched;
 use crate::peer::PeerSink;
-use swarm_ca::tls::{PEER_PROTOCOL, RAFT_PROTOCOL};
+use swarm_ca::tls::{API_PROTOCOL, PEER_PROTOCOL, RAFT_PROTOCOL};
+use swarm_ca::users::UserClaim;
 use swarm_ca::{Identity, PeerIdentity, Role, TlsMaterials};
 use swarm_ca::{is_expired, remaining_time};
 
@@ -72,6 +74,8 @@ pub struct Lanes {
     pub express: Option<Handle>,
     /// Gets the connections that a node opened with [`connect_peer`](crate::connect_peer). Without it they are closed.
     pub peers: Option<PeerSink>,
+    /// Gets the connections to the Docker API. Without it they are closed.
+    pub api: Option<Arc<dyn ApiDoor>>,
 }
 
 /// Serves the routes over mutual TLS until `shutdown` resolves, then waits for pending requests.
@@ -98,7 +102,7 @@ pub async fn serve(
         (Express { runtime, queue }, task)
     });
     let (express, express_task) = express.unzip();
-    let queues = Queues { members, anonymous, express, peers: lanes.peers };
+    let queues = Queues { members, anonymous, express, peers: lanes.peers, api: lanes.api };
     // In one future with the server, so that dropping it frees the port at once.
     let accepting = async move {
         tokio::select! {
@@ -159,6 +163,7 @@ struct Queues {
     anonymous: mpsc::Sender<Connection>,
     express: Option<Express>,
     peers: Option<PeerSink>,
+    api: Option<Arc<dyn ApiDoor>>,
 }
 
 #[derive(Clone)]
@@ -209,29 +214,67 @@ async fn accept(listener: TcpListener, materials: TlsMaterials, queues: Queues) 
         // A dual-stack listener reports IPv4 addresses in their IPv6 form.
         let remote_addr = SocketAddr::new(remote_addr.ip().to_canonical(), remote_addr.port());
         let slot = peers.admit(remote_addr.ip());
-        let acceptor = TlsAcceptor::from(materials.server_config());
-        let queues = queues.clone();
+        let (materials, queues) = (materials.clone(), queues.clone());
         tokio::spawn(async move {
             let accepted = tokio::select! {
                 biased;
-                () = slot.evicted() => Err(io::ErrorKind::ConnectionAborted.into()),
-                accepted = handshake(acceptor, stream, remote_addr) => accepted,
+                () = slot.evicted() => return,
+                accepted = welcome(stream, remote_addr, &materials, queues.api.as_deref()) => accepted,
             };
             match accepted {
-                Ok(connection) => queues.dispatch(connection.with_slot(slot)).await,
+                Ok(Some(connection)) => queues.dispatch(connection.with_slot(slot)).await,
+                Ok(None) => {}
                 Err(error) => debug!(%error, peer.addr = %remote_addr, "TLS handshake failed"),
             }
         });
     }
 }
 
-async fn handshake(
-    acceptor: TlsAcceptor,
+/// Returns the connection after its handshake, unless it is one to the Docker API.
+async fn welcome(
     stream: TcpStream,
-    remote_addr: SocketAddr,
-) -> io::Result<Connection> {
+    addr: SocketAddr,
+    materials: &TlsMaterials,
+    door: Option<&dyn ApiDoor>,
+) -> io::Result<Option<Connection>> {
+    let (stream, is_user) =
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream, materials, door)).await??;
+    let tls = stream.get_ref().1;
+    let (stream, proof, until) = if is_user {
+        let claim = tls.peer_certificates().and_then(<[_]>::first).map(UserClaim::of);
+        (stream, claim.map_or(Proof::Nothing, Proof::User), Instant::now() + CONNECTION_MAX)
+    } else if tls.alpn_protocol() == Some(API_PROTOCOL) {
+        let Connection { stream, peer, until, .. } = of_node(stream, addr);
+        (stream, peer.identity.map_or(Proof::Nothing, Proof::Node), until)
+    } else {
+        return Ok(Some(of_node(stream, addr)));
+    };
+    if let Some(door) = door {
+        let stream = Box::new(Watched::new(stream.into())?);
+        door.admit(ApiConnection { stream, addr, proof, until }).await;
+    }
+    Ok(None)
+}
+
+/// Also returns whether the handshake was that for users, which verifies no certificate.
+async fn handshake(
+    stream: TcpStream,
+    materials: &TlsMaterials,
+    door: Option<&dyn ApiDoor>,
+) -> io::Result<(TlsStream<TcpStream>, bool)> {
     stream.set_nodelay(true)?;
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+    let local = stream.local_addr()?.ip().to_canonical();
+    let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
+    let for_user = door
+        .filter(|_| is_user(&start.client_hello()))
+        .and_then(|door| door.config_for_user(start.client_hello().server_name(), local));
+    let is_user = for_user.is_some();
+    let config = for_user.map_or_else(|| materials.server_config(), Arc::new);
+    Ok((start.into_stream(config).await?, is_user))
+}
+
+/// Describes a connection whose certificate, if it has one, was verified against the swarm's root.
+fn of_node(stream: TlsStream<TcpStream>, remote_addr: SocketAddr) -> Connection {
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let identity = certificate.and_then(|certificate| Identity::from_certificate(certificate).ok());
     // An expired certificate only identifies a node that needs a new one.
@@ -242,7 +285,7 @@ async fn handshake(
         None => ANONYMOUS_LIFETIME,
     };
     let peer = PeerIdentity { identity, expired, remote_addr: Some(remote_addr) };
-    Ok(Connection { stream, peer, slot: None, until: Instant::now() + lasts, end: None })
+    Connection { stream, peer, slot: None, until: Instant::now() + lasts, end: None }
 }
 
 /// A connection after its handshake.

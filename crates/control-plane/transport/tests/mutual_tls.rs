@@ -361,7 +361,7 @@ async fn express_connections_of_managers_are_served_on_their_own_runtime() {
             listener,
             materials,
             routes,
-            Lanes { express: runtime, peers: None },
+            Lanes { express: runtime, ..Lanes::default() },
             std::future::pending(),
         ));
         addr

@@ -174,6 +174,16 @@ pub trait Cluster: Send + Sync {
         Box::pin(stream::empty())
     }
 
+    /// Whether this node is a manager of a swarm that has, or has had, users. Cheap, and never blocks.
+    fn has_users(&self) -> bool {
+        false
+    }
+
+    /// Connects to the API of a manager, for a task on this worker that has the read-only socket.
+    async fn connect_to_manager(&self) -> Result<Box<dyn swarm_http_client::Stream>, ClusterError> {
+        Err(refusal::worker())
+    }
+
     /// What this node knows of its own membership. Cheap, and never blocks.
     fn status(&self) -> ClusterStatus;
 

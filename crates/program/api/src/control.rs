@@ -28,7 +28,8 @@ pub(crate) struct Control(ControlClient<Channel>);
 
 impl ApiState {
     pub(crate) fn control(&self) -> Result<Control, ApiError> {
-        let client = ControlClient::new(self.cluster.control()?);
+        let channel = self.last_state.clone().map_or_else(|| self.cluster.control(), Ok)?;
+        let client = ControlClient::new(channel);
         Ok(Control(client.max_decoding_message_size(MESSAGE_BYTES_MAX)))
     }
 
@@ -46,7 +47,7 @@ impl ApiState {
     }
 }
 
-async fn with_timeout<T>(
+pub(crate) async fn with_timeout<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, ApiError> {
     match tokio::time::timeout(CALL_TIMEOUT, call).await {

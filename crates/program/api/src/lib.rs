@@ -11,7 +11,9 @@
 //!
 //! A resource's `versions.rs` has what differs between API versions. `http::completion` runs every request that changes
 //! something to its end, even if the client leaves. `remote` serves requests about tasks on other nodes through tunnels.
+//! `access` stands in front of all handlers, and decides what users and tasks may do.
 
+mod access;
 pub mod cluster;
 pub mod engine_backend;
 mod error;
@@ -43,6 +45,7 @@ mod services;
 mod swarm;
 mod system;
 mod tasks;
+mod users;
 mod volumes;
 
 #[cfg(any(test, fuzzing))]

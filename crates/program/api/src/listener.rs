@@ -6,10 +6,13 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use swarm_access::Caller;
 use swarm_http::connection;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio_rustls::TlsAcceptor;
+
+use crate::access::Client;
 
 /// The response to a client that sends HTTP to a TLS port, in Go's wording, as from dockerd.
 const NOT_TLS: &[u8] =
@@ -22,6 +25,8 @@ const REQUEST_READ_MAX: usize = 8 << 10;
 pub enum Listener {
     /// A unix socket.
     Unix(UnixListener),
+    /// The unix socket for tasks with the label `swarm.api=read`.
+    ReadOnly(UnixListener),
     /// A TCP socket without TLS.
     Tcp(TcpListener),
     /// A TCP socket with TLS.
@@ -69,22 +74,26 @@ async fn refuse_plain(mut stream: TcpStream) -> io::Error {
 }
 
 impl Listener {
-    pub(crate) async fn accept(&self) -> io::Result<Accepted> {
-        match self {
-            Self::Unix(listener) => {
+    pub(crate) async fn accept(&self) -> io::Result<(Accepted, Client)> {
+        let caller = if matches!(self, Self::ReadOnly(_)) { Caller::Task } else { Caller::Root };
+        let (accepted, from) = match self {
+            Self::Unix(listener) | Self::ReadOnly(listener) => {
                 let (stream, _) = listener.accept().await?;
-                Ok(Accepted::Plain(Box::new(stream)))
+                let from = stream.peer_cred().map(|peer| format!("uid {}", peer.uid()));
+                (Accepted::Plain(Box::new(stream)), from.unwrap_or_default())
             }
             Self::Tcp(listener) => {
-                let (stream, _) = listener.accept().await?;
+                let (stream, addr) = listener.accept().await?;
                 connection::prepare(&stream);
-                Ok(Accepted::Plain(Box::new(stream)))
+                (Accepted::Plain(Box::new(stream)), addr.ip().to_canonical().to_string())
             }
             Self::Tls(listener, config) => {
-                let (stream, _) = listener.accept().await?;
+                let (stream, addr) = listener.accept().await?;
                 connection::prepare(&stream);
-                Ok(Accepted::Tls(stream, TlsAcceptor::from(config.clone())))
+                let acceptor = TlsAcceptor::from(config.clone());
+                (Accepted::Tls(stream, acceptor), addr.ip().to_canonical().to_string())
             }
-        }
+        };
+        Ok((accepted, Client { caller, from, sees_last_state: false }))
     }
 }

@@ -22,6 +22,7 @@ pub(crate) fn build(state: ApiState) -> Router {
     let routes = Router::new()
         .merge(system::routes())
         .merge(swarm::routes())
+        .merge(crate::users::routes())
         .merge(nodes::routes())
         .merge(services::routes())
         .merge(tasks::routes())
@@ -39,12 +40,13 @@ pub(crate) fn build(state: ApiState) -> Router {
         .method_not_allowed_fallback(unrouted)
         .layer(axum::extract::DefaultBodyLimit::disable())
         .with_state(state.clone());
-    let remote = from_fn_with_state(state, crate::remote::route);
+    let remote = from_fn_with_state(state.clone(), crate::remote::route);
     Router::new()
         .fallback_service(routes)
         .layer(from_fn(completion::complete))
         .layer(map_request(containers::link_name::encode))
         .layer(remote)
+        .layer(from_fn_with_state(state, crate::access::guard))
         .layer(from_fn(version::negotiate))
         .layer(from_fn(drain_refused))
 }

@@ -3,6 +3,7 @@
 //! Supports only HTTP/1.1, with upgrades: that is what every Docker client uses.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -12,11 +13,13 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use swarm_access::Visitor;
 use swarm_grpc_stream::Tunnel;
 use swarm_http::{origin, request_line};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::access::Client;
 use crate::listener::{Accepted, Listener};
 use crate::remote::Scope;
 use crate::router;
@@ -29,6 +32,9 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long active responses may take to finish at shutdown. Followed logs and events never finish by themselves.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Further connections to the read-only socket wait, so that tasks can't use up the daemon's descriptors.
+const TASK_CONNECTIONS_MAX: usize = 256;
 
 /// The HTTP server of one daemon.
 #[derive(Debug, Clone, Copy)]
@@ -69,22 +75,44 @@ impl Server {
             let router = router.get_or_insert_with(|| router::build(state.clone()));
             let router = router.clone().layer(Extension(Scope { task_id, allows_privileged }));
             let accepted = Accepted::Plain(Box::new(tunnel.stream));
-            tokio::spawn(serve_connection(accepted, router, stopped.clone()));
+            tokio::spawn(serve_connection(accepted, None, router, stopped.clone()));
+        }
+    }
+
+    /// Serves the users and workers that this node's manager admits. Dropping the future ends their connections.
+    pub async fn serve_visitors(mut visitors: mpsc::Receiver<Visitor>, state: ApiState) {
+        // Most swarms have neither.
+        let mut usual = None;
+        let (_stop, stopped) = watch::channel(false);
+        while let Some(Visitor { stream, caller, addr, last_state }) = visitors.recv().await {
+            let client = Client {
+                caller,
+                from: addr.ip().to_string(),
+                sees_last_state: last_state.is_some(),
+            };
+            let router = match last_state {
+                None => usual.get_or_insert_with(|| router::build(state.clone())).clone(),
+                Some(_) => router::build(ApiState { last_state, ..state.clone() }),
+            };
+            let accepted = Accepted::Plain(Box::new(stream));
+            tokio::spawn(serve_connection(accepted, Some(client), router, stopped.clone()));
         }
     }
 }
 
 async fn accept_loop(listener: Listener, router: axum::Router, mut stopped: watch::Receiver<bool>) {
     let router = match &listener {
-        Listener::Unix(_) => router.layer(Extension(origin::Local)),
+        Listener::Unix(_) | Listener::ReadOnly(_) => router.layer(Extension(origin::Local)),
         _ => router,
     };
+    let connections_max =
+        if matches!(listener, Listener::ReadOnly(_)) { TASK_CONNECTIONS_MAX } else { usize::MAX };
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok(accepted) => {
-                    connections.spawn(serve_connection(accepted, router.clone(), stopped.clone()));
+            accepted = listener.accept(), if connections.len() < connections_max => match accepted {
+                Ok((accepted, client)) => {
+                    connections.spawn(serve_connection(accepted, Some(client), router.clone(), stopped.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "accepting an API connection failed");
@@ -101,6 +129,7 @@ async fn accept_loop(listener: Listener, router: axum::Router, mut stopped: watc
 
 async fn serve_connection(
     accepted: Accepted,
+    client: Option<Client>,
     router: axum::Router,
     mut stopped: watch::Receiver<bool>,
 ) {
@@ -110,9 +139,14 @@ async fn serve_connection(
         Err(_) => return,
     };
     let (stream, requests) = request_line::lenient(stream);
+    let client = client.map(Arc::new);
     let router = TowerToHyperService::new(router);
-    let service =
-        service_fn(move |request: Request<Incoming>| router.call(requests.track(request)));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        if let Some(client) = &client {
+            request.extensions_mut().insert(client.clone());
+        }
+        router.call(requests.track(request))
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)

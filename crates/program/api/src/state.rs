@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use swarm_access::AuditLog;
+use swarm_proto::Channel;
 use swarm_proto::v1::GenericResource;
 
 use crate::build::backend::BuildBackend;
@@ -65,6 +67,10 @@ pub struct ApiState {
     pub plugins: Option<Arc<dyn PluginBackend>>,
     /// This node's builder, if its engine has one.
     pub builder: Option<Arc<dyn BuildBackend>>,
+    /// Where changes and refusals are recorded.
+    pub audit_log: Option<AuditLog>,
+    /// Takes the place of the cluster's channel for the users of a manager that has no leader.
+    pub(crate) last_state: Option<Channel>,
 }
 
 impl ApiState {
@@ -81,6 +87,8 @@ impl ApiState {
             global: None,
             plugins: None,
             builder: None,
+            audit_log: None,
+            last_state: None,
             lost_execs: LostExecs::default(),
             failed_lookups: FailedLookups::default(),
         }

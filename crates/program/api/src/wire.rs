@@ -21,6 +21,7 @@ mod node;
 mod service;
 mod stored;
 mod task;
+mod user;
 mod volume;
 
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ pub(crate) use node::*;
 pub(crate) use service::*;
 pub(crate) use stored::*;
 pub(crate) use task::*;
+pub(crate) use user::*;
 pub(crate) use volume::*;
 
 /// Labels and options.

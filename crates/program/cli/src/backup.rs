@@ -115,7 +115,9 @@ pub(crate) fn restore(flags: &RestoreFlags) -> anyhow::Result<()> {
          Workers reconnect by themselves if they can reach this node at an address that they know. Former managers \
          rejoin as workers. To add other nodes, run \"docker swarm join-token\".\n\n\
          If the root CA was rotated after the backup was made, the old nodes do not trust this manager: run \
-         \"docker swarm leave --force\" on each of them, and join them again."
+         \"docker swarm leave --force\" on each of them, and join them again.\n\n\
+         If the swarm has users, they are suspended, since the backup may have some that were removed later. \
+         \"swarm user ls\" lists them, and \"swarm user resume\" lets them in again."
     ));
     Ok(())
 }

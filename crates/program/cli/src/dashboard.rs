@@ -24,7 +24,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<()> {
         let link = link.map_err(|error| anyhow!(shown(&causes(&error), ERROR_CHARS_MAX)))?;
         terminal::line(&format!("The dashboard is at {link}"));
         terminal::line(
-            "The link gives control of the swarm, so keep it to yourself. Press Ctrl-C to stop.",
+            "The link gives your rights in the swarm, so keep it to yourself. Press Ctrl-C to stop.",
         );
         Ok(tokio::signal::ctrl_c().await?)
     })

@@ -5,6 +5,7 @@
 //! in swarm mode. Commands such as `swarm status` and `swarm backup` complement it. The daemon starts `swarm shim` for
 //! each container; this process must stay single-threaded, so it is handled before anything else.
 
+mod audit;
 mod backup;
 mod daemon;
 mod dashboard;
@@ -12,6 +13,8 @@ mod documentation;
 mod image;
 mod network;
 mod status;
+mod table;
+mod user;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,6 +54,11 @@ enum Command {
     Status(status::Flags),
     /// Show the swarm in a web browser, until Ctrl-C
     Dashboard(dashboard::Flags),
+    /// Let others use the swarm, without root on its nodes
+    #[command(subcommand)]
+    User(user::Command),
+    /// Show who has changed the swarm, and what was refused
+    Audit(audit::Flags),
     /// Back up the swarm's state to a file; this node must be a manager
     Backup(backup::BackupFlags),
     /// Create a swarm from a backup, with this node as its only manager
@@ -126,9 +134,11 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
     let done = match command {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
         Command::Status(flags) => return Ok(status::run(&flags)),
+        Command::User(command) => return user::run(&command),
         Command::Takeover(flags) => return swarm_daemon::take_over(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Dashboard(flags) => dashboard::run(&flags),
+        Command::Audit(flags) => audit::run(&flags),
         Command::Backup(flags) => backup::back_up(&flags),
         Command::Restore(flags) => backup::restore(&flags),
         Command::Demo(flags) => swarm_demo::run(&flags),

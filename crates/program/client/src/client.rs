@@ -81,6 +81,11 @@ impl Client {
         self.parse(path, response).await
     }
 
+    /// Removes an object.
+    pub async fn delete(&mut self, path: &str) -> Result<(), Error> {
+        self.send(Request::delete(path), path, None).await.map(drop)
+    }
+
     /// Gets an answer that may never end, and so takes the whole connection.
     pub async fn stream(mut self, path: &str) -> Result<Streaming, Error> {
         let body = self.send(Request::get(path), path, None).await?.into_body();

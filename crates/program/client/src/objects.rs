@@ -37,6 +37,28 @@ objects! {
         "Warnings" warnings: Vec<String>,
         "RemoteManagers" remote_managers: Vec<Peer>,
         "Cluster" cluster: Cluster,
+        "User" user: Option<User>,
+    }
+    struct User {
+        "Name" name: String,
+        "Role" role: String,
+        "Address" address: String,
+        "ExpiresAt" expires_at: Time,
+        "State" state: String,
+    }
+    struct AuditLog {
+        "Entries" entries: Vec<AuditEntry>,
+        "Gaps" gaps: Vec<String>,
+    }
+    struct AuditEntry {
+        "Time" time: Time,
+        "User" user: String,
+        "From" from: String,
+        "Manager" manager: String,
+        "Request" request: String,
+        "Object" object: String,
+        "Status" status: u16,
+        "Refusal" refusal: String,
     }
     struct Peer {
         "Addr" addr: String,
@@ -204,6 +226,18 @@ objects! {
         "Subnet" subnet: String,
         "IPRange" ip_range: String,
         "Gateway" gateway: String,
+    }
+}
+
+impl AuditEntry {
+    /// What came of the request, in words.
+    pub fn outcome(&self) -> String {
+        match self.status {
+            _ if !self.refusal.is_empty() => format!("refused: {}", self.refusal),
+            0 => "unknown: the client has left".to_owned(),
+            1..400 => "accepted".to_owned(),
+            status => format!("failed with status {status}"),
+        }
     }
 }
 

@@ -2,10 +2,12 @@
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
+use swarm_access::Reception;
 use swarm_api::{
     ApiError, Cluster, ClusterError, ClusterStatus, InitRequest, JoinRequest, LocalState,
     RemoteManager, RestoreRequest, TaskChanges,
 };
+use swarm_http_client::Stream;
 use swarm_node::{
     InitOptions, JoinOptions, LocalState as NodeState, Node, NodeError, RestoreOptions,
 };
@@ -16,6 +18,7 @@ use crate::cluster_store::INCOMPATIBLE;
 /// A node that serves as the API's [`Cluster`].
 pub(crate) struct NodeCluster {
     pub(crate) node: Node,
+    pub(crate) reception: Reception,
     /// The daemon has a cluster store, so the node must stay out of swarms.
     pub(crate) has_store: bool,
 }
@@ -92,6 +95,15 @@ impl Cluster for NodeCluster {
 
     async fn stored_cluster(&self) -> Option<swarm_proto::v1::Cluster> {
         self.node.stored_cluster().await
+    }
+
+    fn has_users(&self) -> bool {
+        self.reception.has_users()
+    }
+
+    async fn connect_to_manager(&self) -> Result<Box<dyn Stream>, ClusterError> {
+        let stream = self.node.connect_to_api().await.map_err(|error| to_api_error(&error))?;
+        Ok(Box::new(stream))
     }
 
     fn status(&self) -> ClusterStatus {

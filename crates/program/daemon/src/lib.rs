@@ -46,6 +46,7 @@ pub use flags::Flags;
 use listen::{Bound, Sockets};
 use root_lock::RootLock;
 use shutdown::Ending;
+use swarm_access::Reception;
 use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
 use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
 use swarm_build_api::BuildKit;
@@ -142,6 +143,11 @@ async fn serve(
     if let Some(paths) = DockerPaths::take(&flags, &mut bound).await {
         tasks.spawn(paths.hold());
     }
+    let serves_api = bound
+        .add_read_only(&flags.exec_root)
+        .await
+        .inspect_err(|error| warn!("this node takes no tasks with swarm.api=read: {error:#}"))
+        .is_ok();
     let Bound { listeners, warnings, files: _socket_files, mountable } = bound;
     engine_config.api_sockets = mountable;
     let metrics_listener = match &flags.metrics_addr {
@@ -161,7 +167,8 @@ async fn serve(
     let registries = registry_config(&flags);
     let generic_resources = executor_config.generic_resources.clone();
     let (tunnel_sink, tunnels) = mpsc::channel(1);
-    let executor_config = ExecutorConfig { tunnels: Some(tunnel_sink), ..executor_config };
+    let mut executor_config = ExecutorConfig { tunnels: Some(tunnel_sink), ..executor_config };
+    executor_config.policy.serves_api = serves_api;
     let csi_plugins = engine::plugins::for_cluster_volumes(engine.clone());
     let volumes = swarm_csi::NodeVolumes::open(&flags.data_root.join("csi"), csi_plugins);
     tasks.spawn(volumes.clone().run());
@@ -172,7 +179,9 @@ async fn serve(
     let (listener_of_changes, changes) = mpsc::channel(CHANGES_WAITING_MAX);
     tasks.spawn(publish_changes(changes, engine.events().clone()));
     let engine_of_node = engine.clone();
+    let (reception, visitors) = Reception::new(flags.data_root.join("audit"));
     let node = Node::open(NodeConfig {
+        reception: reception.clone(),
         directory: flags.data_root.join("swarm"),
         executor: executor.clone(),
         default_advertise: flags.swarm_default_advertise_addr.clone(),
@@ -214,12 +223,15 @@ async fn serve(
         cluster_advertise: advertise.map(|address| address.to_string()).unwrap_or_default(),
         ..DaemonInfo::default()
     };
-    let cluster = Arc::new(cluster::NodeCluster { node: node.clone(), has_store });
+    let audit_log = reception.audit_log.clone();
+    let cluster = Arc::new(cluster::NodeCluster { node: node.clone(), reception, has_store });
     let global = store.map(cluster_store::networks);
     let mut state = ApiState::new(cluster, backend.clone(), daemon);
     state.plugins = Some(backend);
     state.builder = Some(Arc::new(builder.clone()));
     state.global = global;
+    state.audit_log = Some(audit_log);
+    tasks.spawn(Server::serve_visitors(visitors, state.clone()));
     tasks.spawn(Server::serve_tunnels(tunnels, state.clone(), flags.allow_service_privileged));
     swarm_base::memory::keep_trimmed();
     swarm_shim::forget_code();

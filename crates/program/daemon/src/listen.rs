@@ -61,6 +61,21 @@ impl Bound {
         self.listeners.push(Listener::Unix(listener));
         Ok(())
     }
+
+    /// Binds the socket for tasks with the label `swarm.api=read`.
+    pub(crate) async fn add_read_only(&mut self, exec_root: &Path) -> anyhow::Result<()> {
+        let path = swarm_agent::read_only_socket(exec_root);
+        // A task may run as any user. The directory keeps the users of this machine out.
+        let directory = path.parent().context("the socket has no directory")?;
+        fs::create_dir_all(directory)?;
+        fs::set_permissions(directory, fs::Permissions::from_mode(0o700))?;
+        let (listener, file) = unix(&path, None, exec_root).await?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o666))?;
+        self.files.push(file);
+        self.mountable.push(ApiSocket::new(&path, &listener)?);
+        self.listeners.push(Listener::ReadOnly(listener));
+        Ok(())
+    }
 }
 
 impl Sockets {

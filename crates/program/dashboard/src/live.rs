@@ -1,5 +1,6 @@
 //! What is read for one page only, and only while that page is open.
 
+pub(crate) mod audit;
 pub(crate) mod check;
 mod log_format;
 pub(crate) mod logs;

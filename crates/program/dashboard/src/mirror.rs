@@ -6,7 +6,7 @@ mod streams;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::OnceLock;
 
-use swarm_client::objects::{Service, ServiceId, Task, TaskId, Time, UpdateState};
+use swarm_client::objects::{Service, ServiceId, Task, TaskId, Time, UpdateState, User};
 use swarm_status::{Finding, Lists, Report, Snapshot};
 
 pub(crate) use driver::follow;
@@ -46,6 +46,16 @@ struct Rollout {
 impl Mirror {
     pub(crate) fn snapshot(&self) -> Option<&Snapshot> {
         self.snapshot.as_ref()
+    }
+
+    /// The user whose credentials the dashboard has; `None` for a socket with root's rights.
+    pub(crate) fn user(&self) -> Option<&User> {
+        self.snapshot.as_ref()?.info.swarm.user.as_ref()
+    }
+
+    /// Whether the pages offer more than reading. The daemon checks each request itself.
+    pub(crate) fn is_admin(&self) -> bool {
+        self.user().is_none_or(|user| user.role == "admin")
     }
 
     pub(crate) fn lists(&self) -> Option<&Lists> {

@@ -2,6 +2,7 @@
 //! swarm is as small as one of a small swarm.
 
 mod activity;
+mod audit;
 mod dialog;
 mod drain;
 mod findings;
@@ -31,11 +32,12 @@ use crate::view::View;
 use index::Swarm;
 use parts::{Tone, badge, time};
 
-const SECTIONS: [(&str, Route); 4] = [
+const SECTIONS: [(&str, Route); 5] = [
     ("Overview", Route::Overview),
     ("Services", Route::Services),
     ("Networks", Route::Networks),
     ("Activity", Route::Activity),
+    ("Audit", Route::Audit),
 ];
 
 /// The content of the document's body. No name can disguise itself with control characters or a change of direction.
@@ -77,6 +79,7 @@ fn content(swarm: &Swarm, route: &Route, view: &View) -> Option<Markup> {
         Route::Task(id, tab) => task::render(swarm, id, *tab, view),
         Route::Networks => Some(networks::render(swarm, view)),
         Route::Activity => Some(activity::render(swarm, &view.query)),
+        Route::Audit => swarm.mirror.is_admin().then(|| audit::render(view)),
         Route::Unknown => None,
     }
 }
@@ -99,10 +102,15 @@ fn navigation(mirror: &Mirror, route: &Route) -> Markup {
         header #top {
             span.brand {
                 img src="/icon.svg" alt=""; "swarm"
-                @if let Some(snapshot) = mirror.snapshot() { small { "via " (snapshot.info.name) } }
+                @if let Some(snapshot) = mirror.snapshot() {
+                    small {
+                        "via " (snapshot.info.name)
+                        @if let Some(user) = mirror.user() { ", as " (user.name) " (" (user.role) ")" }
+                    }
+                }
             }
             nav aria-label="Sections" {
-                @for (title, route) in &SECTIONS {
+                @for (title, route) in SECTIONS.iter().filter(|(_, route)| *route != Route::Audit || mirror.is_admin()) {
                     a href=(route) aria-current=[(route == section).then_some("page")] { (title) }
                 }
             }

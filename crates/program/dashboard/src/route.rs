@@ -17,6 +17,7 @@ pub(crate) enum Route {
     Task(TaskId, Tab),
     Networks,
     Activity,
+    Audit,
     Unknown,
 }
 
@@ -55,6 +56,7 @@ impl Route {
             ["tasks", id, "terminal"] => Self::Task(TaskId(text(id)), Tab::Terminal),
             ["networks"] => Self::Networks,
             ["activity"] => Self::Activity,
+            ["audit"] => Self::Audit,
             _ => Self::Unknown,
         }
     }
@@ -72,6 +74,7 @@ impl fmt::Display for Route {
             Self::Task(id, tab) => write!(f, "/tasks/{}{}", encoded(&id.0), tab.suffix()),
             Self::Networks => f.write_str("/networks"),
             Self::Activity => f.write_str("/activity"),
+            Self::Audit => f.write_str("/audit"),
         }
     }
 }

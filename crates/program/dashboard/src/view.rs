@@ -1,6 +1,7 @@
 //! The state of one open page, and the messages with which the browser changes it.
 
 use serde::{Deserialize, Serialize};
+use swarm_client::objects::AuditLog;
 use tokio::sync::watch;
 
 use crate::action::{Action, Proposal};
@@ -24,6 +25,7 @@ pub(crate) struct View {
     pub(crate) usage: Usage,
     pub(crate) terminal: Option<Terminal>,
     pub(crate) check: Request<Vec<NodeCheck>>,
+    pub(crate) audit_log: Request<AuditLog>,
 }
 
 /// The question before an action. It closes when the action succeeds without warnings.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
+use swarm_base::terminal::columns;
 
 /// The cluster at one moment.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -165,22 +166,6 @@ fn node_address(node: &Value) -> String {
         address if address.is_empty() => host.to_owned(),
         address => address,
     }
-}
-
-/// Aligned columns under their titles.
-fn columns<'a, const N: usize>(
-    titles: [&'a str; N],
-    rows: impl Iterator<Item = [&'a String; N]>,
-) -> Vec<String> {
-    let rows: Vec<[&str; N]> =
-        std::iter::once(titles).chain(rows.map(|row| row.map(String::as_str))).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: Vec<usize> = (0..N).map(|column| width(column).unwrap_or(0)).collect();
-    let line = |row: &[&str; N]| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<_>>().join("   ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

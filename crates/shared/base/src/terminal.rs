@@ -19,3 +19,19 @@ pub fn text(text: &str) {
     let mut output = std::io::stdout().lock();
     let _ = output.write_all(text.as_bytes()).and_then(|()| output.flush());
 }
+
+/// Aligned columns under their titles.
+pub fn columns<'a, const N: usize>(
+    titles: [&'a str; N],
+    rows: impl Iterator<Item = [&'a String; N]>,
+) -> Vec<String> {
+    let rows: Vec<[&str; N]> =
+        std::iter::once(titles).chain(rows.map(|row| row.map(String::as_str))).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<usize> = (0..N).map(|column| width(column).unwrap_or(0)).collect();
+    let line = |row: &[&str; N]| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        cells.collect::<Vec<_>>().join("   ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}

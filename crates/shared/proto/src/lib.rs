@@ -53,6 +53,9 @@ mod swarm {
     pub mod absences {
         tonic::include_proto!("swarm.absences.v1");
     }
+    pub mod users {
+        tonic::include_proto!("swarm.users.v1");
+    }
     pub mod images {
         tonic::include_proto!("swarm.images.v1");
     }
@@ -84,6 +87,9 @@ pub use swarm::absences;
 
 /// Our own protocol for images that go from node to node, package `swarm.images.v1`.
 pub use swarm::images;
+
+/// Our own protocol for users and the audit log, package `swarm.users.v1`.
+pub use swarm::users;
 
 /// What nodes tell each other of their tasks, package `swarm.liveness.v1`.
 pub use swarm::liveness;

@@ -19,9 +19,16 @@ pub struct Dashboard {
 impl Dashboard {
     /// Starts it, and waits for its link.
     pub fn start(lab: &Lab, manager: &(impl Engine + ?Sized)) -> Self {
-        let host = lab.host("desk");
+        Self::start_on(lab.host("desk"), &["-H", &format!("unix://{}", manager.socket().display())])
+    }
+
+    /// Starts it with these flags. It finds the contexts of the host's `docker` command.
+    pub fn start_on(host: Host, flags: &[&str]) -> Self {
         let mut command = host.command(swarm_binary());
-        command.args(["dashboard", "-H", &format!("unix://{}", manager.socket().display())]);
+        command
+            .arg("dashboard")
+            .args(flags)
+            .env("DOCKER_CONFIG", host.directory().join("docker-config"));
         let mut process = command.stdout(Stdio::piped()).spawn().expect("start the dashboard");
         let mut line = String::new();
         BufReader::new(process.stdout.as_mut().expect("a pipe"))

@@ -33,7 +33,7 @@ const SERVICES: [(&str, &str, Option<&str>); 4] = [
 #[test]
 #[ignore = "long: Traefik polls every 15 s"]
 fn an_update_with_a_stop_delay_loses_no_request() {
-    let traefik = find_traefik();
+    let traefik = find_program("traefik");
     if !(can_run() && optional(traefik.is_some(), "needs the command traefik")) {
         return;
     }
@@ -64,9 +64,9 @@ fn an_update_with_a_stop_delay_loses_no_request() {
     }
 }
 
-pub(crate) fn find_traefik() -> Option<PathBuf> {
+pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).find_map(|directory| directory.join("traefik").canonicalize().ok())
+    std::env::split_paths(&path).find_map(|directory| directory.join(name).canonicalize().ok())
 }
 
 /// Creates a service of two web servers that answer with its name.
@@ -83,15 +83,13 @@ fn create_backend(manager: &Daemon, name: &str, order: &str, delay: Option<&str>
     await_running(manager, name, 2);
 }
 
-/// Runs Traefik as a service. Its default rule routes by the names of services.
+/// Runs Traefik as a service on a worker. Its default rule routes by the names of services.
 fn create_proxy(manager: &Daemon, traefik: &Path) {
     let traefik = traefik.display();
-    let socket = manager.socket();
-    let socket = socket.display();
     let create = format!(
         "service create --detach --no-resolve-image --name proxy --network net --publish 8080:80 \
-         --constraint node.role==manager --mount type=bind,source={traefik},target=/traefik,readonly \
-         --mount type=bind,source={socket},target=/var/run/docker.sock {IMAGE} /traefik --providers.swarm=true \
+         --constraint node.role==worker --mount type=bind,source={traefik},target=/traefik,readonly \
+         --label swarm.api=read {IMAGE} /traefik --providers.swarm=true \
          --global.checknewversion=false --global.sendanonymoususage=false"
     );
     manager.docker_line(&create).ok();

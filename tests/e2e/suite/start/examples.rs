@@ -8,14 +8,14 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Output, Software, optional, program_image_tar, wait_until,
 };
 
-use crate::networks::traefik::find_traefik;
+use crate::networks::traefik::find_program;
 
 /// The name has a registry on loopback, so no node asks a public one for it.
 const PROXY_IMAGE: &str = "127.0.0.1:5000/busybox:latest";
 
 #[test]
 fn the_website_answers_through_traefik_on_every_node() {
-    let traefik = find_traefik();
+    let traefik = find_program("traefik");
     if !(has_tools() && optional(traefik.is_some(), "needs the command traefik")) {
         return;
     }
@@ -26,16 +26,12 @@ fn the_website_answers_through_traefik_on_every_node() {
     load_everywhere(&cluster, Software::Nginx);
 
     // Mounting Traefik takes less time than packing it into an image.
-    let mounts = format!(
-        "- {}:/var/run/docker.sock\n      - {}:/traefik:ro",
-        manager.socket().display(),
-        traefik.expect("found").display()
+    let traefik = traefik.expect("found");
+    let image = format!(
+        "{PROXY_IMAGE}\n    entrypoint: /traefik\n    volumes: [\"{}:/traefik:ro\"]",
+        traefik.display()
     );
-    let replacements = [
-        ("traefik:v3.7", &*format!("{PROXY_IMAGE}\n    entrypoint: /traefik")),
-        ("- /var/run/docker.sock:/var/run/docker.sock", &mounts),
-        ("nginx:stable", Software::Nginx.image()),
-    ];
+    let replacements = [("traefik:v3.7", &*image), ("nginx:stable", Software::Nginx.image())];
     deploy(manager, "website.yml", "site", &replacements);
 
     for node in cluster.daemons() {

@@ -34,7 +34,7 @@ use super::expand::{Machine, context, expand};
 use super::images::{Purpose, TaskImages};
 use super::local_volumes::{LocalVolumes, Reservation, SlotVolumes, Turn};
 use super::spec::{container_name, create_body, published_ports};
-use super::{access, files, needs, networks, readiness};
+use super::{access, api_socket, files, needs, networks, readiness};
 use crate::controller::{Controller, ControllerError, LogSink, Progress};
 use crate::dependencies::Dependencies;
 use crate::remarks::Remarks;
@@ -175,6 +175,7 @@ impl Controller for ContainerController {
         let mut body = create_body(&self.task).map_err(|error| fatal(&error))?;
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
+        api_socket::add(host, &self.task, &self.engine.config().exec_root);
         let targets = files::targets(&self.task).map_err(|error| fatal(&error))?;
         let image_id = self.image_id.get_or_try_init(|| self.fetch()).await?.clone();
         let volumes = self.volumes.acquire(&self.task).await?;

@@ -59,7 +59,7 @@ struct Connection {
 /// Finds the leader and keeps a connection to it.
 pub(crate) struct Leaders {
     group: Group,
-    pub(super) own_addr: String,
+    pub(crate) own_addr: String,
     /// The connection to the last known leader.
     connection: Mutex<Option<Connection>>,
     /// When no leader was found, and which managers were unreachable then.
@@ -80,7 +80,7 @@ impl Leaders {
     }
 
     /// Whether this manager has applied everything that the leader had committed at the time of the call.
-    pub(super) async fn caught_up(&self) -> bool {
+    pub(crate) async fn caught_up(&self) -> bool {
         let Some(node) = self.group.node().filter(|node| node.status().leader.is_some()) else {
             return false;
         };

@@ -2,8 +2,9 @@
 
 use swarm_proto::v1::ServiceSpec;
 use swarm_proto::v1::generic_resource::Resource;
+use swarm_proto::v1::task_spec::Runtime;
 use swarm_task_rules::labels::access::{GPUS, Gpus, is_gpu};
-use swarm_task_rules::labels::{Access, Invalid, LabelProblem, Readiness, stop_delay};
+use swarm_task_rules::labels::{Access, Invalid, LabelProblem, Readiness, api, stop_delay};
 
 use super::label::{Labels, OptionError};
 
@@ -20,6 +21,19 @@ pub(super) fn check_access(spec: &ServiceSpec, labels: &Labels) -> Result<(), Op
     if access.gpus == Some(Gpus::Reserved) && !reserves_gpus(spec) {
         let problem = LabelProblem::NoReservedGpus;
         return Err(refused(labels, Invalid { name: GPUS, problem }));
+    }
+    Ok(())
+}
+
+pub(super) fn check_api(spec: &ServiceSpec, labels: &Labels) -> Result<(), OptionError> {
+    let has_socket = api::read(labels).map_err(|invalid| refused(labels, invalid))?;
+    let mounts = match spec.task.as_ref().and_then(|task| task.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => &container.mounts[..],
+        _ => &[],
+    };
+    if has_socket && mounts.iter().any(|mount| api::is_socket_path(&mount.target)) {
+        let problem = LabelProblem::SocketPathTaken;
+        return Err(refused(labels, Invalid { name: api::API, problem }));
     }
     Ok(())
 }

@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::{SeniorSlots, Service, TaskState};
-use swarm_store::{Object as _, Tables};
+use swarm_store::{Object as _, ResourceKind, Tables};
 
-use super::record::Kind;
 use super::slot::policy;
 
-pub(super) const KIND: Kind = Kind {
+pub(super) const KIND: ResourceKind = ResourceKind {
     name: "swarm-senior-slots",
-    type_name: "SeniorSlots",
+    type_name: "docker.swarmkit.v1.SeniorSlots",
     description: "the slots that a service with local volumes fills first",
 };
 

@@ -1,6 +1,7 @@
 //! Why a label is invalid. Users see these texts.
 
 use super::access::DEVICES_MAX;
+use super::api::SOCKET_PATH;
 use super::readiness::{COMMAND, HTTP};
 
 /// A label has an invalid value.
@@ -19,6 +20,14 @@ pub enum LabelProblem {
     /// The value is not a boolean.
     #[error("expected \"true\" or \"false\"")]
     NotBoolean,
+    /// The value is not a right on the API.
+    #[error("expected \"read\"")]
+    NotRead,
+    /// The service mounts something where the label puts its socket.
+    #[error(
+        "the service has a mount at {SOCKET_PATH}, where the label puts a socket; remove the mount"
+    )]
+    SocketPathTaken,
     /// The value is not a choice of GPUs.
     #[error("expected \"all\" or \"reserved\"")]
     UnknownGpus,

@@ -1,8 +1,10 @@
 //! The section about the swarm in `docker info`: the node's own state and, on a manager, that of the cluster.
 
+use swarm_access::Caller;
 use swarm_ca::awaited_nodes;
 use swarm_proto::v1;
 
+use crate::access::Client;
 use crate::cluster::LocalState;
 use crate::control::Control;
 use crate::convert::swarm::cluster_info_json;
@@ -16,6 +18,10 @@ const TWO_MANAGERS: &str =
          no fault tolerance, and poses a high risk to lose control over the cluster.
          Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the
          Swarm for fault-tolerance.";
+
+/// Begins like SwarmKit's message, which programs look for.
+const NO_LEADER: &str =
+    "The swarm does not have a leader. This manager shows its last state, which may be outdated.";
 
 /// The largest number of nodes that a warning names.
 const NAMED_MAX: usize = 10;
@@ -50,6 +56,24 @@ pub(super) async fn swarm_info(state: &ApiState) -> wire::SwarmInfo {
     info
 }
 
+/// Tells a client what it can do through its connection.
+pub(super) fn add_client(info: &mut wire::SwarmInfo, client: &Client) {
+    match &client.caller {
+        Caller::User { name, role } => {
+            info.user =
+                Some(wire::CurrentUser { name: name.clone(), role: role.as_str().to_owned() });
+            if client.sees_last_state {
+                info.error = NO_LEADER.to_owned();
+            }
+        }
+        // Programs ask for the swarm's objects only if this is set, and a worker passes those requests on.
+        Caller::Task => {
+            info.control_available = info.local_node_state == LocalState::Active.as_str()
+        }
+        Caller::Root | Caller::Node(_) => {}
+    }
+}
+
 async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(), ApiError> {
     let control: Control = state.control()?;
     let all = v1::ListNodesRequest { filters: None, without_certificates: true };
@@ -60,6 +84,9 @@ async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(),
     info.nodes = nodes.len() as u64;
     info.managers = nodes.iter().filter(|node| node.manager_status.is_some()).count() as u64;
     info.warnings.extend(even_managers(info.managers));
+    if state.cluster.has_users() {
+        info.warnings.extend(crate::users::warnings(state).await?);
+    }
     let awaited = cluster.root_ca.as_ref().map(|root| awaited_nodes(root, &nodes));
     info.warnings.extend(blocked_rotation(&awaited.unwrap_or_default()));
     Ok(())

@@ -1,5 +1,8 @@
 //! Handlers for the daemon itself.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::extract::State;
 use axum::response::AppendHeaders;
 use axum::response::{IntoResponse, Response};
@@ -8,6 +11,7 @@ use http::{Method, Uri};
 use serde_json::{Value, json};
 
 use super::{cluster_info, filter, usage, versions};
+use crate::access::Client;
 use crate::cluster::{ClusterStatus, LocalState};
 use crate::convert::resources::generic_json;
 use crate::engine_backend::transfer::Credentials;
@@ -89,9 +93,13 @@ fn go_arch(machine: &str) -> &str {
 
 pub(super) async fn info(
     State(state): State<ApiState>,
+    client: Option<Extension<Arc<Client>>>,
     version: ApiVersion,
 ) -> Result<Json<Value>, ApiError> {
-    let (engine, swarm) = tokio::join!(state.engine.info(), cluster_info::swarm_info(&state));
+    let (engine, mut swarm) = tokio::join!(state.engine.info(), cluster_info::swarm_info(&state));
+    if let Some(Extension(client)) = &client {
+        cluster_info::add_client(&mut swarm, client);
+    }
     let mut info = serde_json::to_value(engine?).map_err(|e| ApiError::system(e.to_string()))?;
     let swarm_warnings = swarm.warnings.clone();
     let swarm = serde_json::to_value(swarm).map_err(|e| ApiError::system(e.to_string()))?;

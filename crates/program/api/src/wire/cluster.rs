@@ -101,5 +101,8 @@ wire! {
         "Managers" "omit" managers: u64,
         "Cluster" "omit" cluster: Option<ClusterInfo>,
         "Warnings" "omit" warnings: Vec<String>,
+        "User" "omit" user: Option<CurrentUser>,
     }
+    /// Our extension: the user who asks.
+    struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, }
 }

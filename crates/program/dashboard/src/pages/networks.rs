@@ -40,6 +40,12 @@ pub(super) fn render(swarm: &Swarm, view: &View) -> Markup {
         @if !shown.is_empty() { (map(shown, &services[..services.len().min(SERVICES_MAX)])) }
         @if services.len() > SERVICES_MAX { p.quiet { "Search to see the " (counted(services.len() - SERVICES_MAX, "other service")) "." } }
         (footer)
+        @if swarm.mirror.is_admin() { (check(swarm, view)) }
+    }
+}
+
+fn check(swarm: &Swarm, view: &View) -> Markup {
+    html! {
         section #check {
             div.heading { h2 { "Network check" } }
             p.quiet { "It compares each node's routes, rules and names with the managers' state, and probes the tunnels. It changes nothing." }

@@ -71,7 +71,11 @@ pub(super) fn image(reference: &str) -> Markup {
 
 pub(super) fn action(swarm: &Swarm, action: Action) -> Markup {
     let verb = super::dialog::verb(&action);
-    html! { button data-send=(Message::Ask(action)) disabled[swarm.mirror.outage.is_some()] { (verb) "…" } }
+    html! {
+        @if swarm.mirror.is_admin() {
+            button data-send=(Message::Ask(action)) disabled[swarm.mirror.outage.is_some()] { (verb) "…" }
+        }
+    }
 }
 
 pub(super) fn tabs(all: &[Tab], current: Tab, route: impl Fn(Tab) -> Route) -> Markup {

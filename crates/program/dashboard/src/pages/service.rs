@@ -35,11 +35,11 @@ pub(super) fn render(swarm: &Swarm, name: &str, tab: Tab, view: &View) -> Option
         (tabs(&[Tab::Summary, Tab::Logs, Tab::Settings], tab, route))
         @match tab {
             Tab::Logs => (logs::render(swarm, view)),
-            Tab::Settings => (settings::all(service, view)),
+            Tab::Settings => (settings::all(swarm, service, view)),
             _ => {
                 (findings::about(swarm, &route(tab)))
                 div #summary { (facts(swarm, service, &tasks)) (plots::render(&view.usage)) }
-                (settings::last_change(service, view))
+                (settings::last_change(swarm, service, view))
                 (tasks::section(swarm, tasks, &view.query))
             }
         }

@@ -4,11 +4,12 @@
 use maud::{Markup, html};
 use swarm_client::objects::Service;
 
+use super::index::Swarm;
 use super::parts::{ROWS, paged, plain, search, table};
 use crate::settings::{Difference, differences, flatten, is_environment};
 use crate::view::{Message, View};
 
-pub(super) fn all(service: &Service, view: &View) -> Markup {
+pub(super) fn all(swarm: &Swarm, service: &Service, view: &View) -> Markup {
     let settings = flatten(&service.spec.json());
     let found: Vec<_> = settings.iter().filter(|(name, _)| view.query.matches(&[name])).collect();
     let (shown, footer) = paged(&found, ROWS, &view.query, "settings");
@@ -16,21 +17,21 @@ pub(super) fn all(service: &Service, view: &View) -> Markup {
     html! {
         div.toolbar {
             (search(&view.query, "Search names of settings"))
-            @if settings.keys().any(|name| is_environment(name)) { (toggle(view)) }
+            @if settings.keys().any(|name| is_environment(name)) { (toggle(swarm, view)) }
         }
         (table(&["Setting", "Value"], &rows))
         (footer)
     }
 }
 
-pub(super) fn last_change(service: &Service, view: &View) -> Markup {
+pub(super) fn last_change(swarm: &Swarm, service: &Service, view: &View) -> Markup {
     let Some(previous) = &service.previous_spec else { return html! {} };
     let found = differences(&previous.json(), &service.spec.json());
     html! {
         section #changes {
             div.heading {
                 h2 { "Changes from the previous version" }
-                @if found.iter().any(|it| is_environment(&it.name)) { div.actions { (toggle(view)) } }
+                @if found.iter().any(|it| is_environment(&it.name)) { div.actions { (toggle(swarm, view)) } }
             }
             (changes(&found, view.shows_environment))
         }
@@ -62,6 +63,10 @@ fn value(name: &str, text: Option<&String>, shows_environment: bool) -> Markup {
     }
 }
 
-fn toggle(view: &View) -> Markup {
-    html! { button data-send=(Message::ToggleEnvironment) { @if view.shows_environment { "Hide" } @else { "Show" } " environment values" } }
+fn toggle(swarm: &Swarm, view: &View) -> Markup {
+    html! {
+        @if swarm.mirror.is_admin() {
+            button data-send=(Message::ToggleEnvironment) { @if view.shows_environment { "Hide" } @else { "Show" } " environment values" }
+        }
+    }
 }

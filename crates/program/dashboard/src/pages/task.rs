@@ -11,10 +11,16 @@ use crate::view::View;
 
 pub(super) fn render(swarm: &Swarm, id: &TaskId, tab: Tab, view: &View) -> Option<Markup> {
     let task = swarm.lists.tasks.iter().find(|task| task.id == *id)?;
+    let offered: &[Tab] = if swarm.mirror.is_admin() {
+        &[Tab::Summary, Tab::Logs, Tab::Terminal]
+    } else {
+        &[Tab::Summary, Tab::Logs]
+    };
+    let tab = if offered.contains(&tab) { tab } else { Tab::Summary };
     Some(html! {
         p.kind { "Task of " (service_link(swarm.service_name(task))) }
         div.heading { h1 { (swarm.task_name(task)) } (tasks::state_badge(swarm, task)) }
-        (tabs(&[Tab::Summary, Tab::Logs, Tab::Terminal], tab, |tab| Route::Task(id.clone(), tab)))
+        (tabs(offered, tab, |tab| Route::Task(id.clone(), tab)))
         @match tab {
             Tab::Logs => (logs::render(swarm, view)),
             Tab::Terminal => (terminal::render(task, view.terminal.as_ref())),

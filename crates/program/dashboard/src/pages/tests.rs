@@ -1,6 +1,7 @@
 //! What must hold for all pages.
 
 use serde_json::{Value, json};
+use swarm_client::objects::Info;
 use swarm_status::{Lists, Snapshot};
 
 use super::*;
@@ -19,8 +20,12 @@ fn id(number: usize) -> String {
     format!("{number:025}")
 }
 
-/// Each service has its own network. `text` is in the fields that users and nodes choose.
 fn mirror(nodes: usize, services: usize, tasks: usize, text: &str) -> Mirror {
+    mirror_with(Info::default(), [nodes, services, tasks], text)
+}
+
+/// Each service has its own network. `text` is in the fields that users and nodes choose.
+fn mirror_with(info: Info, [nodes, services, tasks]: [usize; 3], text: &str) -> Mirror {
     let template = |network| {
         json!({
             "ContainerSpec": { "Image": text, "Env": [format!("{text}={PASSWORD}")] },
@@ -55,10 +60,7 @@ fn mirror(nodes: usize, services: usize, tasks: usize, text: &str) -> Mirror {
     let tasks = Vec::new();
     let (tasks, lists) = (lists.tasks, Some(Lists { tasks, ..lists }));
     let mut mirror = Mirror::default();
-    mirror.replace(
-        Snapshot { info: Default::default(), expiry: Default::default(), lists },
-        Some(tasks),
-    );
+    mirror.replace(Snapshot { info, expiry: Default::default(), lists }, Some(tasks));
     mirror
 }
 
@@ -121,4 +123,18 @@ fn the_pages_of_a_large_swarm_are_small() {
     assert!(
         render(&mirror, &Route::Overview, &beyond_the_end).0.contains("985 to 1000 of 1000 nodes")
     );
+}
+
+#[test]
+fn a_viewer_is_offered_nothing_that_needs_an_admin() {
+    let offers = ["Restart…", "Drain…", "/terminal", "Check now", "environment values", "/audit"];
+    for (role, expect) in [("admin", true), ("viewer", false), ("unknown", false)] {
+        let info = json!({ "Swarm": { "User": { "Name": "a", "Role": role } } });
+        let info = serde_json::from_value(info).expect("an object");
+        let mirror = mirror_with(info, [1, 1, 2], "a");
+        let all = pages(&mirror, &View::default()).concat();
+        for offer in offers {
+            assert_eq!(all.contains(offer), expect, "{role}: {offer}");
+        }
+    }
 }

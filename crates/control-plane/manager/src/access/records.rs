@@ -1,0 +1,112 @@
+//! The gRPC service `Records`, with which any manager lists the users and collects the audit logs of all managers.
+
+use std::time::{Duration, SystemTime};
+
+use futures::future::join_all;
+use swarm_access::AuditLog;
+use swarm_access::users::{self, State};
+use swarm_base::calendar::parse_rfc3339;
+use swarm_ca::{Role, rpc_error_text};
+use swarm_dispatcher::authorizer;
+use swarm_proto::users::records_client::RecordsClient;
+use swarm_proto::users::{
+    AuditEntries, AuditEntry, AuditRequest, ListUsersRequest, ListedUser, UserList, records_server,
+};
+use swarm_proto::v1::Node;
+use swarm_transport::{Credentials, connect};
+use tonic::{Code, Request, Response, Status};
+
+use crate::group::Group;
+
+/// How long another manager may take to send its entries.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// More than the entries of one manager can take.
+const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// The service.
+#[derive(Clone)]
+pub(crate) struct Records {
+    pub(crate) group: Group,
+    pub(crate) audit_log: AuditLog,
+}
+
+impl Records {
+    fn authorize<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        authorizer(&self.group.store.view())?.require(request, &[Role::Manager]).map(drop)
+    }
+
+    async fn own_entries(&self) -> Result<Vec<AuditEntry>, Status> {
+        let log = self.audit_log.clone();
+        let read = tokio::task::spawn_blocking(move || log.read()).await.map_err(Into::into);
+        read.flatten()
+            .map_err(|error| Status::internal(format!("can't read the audit log: {error}")))
+    }
+
+    async fn entries_at(&self, addr: &str) -> Result<Vec<AuditEntry>, Status> {
+        let channel = connect(addr, Credentials::Member(self.group.materials.clone()));
+        let channel = channel.map_err(|error| Status::internal(error.to_string()))?;
+        let mut client = RecordsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let answer = client.read_audit_log(AuditRequest { includes_others: false });
+        match tokio::time::timeout(ANSWER_MAX, answer).await {
+            Ok(Ok(answer)) => Ok(answer.into_inner().entries),
+            // A stock or older manager admits no users, and keeps no log.
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Ok(Err(status)) => Err(status),
+            Err(_) => Err(Status::unavailable("no answer")),
+        }
+    }
+
+    async fn collect(&self) -> AuditEntries {
+        let own = self.group.materials.identity().node_id;
+        let asked = self.group.members.list().into_iter().map(async |member| {
+            let entries = if member.node_id == own {
+                self.own_entries().await
+            } else {
+                self.entries_at(&member.addr).await
+            };
+            (member.node_id, entries)
+        });
+        let tables = self.group.store.view();
+        let mut all = AuditEntries::default();
+        for (node_id, entries) in join_all(asked).await {
+            let description = tables.get::<Node>(&node_id).and_then(|it| it.description.as_ref());
+            let manager = description.map_or(&node_id, |description| &description.hostname);
+            match entries {
+                Ok(entries) => all.entries.extend(
+                    entries.into_iter().map(|it| AuditEntry { manager: manager.clone(), ..it }),
+                ),
+                Err(status) => all.gaps.push(format!("{manager}: {}", rpc_error_text(&status))),
+            }
+        }
+        all.entries.sort_by_cached_key(|entry| parse_rfc3339(&entry.time));
+        all
+    }
+}
+
+#[tonic::async_trait]
+impl records_server::Records for Records {
+    async fn list_users(
+        &self,
+        request: Request<ListUsersRequest>,
+    ) -> Result<Response<UserList>, Status> {
+        self.authorize(&request)?;
+        let (tables, now) = (self.group.store.view(), SystemTime::now());
+        let listed = users::all(&tables).into_iter().map(|user| ListedUser {
+            state: State::of(&user, &tables, now).as_str().to_owned(),
+            user: Some(user),
+        });
+        Ok(Response::new(UserList { users: listed.collect() }))
+    }
+
+    async fn read_audit_log(
+        &self,
+        request: Request<AuditRequest>,
+    ) -> Result<Response<AuditEntries>, Status> {
+        self.authorize(&request)?;
+        Ok(Response::new(if request.get_ref().includes_others {
+            self.collect().await
+        } else {
+            AuditEntries { entries: self.own_entries().await?, gaps: Vec::new() }
+        }))
+    }
+}

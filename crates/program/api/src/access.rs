@@ -1,0 +1,69 @@
+//! What each caller may do. The crate `access` decides who gets in at all.
+//!
+//! [`guard`] stands in front of all handlers. It finds the request's [`Kind`] in the table of `routes`, and asks the
+//! pure function [`verdict`]. `hiding` takes confidential values out of answers, `relay` passes a task's request from
+//! a worker to a manager, and `audit` records changes and refusals.
+
+mod audit;
+mod hiding;
+mod relay;
+mod routes;
+mod verdict;
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use swarm_access::Caller;
+
+use crate::error::{ApiError, Class};
+use crate::state::ApiState;
+use routes::Kind;
+use verdict::{Refusal, Verdict, verdict};
+
+/// Who has opened a connection. The server adds it to each request, except to those in a manager's tunnel, which
+/// `remote::Scope` confines.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) caller: Caller,
+    /// An IP address, or a user ID of this machine.
+    pub(crate) from: String,
+    /// Whether a manager has admitted the caller without a leader.
+    pub(crate) sees_last_state: bool,
+}
+
+/// The middleware. The version prefix is already removed.
+pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next: Next) -> Response {
+    let Some(client) = request.extensions().get::<Arc<Client>>().cloned() else {
+        return next.run(request).await;
+    };
+    if client.caller == Caller::Root && !state.cluster.has_users() && !adds_user(&request) {
+        return next.run(request).await;
+    }
+    let kind = routes::kind(request.method(), request.uri().path());
+    match verdict(&client.caller, client.sees_last_state, kind) {
+        Verdict::Refuse(refusal) => audit::refuse(&state, &client, request, refusal.into()).await,
+        Verdict::Allow if kind == Kind::Change => {
+            audit::serve(&state, &client, request, next).await
+        }
+        Verdict::Allow => next.run(request).await,
+        Verdict::Hide if client.caller == Caller::Task && relay::is_needed(&state, kind) => {
+            relay::serve(&state, kind, request, next).await.into_response()
+        }
+        Verdict::Hide => hiding::apply(&client.caller, kind, next.run(request).await).await,
+    }
+}
+
+/// The request that adds the first user is the first in the audit log.
+fn adds_user(request: &Request) -> bool {
+    request.method() == http::Method::POST && request.uri().path() == "/swarm/users"
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        let class =
+            if refusal == Refusal::NoLeader { Class::Unavailable } else { Class::Forbidden };
+        Self::new(class, refusal.to_string())
+    }
+}

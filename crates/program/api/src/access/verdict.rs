@@ -1,0 +1,90 @@
+//! Decides what a caller gets for a request. Pure.
+
+use swarm_access::{Caller, Role};
+
+use super::routes::Kind;
+
+/// What happens to a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Allow,
+    /// The request is served, and its answer loses its confidential values.
+    Hide,
+    Refuse(Refusal),
+}
+
+/// Why a caller may not do something. Clients see these texts.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("access denied: {0} is a viewer, and this needs the role admin")]
+    NeedsAdmin(String),
+    #[error(
+        "access denied: the socket of swarm.api=read only lists and inspects objects, and follows events"
+    )]
+    ReadOnlySocket,
+    #[error("this manager has no leader, so users can only read its last state")]
+    NoLeader,
+}
+
+/// `is_last_state` says that the caller's manager has no leader, and may not know that the caller was removed.
+pub(super) fn verdict(caller: &Caller, is_last_state: bool, kind: Kind) -> Verdict {
+    let is_privileged = matches!(kind, Kind::Private | Kind::Change);
+    match caller {
+        Caller::Root => Verdict::Allow,
+        Caller::User { role: Role::Admin, .. } if is_last_state && is_privileged => {
+            Verdict::Refuse(Refusal::NoLeader)
+        }
+        // An admin's answers are never changed, since a client writes back the specification that it has read.
+        Caller::User { role: Role::Admin, .. } => Verdict::Allow,
+        Caller::User { role: Role::Viewer, name } => match kind {
+            Kind::Swarm | Kind::SwarmStream | Kind::Events | Kind::Node => Verdict::Hide,
+            Kind::Plain | Kind::Logs => Verdict::Allow,
+            Kind::Private | Kind::Change => Verdict::Refuse(Refusal::NeedsAdmin(name.clone())),
+        },
+        Caller::Task => match kind {
+            Kind::Swarm | Kind::SwarmStream | Kind::Events | Kind::Node => Verdict::Hide,
+            Kind::Plain => Verdict::Allow,
+            Kind::Logs | Kind::Private | Kind::Change => Verdict::Refuse(Refusal::ReadOnlySocket),
+        },
+        // A worker answers the rest itself, and learns nothing about the manager's own containers.
+        Caller::Node(_) if kind.is_of_swarm() => Verdict::Hide,
+        Caller::Node(_) => Verdict::Refuse(Refusal::ReadOnlySocket),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_caller_has_a_verdict_for_every_kind() {
+        let user = |role| Caller::User { name: "a".into(), role };
+        let callers = [
+            (Caller::Root, false),
+            (user(Role::Admin), false),
+            (user(Role::Admin), true),
+            (user(Role::Viewer), false),
+            (Caller::Task, false),
+            (Caller::Node("n".into()), false),
+        ];
+        // For each caller: allowed, hidden or refused.
+        for (kind, expect) in [
+            (Kind::Swarm, "aaahhh"),
+            (Kind::SwarmStream, "aaahhh"),
+            (Kind::Events, "aaahhh"),
+            (Kind::Node, "aaahh-"),
+            (Kind::Plain, "aaaaa-"),
+            (Kind::Logs, "aaaa--"),
+            (Kind::Private, "aa----"),
+            (Kind::Change, "aa----"),
+        ] {
+            let found =
+                callers.iter().map(|(caller, is_last)| match verdict(caller, *is_last, kind) {
+                    Verdict::Allow => 'a',
+                    Verdict::Hide => 'h',
+                    Verdict::Refuse(_) => '-',
+                });
+            assert_eq!(found.collect::<String>(), expect, "{kind:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Handlers for users and for the audit log.
+
+use axum::extract::{Path, State};
+use http::StatusCode;
+use serde_json::{Value, json};
+use swarm_base::calendar::format_rfc3339;
+use swarm_proto::Channel;
+use swarm_proto::users::records_client::RecordsClient;
+use swarm_proto::users::users_client::UsersClient;
+use swarm_proto::users::{
+    AddRequest, AuditRequest, Credentials, ListUsersRequest, RenewRequest, User, UserRequest,
+};
+use tonic::{Code, Response, Status};
+
+use crate::control::{expected, with_timeout};
+use crate::error::ApiError;
+use crate::http::body::JsonBody;
+use crate::http::json::Json;
+use crate::state::ApiState;
+use crate::wire;
+
+/// More than the audit logs of seven managers can take.
+const AUDIT_BYTES_MAX: usize = 128 << 20;
+
+pub(super) async fn all(state: &ApiState) -> Result<Vec<wire::User>, ApiError> {
+    let mut client = RecordsClient::new(state.cluster.control()?);
+    let users = with_timeout(client.list_users(ListUsersRequest {})).await?.users.into_iter();
+    Ok(users.filter_map(|it| Some(wire::User { state: it.state, ..user_json(it.user?) })).collect())
+}
+
+pub(super) async fn list(State(state): State<ApiState>) -> Result<Json<Vec<wire::User>>, ApiError> {
+    all(&state).await.map(Json)
+}
+
+pub(super) async fn create(
+    State(state): State<ApiState>,
+    JsonBody(body): JsonBody<wire::UserRequest>,
+) -> Result<(StatusCode, Json<wire::Credentials>), ApiError> {
+    let request = AddRequest {
+        name: body.name,
+        role: body.role,
+        address: if body.address.is_empty() { own_address(&state)? } else { body.address },
+        lifetime: body.expiry_seconds,
+        signing_request: body.signing_request.into(),
+    };
+    let issued = on_leader(client(&state)?.add(request)).await?;
+    Ok((StatusCode::CREATED, credentials_json(issued)?))
+}
+
+pub(super) async fn renew(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+    JsonBody(body): JsonBody<wire::UserRequest>,
+) -> Result<Json<wire::Credentials>, ApiError> {
+    let request = RenewRequest {
+        name,
+        address: body.address,
+        lifetime: body.expiry_seconds,
+        signing_request: body.signing_request.into(),
+    };
+    credentials_json(on_leader(client(&state)?.renew(request)).await?)
+}
+
+pub(super) async fn resume(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+) -> Result<(), ApiError> {
+    on_leader(client(&state)?.resume(UserRequest { name })).await.map(drop)
+}
+
+pub(super) async fn remove(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    on_leader(client(&state)?.remove(UserRequest { name })).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn audit_log(State(state): State<ApiState>) -> Result<Json<Value>, ApiError> {
+    let mut client =
+        RecordsClient::new(state.cluster.control()?).max_decoding_message_size(AUDIT_BYTES_MAX);
+    let log = with_timeout(client.read_audit_log(AuditRequest { includes_others: true })).await?;
+    Ok(Json(json!({ "Entries": log.entries, "Gaps": log.gaps })))
+}
+
+fn client(state: &ApiState) -> Result<UsersClient<Channel>, ApiError> {
+    state.cluster.control().map(UsersClient::new)
+}
+
+async fn on_leader<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, ApiError> {
+    with_timeout(async {
+        call.await.map_err(|status| match status.code() {
+            Code::Unimplemented => Status::unimplemented(
+                "can't change users while the swarm's leader is a stock Docker Engine or an older version; restart or \
+                 demote that manager, so that another one leads",
+            ),
+            _ => status,
+        })
+    })
+    .await
+}
+
+/// The address at which the other nodes reach this manager.
+fn own_address(state: &ApiState) -> Result<String, ApiError> {
+    state.control()?;
+    let status = state.cluster.status();
+    let own = status.remote_managers.into_iter().find(|manager| manager.node_id == status.node_id);
+    own.map(|manager| manager.addr).ok_or_else(|| {
+        ApiError::unavailable("this manager does not know its address yet; name one with --address")
+    })
+}
+
+fn user_json(user: User) -> wire::User {
+    let expires_at = format_rfc3339(swarm_access::users::expiry(&user)).unwrap_or_default();
+    let User { name, role, address, .. } = user;
+    wire::User { name, role, address, expires_at, state: String::new() }
+}
+
+fn credentials_json(issued: Credentials) -> Result<Json<wire::Credentials>, ApiError> {
+    Ok(Json(wire::Credentials {
+        user: user_json(expected(issued.user, "user")?),
+        certificate: String::from_utf8_lossy(&issued.certificate).into_owned(),
+        trust_root: String::from_utf8_lossy(&issued.roots).into_owned(),
+    }))
+}

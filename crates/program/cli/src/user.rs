@@ -1,0 +1,262 @@
+//! `swarm user`: adds, lists, renews, resumes and removes the users of a swarm.
+//!
+//! A user's private key is made here, and goes only into the user's file.
+
+mod context_file;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, anyhow, bail};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use swarm_access::users::State;
+use swarm_access::{Address, Lifetime, Role, UserName};
+use swarm_base::log::shown;
+use swarm_base::terminal;
+use swarm_ca::SigningRequest;
+use swarm_client::objects::{Info, User};
+use swarm_client::{Client, EndpointFlags, Error};
+
+use crate::status::{ERROR_CHARS_MAX, Format};
+use crate::table;
+use context_file::{Credentials, Destination};
+
+const USERS: &str = "/swarm/users";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Add a user, and write the user's credentials to a file for "docker context import"
+    #[command(visible_alias = "create")]
+    Add {
+        /// The user's name
+        name: UserName,
+        /// viewer (lists, inspects, reads events and logs) or admin (may do everything)
+        #[arg(long)]
+        role: Role,
+        #[command(flatten)]
+        issue: Issue,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// List the users
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Output format; json prints one user on each line
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Issue new credentials, which end the old ones
+    Renew {
+        #[command(flatten)]
+        users: Choice,
+        #[command(flatten)]
+        issue: Issue,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Let users in again whom a restore has suspended
+    Resume {
+        #[command(flatten)]
+        users: Choice,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Remove users, and end their open connections
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// The users' names
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<UserName>,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Choice {
+    /// The users' names
+    #[arg(value_name = "NAME")]
+    names: Vec<UserName>,
+    /// All users
+    #[arg(long)]
+    all: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Issue {
+    /// How long the credentials are valid, such as 12h or 30d [default: as before, or 90d]
+    #[arg(long, value_name = "DURATION")]
+    expiry: Option<Lifetime>,
+    /// Where the user reaches a manager [default: as before, or the advertised address of this one]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    address: Option<Address>,
+    /// File to write, replacing an existing one; "-" writes to standard output [default: NAME.dockercontext]
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
+    let (Command::Add { daemon, .. }
+    | Command::Ls { daemon, .. }
+    | Command::Renew { daemon, .. }
+    | Command::Resume { daemon, .. }
+    | Command::Rm { daemon, .. }) = command;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        carry_out(command, &mut Client::connect(&daemon.endpoint()?).await?).await
+    })
+}
+
+async fn carry_out(command: &Command, client: &mut Client) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Add { name, role, issue, .. } => {
+            let request = json!({ "Name": name.to_string(), "Role": role.as_str() });
+            issue.run(client, USERS, name, request).await.map(|()| ExitCode::SUCCESS)
+        }
+        Command::Ls { format, .. } => list(client, *format).await.map(|()| ExitCode::SUCCESS),
+        Command::Renew { users, issue, .. } => {
+            let names = users.resolve(client, |_| true).await?;
+            if issue.output.is_some() && names.len() > 1 {
+                bail!("--output names one file: renew one user at a time, or leave the flag out");
+            }
+            for_each(client, names, async |client, name| {
+                issue.run(client, &format!("{USERS}/{name}/renew"), name, json!({})).await
+            })
+            .await
+        }
+        Command::Resume { users, .. } => {
+            let names =
+                users.resolve(client, |user| user.state == State::Suspended.as_str()).await?;
+            for_each(client, names, async |client, name| {
+                client
+                    .post::<Value>(&format!("{USERS}/{name}/resume"), None)
+                    .await
+                    .map_err(explained)?;
+                terminal::line(&name.to_string());
+                Ok(())
+            })
+            .await
+        }
+        Command::Rm { names, .. } => {
+            for_each(client, names.clone(), async |client, name| {
+                client.delete(&format!("{USERS}/{name}")).await.map_err(explained)?;
+                terminal::line(&name.to_string());
+                Ok(())
+            })
+            .await
+        }
+    }
+}
+
+/// Goes on after a failure, as the `docker` command does. The user who runs the command comes last, since that change
+/// ends the connection.
+async fn for_each(
+    client: &mut Client,
+    mut names: Vec<UserName>,
+    change: impl AsyncFn(&mut Client, &UserName) -> anyhow::Result<()>,
+) -> anyhow::Result<ExitCode> {
+    if names.len() > 1 {
+        let own =
+            client.get::<Info>("/info").await.map_err(explained)?.swarm.user.map(|user| user.name);
+        names.sort_by_key(|name| Some(name.to_string()) == own);
+        names.dedup();
+    }
+    let mut code = ExitCode::SUCCESS;
+    for name in &names {
+        if let Err(error) = change(client, name).await {
+            terminal::error(&error);
+            code = ExitCode::FAILURE;
+        }
+    }
+    Ok(code)
+}
+
+async fn list(client: &mut Client, format: Format) -> anyhow::Result<()> {
+    let users: Vec<Value> = client.get(USERS).await.map_err(explained)?;
+    match format {
+        Format::Json => users.iter().for_each(|user| terminal::line(&user.to_string())),
+        Format::Text => {
+            let users: Vec<User> = serde_json::from_value(users.into())?;
+            let rows = users
+                .into_iter()
+                .map(|it| [it.name, it.role, it.state, table::time(it.expires_at), it.address]);
+            table::print(["NAME", "ROLE", "STATE", "EXPIRES", "ADDRESS"], rows);
+        }
+    }
+    Ok(())
+}
+
+impl Choice {
+    /// `is_meant` chooses among the users of `--all`.
+    async fn resolve(
+        &self,
+        client: &mut Client,
+        is_meant: fn(&User) -> bool,
+    ) -> anyhow::Result<Vec<UserName>> {
+        if !self.all {
+            return Ok(self.names.clone());
+        }
+        let users: Vec<User> = client.get(USERS).await.map_err(explained)?;
+        // The names become those of files, so the daemon's word is not enough.
+        Ok(users
+            .into_iter()
+            .filter(is_meant)
+            .map(|user| user.name.parse())
+            .collect::<Result<_, _>>()?)
+    }
+}
+
+impl Issue {
+    /// Posts `request` with a new key's signing request, and writes the credentials.
+    async fn run(
+        &self,
+        client: &mut Client,
+        route: &str,
+        name: &UserName,
+        mut request: Value,
+    ) -> anyhow::Result<()> {
+        let path = self.output.clone().unwrap_or_else(|| format!("{name}.dockercontext").into());
+        let destination = Destination::open(&path)?;
+        let key = SigningRequest::generate()?;
+        request["SigningRequest"] = String::from_utf8_lossy(key.csr_pem()).into();
+        request["Address"] =
+            self.address.as_ref().map(Address::to_string).unwrap_or_default().into();
+        request["ExpirySeconds"] = self.expiry.map_or(0, Lifetime::seconds).into();
+        let credentials: Credentials =
+            client.post(route, Some(&request)).await.map_err(explained)?;
+        destination.write(&credentials, key.key_pem()).with_context(|| {
+            format!(
+                "can't write {}; \"swarm user renew {name}\" issues the credentials again",
+                path.display()
+            )
+        })?;
+        if path != Path::new("-") {
+            let (until, file) =
+                (table::time(credentials.user.expires_at), path.display().to_string());
+            terminal::line(&format!(
+                "The credentials of {name} are in {file}, and valid until {until}. To use them:\n\n    \
+                 docker context import {name} {}\n    docker --context {name} service ls\n",
+                swarm_status::quoted(&file)
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Leaves only the daemon's own words of a refusal, and explains the answer of a daemon without these routes.
+pub(crate) fn explained(error: Error) -> anyhow::Error {
+    match error {
+        Error::Refused { message, .. } if message == "page not found" => {
+            anyhow!("this daemon is a stock Docker Engine or an older version, and has no users")
+        }
+        Error::Refused { message, .. } => {
+            let text = message.split_once(" desc = ").map_or(&*message, |(_code, text)| text);
+            anyhow!(shown(text, ERROR_CHARS_MAX))
+        }
+        other => other.into(),
+    }
+}

@@ -1,0 +1,46 @@
+//! The audit log: who has changed what, and what was refused.
+
+use maud::{Markup, html};
+use swarm_base::calendar::format_rfc3339;
+use swarm_client::objects::AuditLog;
+
+use super::parts::{ROWS, paged_newest_first, plain, search, table, time};
+use crate::route::Query;
+use crate::view::{Request, View};
+
+pub(super) fn render(view: &View) -> Markup {
+    html! {
+        div.heading { h1 { "Audit log" } (search(&view.query, "Search entries")) }
+        @match &view.audit_log {
+            Request::NotSent | Request::Sent => p.notice.busy { "Reading the managers' logs." },
+            Request::Failed(error) => p.notice.bad { (plain(error)) },
+            Request::Answered(log) => (entries(log, &view.query)),
+        }
+    }
+}
+
+fn entries(log: &AuditLog, query: &Query) -> Markup {
+    let newest_first = log.entries.iter().rev();
+    let found: Vec<_> = newest_first
+        .filter(|it| query.matches(&[&it.user, &it.from, &it.request, &it.object, &it.outcome()]))
+        .collect();
+    let (shown, footer) = paged_newest_first(&found, ROWS, query, "entries");
+    let rows = html! {
+        @for entry in shown {
+            tr data-key=[entry.time.0.and_then(format_rfc3339)] {
+                td { (time(entry.time)) }
+                td { (plain(&entry.user)) }
+                td { (plain(&entry.from)) div.quiet { "via " (plain(&entry.manager)) } }
+                td.text { code { (plain(&entry.request)) } }
+                td { (plain(&entry.object)) }
+                td.text { (plain(&entry.outcome())) }
+            }
+        }
+    };
+    html! {
+        @for gap in &log.gaps { p.notice.warning { "The entries of a manager are missing. " (plain(gap)) } }
+        (table(&["Time", "User", "From", "Request", "Object", "Outcome"], &rows))
+        (footer)
+        @if log.entries.is_empty() { p.quiet { "The log begins with the first " code { "swarm user add" } "." } }
+    }
+}
