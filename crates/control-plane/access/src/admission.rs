@@ -8,8 +8,8 @@ use swarm_proto::v1::Node;
 use swarm_store::Tables;
 use swarm_task_rules::labels::api::entitles_node;
 
-use crate::Caller;
 use crate::users::{self, State};
+use crate::{Caller, Grant};
 
 /// An election takes less, so it ends no connection.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
@@ -84,10 +84,12 @@ pub fn user(tables: &Tables, claim: &UserClaim, now: SystemTime) -> Result<Calle
     let user = user.ok_or(Refusal::Unknown)?;
     let name = user.name.clone();
     match State::of(&user, tables, now) {
-        State::Active | State::Rotating => match user.role.parse() {
-            Ok(role) => Ok(Caller::User { name, role }),
-            Err(_) => Err(Refusal::UnknownRole(user.role)),
-        },
+        State::Active | State::Rotating => {
+            let parse = |role| Ok((role, Grant::parse(role, &user.grant.unwrap_or_default())?));
+            let (role, grant) =
+                user.role.parse().and_then(parse).map_err(|_| Refusal::UnknownRole(user.role))?;
+            Ok(Caller::User { name, role, grant })
+        }
         State::Rotated => Err(Refusal::Rotated(name)),
         State::Suspended => Err(Refusal::Suspended(name)),
         State::Expired => {
@@ -153,7 +155,8 @@ mod tests {
         let store = store("own", None).await;
         assert!(!users::are_in_use(&store.view()));
         write(&store, users::put(&store.view(), [record()])).await;
-        let viewer = Caller::User { name: "ci".into(), role: Role::Viewer };
+        let viewer =
+            Caller::User { name: "ci".into(), role: Role::Viewer, grant: Grant::default() };
         assert_eq!(admit(&store, "ci", 1, 99), Ok(viewer));
         assert!(matches!(admit(&store, "ci", 1, 100), Err(Refusal::Expired { .. })));
         assert_eq!(admit(&store, "ci", 2, 99), Err(Refusal::Unknown));

@@ -5,13 +5,15 @@ use std::str::FromStr;
 
 use swarm_proto::id::NodeId;
 
-use crate::InvalidSetting;
+use crate::{Grant, InvalidSetting};
 
 /// What a user may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Lists and inspects objects without their confidential values, and reads events and logs.
     Viewer,
+    /// Deploys and runs the stacks of a [`Grant`], and sees no others.
+    Deployer,
     /// May do everything.
     Admin,
 }
@@ -21,6 +23,7 @@ impl Role {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
+            Self::Deployer => "deployer",
             Self::Admin => "admin",
         }
     }
@@ -30,7 +33,7 @@ impl FromStr for Role {
     type Err = InvalidSetting;
 
     fn from_str(text: &str) -> Result<Self, InvalidSetting> {
-        let mut roles = [Self::Viewer, Self::Admin].into_iter();
+        let mut roles = [Self::Viewer, Self::Deployer, Self::Admin].into_iter();
         roles.find(|role| role.as_str() == text).ok_or(InvalidSetting::Role)
     }
 }
@@ -46,6 +49,8 @@ pub enum Caller {
         name: String,
         /// The user's role.
         role: Role,
+        /// Empty unless the user is a deployer.
+        grant: Grant,
     },
     /// A task on this node's read-only socket.
     Task,

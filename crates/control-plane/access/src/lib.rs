@@ -11,6 +11,7 @@
 //! | modules | what they do |
 //! |---|---|
 //! | `caller` | names the kinds of callers, and the roles of users |
+//! | `grant` | says which names, networks, ports and images a deployer may use |
 //! | [`users`], `settings` | pure: read and write the users' records, and parse what an operator sets in them |
 //! | [`admission`] | pure: decides whether a client gets in, or stays |
 //! | `audit` | keeps a manager's audit log |
@@ -19,11 +20,13 @@
 pub mod admission;
 mod audit;
 mod caller;
+mod grant;
 mod reception;
 mod settings;
 pub mod users;
 
 pub use audit::AuditLog;
 pub use caller::{Caller, Role};
+pub use grant::Grant;
 pub use reception::{Reception, Visitor};
 pub use settings::{Address, InvalidSetting, Lifetime, UserName};

@@ -20,8 +20,27 @@ pub enum InvalidSetting {
         "a user's name has 1 to {NAME_BYTES_MAX} characters: lowercase letters and digits, and after the first also . _ + -"
     )]
     Name,
-    #[error("the role must be viewer or admin")]
+    #[error("the role must be viewer, deployer or admin")]
     Role,
+    #[error("a deployer needs at least one --stack")]
+    NoStack,
+    #[error("only a deployer takes --stack, --network, --port and --image")]
+    NeedlessGrant,
+    #[error(
+        "a deployer's stack has a name of lowercase letters and digits, and after the first also -"
+    )]
+    Stack,
+    #[error("a network must be named like shared_proxy, and can't be bridge, host or ingress")]
+    Network,
+    #[error("a port must be a number from 1 to 65535, or a range such as 8000-8099")]
+    Port,
+    #[error("an image must be named by its repository, without a tag or a digest")]
+    Image,
+    #[error(
+        "a deployer can have at most {} stacks, networks, ports and images together",
+        crate::grant::ENTRIES_MAX
+    )]
+    LargeGrant,
     #[error("the address must be a host name or an IP address, with or without a port")]
     Address,
     #[error("the expiry must be a duration from 1s to 3650d, such as 12h or 90d")]

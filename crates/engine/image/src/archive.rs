@@ -18,6 +18,7 @@ use swarm_archive::decompress;
 use swarm_base::error::{Error, Result};
 use swarm_blocking::blocking;
 use swarm_docker_values::digest::Digest;
+use swarm_docker_values::reference::Reference;
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 
@@ -34,6 +35,19 @@ use super::store::ImageStore;
 /// times.
 pub const LAYERS_MAX: usize = 500;
 
+/// Says why an image may not be loaded under these names, of which there may be none.
+pub type NameCheck =
+    Box<dyn Fn(&[Reference]) -> std::result::Result<(), Box<dyn std::error::Error>> + Send>;
+
+/// Which images of an archive are loaded.
+#[derive(Default)]
+pub struct LoadOptions {
+    /// Without it, the images of all platforms are loaded.
+    pub platform: Option<Platform>,
+    /// If it refuses one image, none is loaded.
+    pub check_names: Option<NameCheck>,
+}
+
 /// A layer that the store lacks.
 struct Missing<'a> {
     parent: Option<Digest>,
@@ -43,26 +57,25 @@ struct Missing<'a> {
 }
 
 impl ImageStore {
-    /// Loads the images of an archive, plain or compressed: all of them, or those for `platform`. Sends the lines that
-    /// `docker load` prints to `progress`.
+    /// Loads the images of an archive, plain or compressed. Sends the lines that `docker load` prints to `progress`.
     pub async fn load_for(
         &self,
-        platform: Option<Platform>,
+        options: LoadOptions,
         archive: impl AsyncRead + Send + Unpin + 'static,
         progress: Progress,
     ) -> Result<Vec<Arc<Image>>> {
         let store = self.clone();
         let reader = SyncIoBridge::new(archive);
-        blocking(move || store.load_images(platform.as_ref(), reader, &progress)).await
+        blocking(move || store.load_images(&options, reader, &progress)).await
     }
 
-    /// Like [`load_for`](Self::load_for) all platforms.
+    /// Like [`load_for`](Self::load_for) all platforms and names.
     pub async fn load(
         &self,
         archive: impl AsyncRead + Send + Unpin + 'static,
         progress: Progress,
     ) -> Result<Vec<Arc<Image>>> {
-        self.load_for(None, archive, progress).await
+        self.load_for(LoadOptions::default(), archive, progress).await
     }
 
     /// Like [`load`](Self::load), on the calling thread.
@@ -71,17 +84,22 @@ impl ImageStore {
         archive: impl Read + Send,
         progress: &Progress,
     ) -> Result<Vec<Arc<Image>>> {
-        self.load_images(None, archive, progress)
+        self.load_images(&LoadOptions::default(), archive, progress)
     }
 
     fn load_images(
         &self,
-        platform: Option<&Platform>,
+        options: &LoadOptions,
         archive: impl Read + Send,
         progress: &Progress,
     ) -> Result<Vec<Arc<Image>>> {
         let spool = Spool::fill(&self.scratch(), decompress(archive).map_err(spool::unreadable)?)?;
-        let found = find(&spool, platform)?;
+        let found = find(&spool, options.platform.as_ref())?;
+        if let Some(check) = &options.check_names {
+            for image in &found {
+                check(&image.names).map_err(|refusal| Error::invalid(refusal.to_string()))?;
+            }
+        }
         let mut lease = Lease::new(self);
         let missing = self.missing_layers(&found, &mut lease)?;
         let staged = self.stage_all(&missing, &spool, progress)?;

@@ -39,6 +39,7 @@ mod store;
 mod usage;
 
 pub use archive::{LAYERS_MAX, check_runnable};
+pub use archive::{LoadOptions, NameCheck};
 pub use assembly::{Assembly, BaseImage};
 pub use child::Child;
 pub use config::{CONFIG_BYTES_MAX, Image, chain_ids};

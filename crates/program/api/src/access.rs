@@ -2,12 +2,16 @@
 //!
 //! [`guard`] stands in front of all handlers. It finds the request's [`Kind`] in the table of `routes`, and asks the
 //! pure function [`verdict`]. `hiding` takes confidential values out of answers, `relay` passes a task's request from
-//! a worker to a manager, and `audit` records changes and refusals.
+//! a worker to a manager, `deployer` confines a user to some stacks, and `audit` records changes and
+//! refusals.
 
 mod audit;
+mod deployer;
 mod hiding;
 mod relay;
 mod routes;
+#[cfg(test)]
+mod structures;
 mod verdict;
 
 use std::sync::Arc;
@@ -19,6 +23,7 @@ use swarm_access::Caller;
 
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;
+pub(crate) use deployer::ImageNames;
 use routes::Kind;
 use verdict::{Refusal, Verdict, verdict};
 
@@ -48,6 +53,7 @@ pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next:
             audit::serve(&state, &client, request, next).await
         }
         Verdict::Allow => next.run(request).await,
+        Verdict::Confine => deployer::serve(&state, &client, kind, request, next).await,
         Verdict::Hide if client.caller == Caller::Task && relay::is_needed(&state, kind) => {
             relay::serve(&state, kind, request, next).await.into_response()
         }

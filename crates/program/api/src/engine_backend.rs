@@ -22,6 +22,7 @@ use bollard_stubs::models::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use swarm_docker_values::reference::Reference;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use self::lookup::LookupError;
@@ -30,6 +31,9 @@ use crate::error::ApiError;
 
 /// The engine's result, or its error.
 pub type EngineResult<T> = Result<T, ApiError>;
+/// Says why an image may not be loaded under these names, of which there may be none.
+pub type NameCheck = Box<dyn Fn(&[Reference]) -> Result<(), Box<dyn std::error::Error>> + Send>;
+
 /// A request's body, read as it arrives.
 pub type BodyReader = Pin<Box<dyn AsyncRead + Send>>;
 /// Progress messages: JSON objects of Docker's progress stream, including errors.
@@ -281,11 +285,12 @@ pub trait EngineBackend:
     ) -> EngineResult<Vec<ImageDeleteResponseItem>>;
     /// Removes unused images.
     async fn prune_images(&self, filters: Filters) -> EngineResult<ImagePruneResponse>;
-    /// Loads the images of an archive: all of them, or those for a platform.
+    /// Loads the images of an archive: all of them, or those for a platform. If `check_names` refuses one, none is loaded.
     async fn load_images(
         &self,
         archive: BodyReader,
         platform: Option<String>,
+        check_names: Option<NameCheck>,
     ) -> EngineResult<ProgressStream>;
     /// Creates an image from the archive of a file system.
     async fn import_image(

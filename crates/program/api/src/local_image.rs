@@ -259,6 +259,11 @@ async fn find(state: &ApiState, name: &str) -> Found {
     }
 }
 
+/// The ID of the build that a name stands for.
+pub(crate) async fn build_id(state: &ApiState, name: &str) -> Option<String> {
+    find(state, name).await.image.map(|image| image.id)
+}
+
 /// The image with this ID, if a manager has it.
 async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
     let image = match own_image(state, id).await {

@@ -12,16 +12,16 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
+pub(crate) use lookup::Reference;
 pub(crate) use proxy::LostExecs;
 pub(crate) use scope::Scope;
 
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;
-use lookup::Reference;
 use target::{Kind, Target};
 
 /// Separates the ID of a task from that of an exec in the IDs that clients get. So any manager can start the exec.
-const EXEC_SEPARATOR: char = '-';
+pub(crate) const EXEC_SEPARATOR: char = '-';
 
 /// The middleware. The version prefix is already removed.
 pub(crate) async fn route(State(state): State<ApiState>, request: Request, next: Next) -> Response {

@@ -1,4 +1,4 @@
-//! `swarm user`: adds, lists, renews, resumes and removes the users of a swarm.
+//! `swarm user`: adds, lists, updates, renews, resumes and removes the users of a swarm.
 //!
 //! A user's private key is made here, and goes only into the user's file.
 
@@ -15,7 +15,7 @@ use swarm_access::{Address, Lifetime, Role, UserName};
 use swarm_base::log::shown;
 use swarm_base::terminal;
 use swarm_ca::SigningRequest;
-use swarm_client::objects::{Info, User};
+use swarm_client::objects::{Grant, Info, User};
 use swarm_client::{Client, EndpointFlags, Error};
 
 use crate::status::{ERROR_CHARS_MAX, Format};
@@ -31,9 +31,8 @@ pub(crate) enum Command {
     Add {
         /// The user's name
         name: UserName,
-        /// viewer (lists, inspects, reads events and logs) or admin (may do everything)
-        #[arg(long)]
-        role: Role,
+        #[command(flatten)]
+        rights: Rights,
         #[command(flatten)]
         issue: Issue,
         #[command(flatten)]
@@ -45,6 +44,15 @@ pub(crate) enum Command {
         /// Output format; json prints one user on each line
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
+        #[command(flatten)]
+        daemon: EndpointFlags,
+    },
+    /// Replace a user's role, and all that a deployer may use; the credentials stay
+    Update {
+        /// The user's name
+        name: UserName,
+        #[command(flatten)]
+        rights: Rights,
         #[command(flatten)]
         daemon: EndpointFlags,
     },
@@ -76,6 +84,34 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct Rights {
+    /// viewer (reads), deployer (runs the stacks in --stack) or admin (may do everything)
+    #[arg(long)]
+    role: Role,
+    /// A stack of the deployer; repeatable
+    #[arg(long = "stack", value_name = "NAME", value_delimiter = ',')]
+    stacks: Vec<String>,
+    /// A network outside these stacks that their services may join; repeatable
+    #[arg(long = "network", value_name = "NAME", value_delimiter = ',')]
+    networks: Vec<String>,
+    /// A port or a range, such as 8000-8099, that the services may publish; repeatable
+    #[arg(long = "port", value_name = "PORTS", value_delimiter = ',')]
+    ports: Vec<String>,
+    /// An image that is in no registry, and that the services may run; repeatable
+    #[arg(long = "image", value_name = "REPOSITORY", value_delimiter = ',')]
+    images: Vec<String>,
+}
+
+impl Rights {
+    fn request(&self, name: &UserName) -> Value {
+        let Self { role, stacks, networks, ports, images } = self;
+        let grant =
+            json!({ "Stacks": stacks, "Networks": networks, "Ports": ports, "Images": images });
+        json!({ "Name": name.to_string(), "Role": role.as_str(), "Grant": grant })
+    }
+}
+
+#[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Choice {
     /// The users' names
@@ -102,6 +138,7 @@ pub(crate) struct Issue {
 pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     let (Command::Add { daemon, .. }
     | Command::Ls { daemon, .. }
+    | Command::Update { daemon, .. }
     | Command::Renew { daemon, .. }
     | Command::Resume { daemon, .. }
     | Command::Rm { daemon, .. }) = command;
@@ -113,9 +150,14 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
 
 async fn carry_out(command: &Command, client: &mut Client) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Add { name, role, issue, .. } => {
-            let request = json!({ "Name": name.to_string(), "Role": role.as_str() });
-            issue.run(client, USERS, name, request).await.map(|()| ExitCode::SUCCESS)
+        Command::Add { name, rights, issue, .. } => {
+            issue.run(client, USERS, name, rights.request(name)).await.map(|()| ExitCode::SUCCESS)
+        }
+        Command::Update { name, rights, .. } => {
+            let route = format!("{USERS}/{name}/update");
+            client.post::<Value>(&route, Some(&rights.request(name))).await.map_err(explained)?;
+            terminal::line(&name.to_string());
+            Ok(ExitCode::SUCCESS)
         }
         Command::Ls { format, .. } => list(client, *format).await.map(|()| ExitCode::SUCCESS),
         Command::Renew { users, issue, .. } => {
@@ -181,13 +223,27 @@ async fn list(client: &mut Client, format: Format) -> anyhow::Result<()> {
         Format::Json => users.iter().for_each(|user| terminal::line(&user.to_string())),
         Format::Text => {
             let users: Vec<User> = serde_json::from_value(users.into())?;
-            let rows = users
-                .into_iter()
-                .map(|it| [it.name, it.role, it.state, table::time(it.expires_at), it.address]);
-            table::print(["NAME", "ROLE", "STATE", "EXPIRES", "ADDRESS"], rows);
+            let rows = users.into_iter().map(|it| {
+                [
+                    it.name,
+                    it.role,
+                    it.state,
+                    table::time(it.expires_at),
+                    it.address,
+                    flags(&it.grant),
+                ]
+            });
+            table::print(["NAME", "ROLE", "STATE", "EXPIRES", "ADDRESS", "GRANT"], rows);
         }
     }
     Ok(())
+}
+
+/// A grant as the flags that give it.
+fn flags(Grant { stacks, networks, ports, images }: &Grant) -> String {
+    let lists = [("stack", stacks), ("network", networks), ("port", ports), ("image", images)];
+    let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    given.map(|(flag, list)| format!("--{flag} {}", list.join(","))).collect::<Vec<_>>().join(" ")
 }
 
 impl Choice {

@@ -42,9 +42,16 @@ objects! {
     struct User {
         "Name" name: String,
         "Role" role: String,
+        "Grant" grant: Grant,
         "Address" address: String,
         "ExpiresAt" expires_at: Time,
         "State" state: String,
+    }
+    struct Grant {
+        "Stacks" stacks: Vec<String>,
+        "Networks" networks: Vec<String>,
+        "Ports" ports: Vec<String>,
+        "Images" images: Vec<String>,
     }
     struct AuditLog {
         "Entries" entries: Vec<AuditEntry>,

@@ -32,8 +32,8 @@ use parking_lot::Mutex;
 use swarm_api::engine_backend::lookup::LookupError;
 use swarm_api::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
-    ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, OutputStream,
-    ProgressStream, ReadLogs, WaitUntil,
+    ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, NameCheck,
+    OutputStream, ProgressStream, ReadLogs, WaitUntil,
 };
 use swarm_api::{ApiError, Filters};
 use swarm_blocking::aside;
@@ -389,11 +389,15 @@ impl EngineBackend for EmbeddedEngine {
         &self,
         archive: BodyReader,
         platform: Option<String>,
+        check_names: Option<NameCheck>,
     ) -> EngineResult<ProgressStream> {
         let images = self.engine.images().clone();
         let platform = self::platform(platform)?;
         progress::run(|progress| async move {
-            images.load_for(platform, archive, progress).await.map(|_| None)
+            images
+                .load_for(image::LoadOptions { platform, check_names }, archive, progress)
+                .await
+                .map(|_| None)
         })
         .await
     }

@@ -53,7 +53,12 @@ impl Mirror {
         self.snapshot.as_ref()?.info.swarm.user.as_ref()
     }
 
-    /// Whether the pages offer more than reading. The daemon checks each request itself.
+    /// Whether the pages offer changes of the services that they show. The daemon checks each request itself.
+    pub(crate) fn may_deploy(&self) -> bool {
+        self.is_admin() || self.user().is_some_and(|user| user.role == "deployer")
+    }
+
+    /// Whether the pages also offer what concerns the whole swarm.
     pub(crate) fn is_admin(&self) -> bool {
         self.user().is_none_or(|user| user.role == "admin")
     }

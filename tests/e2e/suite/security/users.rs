@@ -1,95 +1,14 @@
 //! Users: their credentials, their roles, and the audit log.
 
-use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::MetadataExt as _;
-use std::process::{Child, Command, Stdio};
-
 use swarm_e2e::{
     IMAGE, PATIENCE, await_nodes, await_output, await_running, can_run, create_script_service,
     load_image,
 };
-use swarm_testkit::{
-    Cluster, Daemon, Dashboard, Engine, Host, Output, StockEngine, require_command, swarm_binary,
-    wait_until, words,
-};
+use swarm_testkit::{Cluster, Dashboard, Engine, StockEngine, require_command, wait_until, words};
+
+use super::laptop::{Laptop, refused};
 
 const PASSWORD: &str = "hunter2";
-
-/// A machine outside the swarm, with the `docker` command and its contexts.
-struct Laptop(Host);
-
-impl Engine for Laptop {
-    fn host(&self) -> &Host {
-        &self.0
-    }
-
-    fn docker(&self, arguments: &[&str]) -> Output {
-        Output::of(&mut self.docker_command(arguments))
-    }
-
-    /// Runs inside the laptop's network, since a context leads to an address of the lab.
-    fn docker_command(&self, arguments: &[&str]) -> Command {
-        let mut command =
-            self.0.command(std::env::var_os("DOCKER_BIN").unwrap_or_else(|| "docker".into()));
-        command.args(arguments).env("DOCKER_CONFIG", self.0.directory().join("docker-config"));
-        command
-    }
-}
-
-impl Laptop {
-    fn new(cluster: &Cluster) -> Self {
-        Self(cluster.lab().host("laptop"))
-    }
-
-    /// Runs our executable in the laptop's directory.
-    fn swarm(&self, line: &str) -> Output {
-        let mut command = self.0.command("env");
-        command.arg("--chdir").arg(self.0.directory()).arg(swarm_binary()).args(words(line));
-        Output::of(command.env("DOCKER_CONFIG", self.0.directory().join("docker-config")))
-    }
-
-    /// Runs our executable with the socket of a manager.
-    fn as_root(&self, manager: &Daemon, line: &str) -> Output {
-        self.swarm(&format!("{line} --host unix://{}", manager.socket().display()))
-    }
-
-    /// Makes a context of this name from the user's file.
-    fn import(&self, context: &str, user: &str) {
-        let file = self.0.directory().join(format!("{user}.dockercontext"));
-        assert_eq!(file.metadata().expect("the file").mode() & 0o777, 0o600);
-        self.docker_line(&format!("context import {context} {}", file.display())).ok();
-    }
-
-    fn add(&self, manager: &Daemon, name: &str, flags: &str) {
-        self.as_root(manager, &format!("user add {name} {flags}")).ok();
-        self.import(name, name);
-    }
-
-    fn run(&self, context: &str, line: &str) -> Output {
-        self.docker_line(&format!("--context {context} {line}"))
-    }
-
-    #[track_caller]
-    fn awaits(&self, context: &str, line: &str, text: &str) {
-        await_output(self, &words(&format!("--context {context} {line}")), |it| it.contains(text));
-    }
-
-    /// Starts a command, and waits for its first line.
-    fn follow(&self, context: &str, line: &str) -> Child {
-        let mut command = self.docker_command(&words(&format!("--context {context} {line}")));
-        let mut child =
-            command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("started");
-        let mut output = BufReader::new(child.stdout.as_mut().expect("a pipe"));
-        assert_ne!(output.read_line(&mut String::new()).expect("a line"), 0);
-        child
-    }
-}
-
-#[track_caller]
-fn refused(output: Output, expect: &str) {
-    let message = output.refused();
-    assert!(message.contains(expect), "{message}");
-}
 
 fn create_web(manager: &impl Engine, context: &[&str]) {
     let line = format!(
@@ -187,6 +106,8 @@ fn a_wrong_command_changes_no_user() {
         ("user add x --role admin --address 0.0.0.0", "the address must be"),
         ("user add x --role admin --output missing/x", "can't write missing/x"),
         ("user renew ci --output .", "not a regular file"),
+        ("user add x --role deployer", "at least one --stack"),
+        ("user update ci --role viewer --port 80", "only a deployer takes"),
         ("user renew nobody", "user nobody not found"),
         ("user rm nobody", "user nobody not found"),
     ] {

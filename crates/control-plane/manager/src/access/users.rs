@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use swarm_access::users::{self, State, USERS_MAX};
-use swarm_access::{Address, InvalidSetting, Lifetime, Role, UserName};
+use swarm_access::{Address, Grant, InvalidSetting, Lifetime, Role, UserName};
 use swarm_ca::{CaError, RootCa, RootDigest};
 use swarm_dispatcher::authorizer;
 use swarm_proto::users::{
-    AddRequest, Credentials, Done, RenewRequest, User, UserRequest, users_server,
+    AddRequest, Credentials, Done, RenewRequest, UpdateRequest, User, UserRequest, users_server,
 };
 use swarm_store::{Store, Tables, Transaction};
 use tonic::{Request, Response, Status};
@@ -43,6 +43,14 @@ impl users_server::Users for Users {
         self.change(request, renew).await
     }
 
+    async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<Done>, Status> {
+        self.change(request, |transaction, UpdateRequest { name, role, grant }| {
+            let user = with_rights(find(transaction.tables(), &name)?, role, grant)?;
+            put(transaction, user).map(|()| Done {})
+        })
+        .await
+    }
+
     async fn resume(&self, request: Request<UserRequest>) -> Result<Response<Done>, Status> {
         self.change(request, resume).await
     }
@@ -59,11 +67,10 @@ impl users_server::Users for Users {
 
 fn add(transaction: &mut Transaction<'_>, request: AddRequest) -> Result<Credentials, Failure> {
     let name = request.name.parse::<UserName>().map_err(invalid)?.to_string();
-    let role = request.role.parse::<Role>().map_err(invalid)?.as_str().to_owned();
     if users::get(transaction.tables(), &name).is_some() {
         let message = format!(
-            "user {name} already exists; \"swarm user renew {name}\" issues new credentials, and a change of role needs \
-             \"swarm user rm {name}\" first"
+            "user {name} already exists; \"swarm user renew {name}\" issues new credentials, and \"swarm user update {name}\" \
+             changes the role"
         );
         return Err(Status::already_exists(message).into());
     }
@@ -71,7 +78,8 @@ fn add(transaction: &mut Transaction<'_>, request: AddRequest) -> Result<Credent
         let message = format!("a swarm can have at most {USERS_MAX} users");
         return Err(Status::failed_precondition(message).into());
     }
-    let user = User { name, role, lifetime: Lifetime::DEFAULT.seconds(), ..User::default() };
+    let user = User { name, lifetime: Lifetime::DEFAULT.seconds(), ..User::default() };
+    let user = with_rights(user, request.role, request.grant)?;
     issue(transaction, user, &request.address, request.lifetime, &request.signing_request)
 }
 
@@ -92,6 +100,16 @@ fn resume(transaction: &mut Transaction<'_>, request: UserRequest) -> Result<Don
         return Err(Status::failed_precondition(message).into());
     }
     put(transaction, user).map(|()| Done {})
+}
+
+fn with_rights(
+    user: User,
+    role: String,
+    grant: Option<swarm_proto::users::Grant>,
+) -> Result<User, Status> {
+    let parsed = role.parse::<Role>().map_err(invalid)?;
+    Grant::parse(parsed, &grant.clone().unwrap_or_default()).map_err(invalid)?;
+    Ok(User { role, grant, ..user })
 }
 
 /// Gives a user a new certificate. An empty address and a lifetime of zero stay as they are.

@@ -60,8 +60,11 @@ async fn layers_leave_as_they_came() {
     for archive in [saved, plain.into_inner().expect("in memory")] {
         let other = Host::new();
         let foreign = Platform::parse("linux/s390x").ok();
-        let refused =
-            other.images.load_for(foreign, Cursor::new(archive.clone()), Progress::discard());
+        let refused = other.images.load_for(
+            swarm_image::LoadOptions { platform: foreign, check_names: None },
+            Cursor::new(archive.clone()),
+            Progress::discard(),
+        );
         assert_eq!(
             refused.await.expect_err("none").to_string(),
             "no image for linux/s390x in the archive"

@@ -31,28 +31,40 @@ const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// A line has one task or one event.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
+/// Makes an object into what a caller sees of it. Returns whether the caller sees it at all.
+pub(super) type Filter = Box<dyn Fn(&mut Value) -> bool + Send>;
+
 pub(super) async fn apply(caller: &Caller, kind: Kind, response: Response) -> Response {
+    // A worker adds the events of its own containers, and must not get those of the manager's.
+    let lacks_local = kind == Kind::Events && matches!(caller, Caller::Node(_));
+    let shows = move |object: &mut Value| {
+        hide(object);
+        !lacks_local || object["scope"] == "swarm"
+    };
+    filter(kind, response, Box::new(shows)).await
+}
+
+/// Applies a filter to the object in an answer, or to each of a list or a stream.
+pub(super) async fn filter(kind: Kind, response: Response, shows: Filter) -> Response {
     if !response.status().is_success() {
         return response;
     }
     let (mut head, body) = response.into_parts();
     head.headers.remove(CONTENT_LENGTH);
     if matches!(kind, Kind::Events | Kind::SwarmStream) {
-        // A worker adds the events of its own containers, and must not get those of the manager's.
-        let lacks_local = kind == Kind::Events && matches!(caller, Caller::Node(_));
         let shown = lines(body)
-            .try_filter(move |line| future::ready(!lacks_local || line["scope"] == "swarm"))
-            .map_ok(|mut line| {
-                hide(&mut line);
-                json_line(&line)
-            });
+            .try_filter_map(move |mut line| future::ok(shows(&mut line).then(|| json_line(&line))));
         return Response::from_parts(head, Body::from_stream(shown));
     }
     let hidden = async {
         let text = read_all(body, ANSWER_BYTES_MAX).await?;
-        let hidden = tokio::task::spawn_blocking(move || document(&text)).await;
+        let hidden = tokio::task::spawn_blocking(move || document(&text, &*shows)).await;
         let hidden = hidden.map_err(|error| ApiError::system(error.to_string()))?;
-        hidden.map_err(|_| ApiError::system("the answer is not valid JSON"))
+        let hidden = hidden.map_err(|_| ApiError::system("the answer is not valid JSON"))?;
+        // Any other status would end the search of `docker inspect` among the kinds of objects.
+        hidden.ok_or_else(|| {
+            ApiError::not_found("access denied: this object is not in the user's stacks")
+        })
     };
     hidden.await.map(|text| Response::from_parts(head, Body::from(text))).into_response()
 }
@@ -64,34 +76,32 @@ pub(super) fn lines(body: Body) -> impl Stream<Item = io::Result<Value>> {
         .map(|line| Ok(serde_json::from_str(&line.map_err(io::Error::other)?)?))
 }
 
-/// Of a list, only one entry at a time is parsed.
-fn document(text: &[u8]) -> serde_json::Result<Bytes> {
-    let mut shown = Vec::with_capacity(text.len());
-    let write = |text: &[u8], shown: &mut Vec<u8>| {
-        let mut value = serde_json::from_slice(text)?;
-        hide(&mut value);
-        serde_json::to_writer(shown, &value)
-    };
-    match text.first() {
+/// `None` for a single object that the caller does not see. Of a list, only one entry at a time is parsed.
+fn document(text: &[u8], shows: &dyn Fn(&mut Value) -> bool) -> serde_json::Result<Option<Bytes>> {
+    let is_list = text.trim_ascii_start().starts_with(b"[");
+    let entries: Vec<&RawValue> = match text {
         // The answer to HEAD.
-        None => return Ok(Bytes::new()),
-        Some(b'[') => {
-            shown.push(b'[');
-            for (index, entry) in serde_json::from_slice::<Vec<&RawValue>>(text)?.iter().enumerate()
-            {
-                shown.extend((index > 0).then_some(b','));
-                write(entry.get().as_bytes(), &mut shown)?;
-            }
-            shown.push(b']');
+        [] => return Ok(Some(Bytes::new())),
+        _ if is_list => serde_json::from_slice(text)?,
+        _ => vec![serde_json::from_slice(text)?],
+    };
+    let (start, end) = if is_list { ("[", "]\n") } else { ("", "\n") };
+    let mut shown = start.as_bytes().to_vec();
+    for entry in entries {
+        let mut object = serde_json::from_str(entry.get())?;
+        if shows(&mut object) {
+            shown.extend((shown.len() > start.len()).then_some(b','));
+            serde_json::to_writer(&mut shown, &object)?;
+        } else if !is_list {
+            return Ok(None);
         }
-        Some(_) => write(text, &mut shown)?,
     }
-    shown.push(b'\n');
-    Ok(shown.into())
+    shown.extend(end.bytes());
+    Ok(Some(shown.into()))
 }
 
 /// The recursion is as deep as the JSON, which the parser limits.
-fn hide(value: &mut Value) {
+pub(super) fn hide(value: &mut Value) {
     match value {
         Value::Array(entries) => entries.iter_mut().for_each(hide),
         Value::Object(fields) => hide_fields(fields),

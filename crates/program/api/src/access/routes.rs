@@ -32,7 +32,7 @@ impl Kind {
 
 /// `{}` stands for one segment of a path, and `*` for one or more.
 #[rustfmt::skip]
-const ROUTES: [(Kind, Method, &[&str]); 12] = [
+pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
     (Kind::Swarm, Method::GET, &[
         "/swarm", "/nodes", "/nodes/{}", "/services", "/services/{}", "/tasks", "/tasks/{}", "/networks",
         "/networks/", "/networks/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}",
@@ -67,7 +67,7 @@ const ROUTES: [(Kind, Method, &[&str]); 12] = [
     ]),
     (Kind::Change, Method::POST, &[
         "/swarm/init", "/swarm/join", "/swarm/leave", "/swarm/update", "/swarm/unlock", "/swarm/backup",
-        "/swarm/restore", "/swarm/users", "/swarm/users/{}/renew", "/swarm/users/{}/resume",
+        "/swarm/restore", "/swarm/users", "/swarm/users/{}/update", "/swarm/users/{}/renew", "/swarm/users/{}/resume",
         "/nodes/{}/update", "/services/create", "/services/{}/update", "/secrets/create",
         "/secrets/{}/update", "/configs/create", "/configs/{}/update", "/networks/create", "/networks/prune",
         "/networks/{}/connect", "/networks/{}/disconnect", "/volumes/create", "/volumes/prune",
@@ -99,7 +99,7 @@ fn listed(method: &Method, path: &str) -> Option<Kind> {
     rows.find(|(.., patterns)| patterns.iter().any(|it| matches(it, path))).map(|(kind, ..)| kind)
 }
 
-fn matches(pattern: &str, path: &str) -> bool {
+pub(super) fn matches(pattern: &str, path: &str) -> bool {
     let between = |(start, end)| {
         path.strip_prefix(start)
             .and_then(|rest: &str| rest.strip_suffix(end))

@@ -10,6 +10,8 @@ pub(super) enum Verdict {
     Allow,
     /// The request is served, and its answer loses its confidential values.
     Hide,
+    /// The answer depends on the request's objects and body, which `deployer` examines.
+    Confine,
     Refuse(Refusal),
 }
 
@@ -31,12 +33,15 @@ pub(super) fn verdict(caller: &Caller, is_last_state: bool, kind: Kind) -> Verdi
     let is_privileged = matches!(kind, Kind::Private | Kind::Change);
     match caller {
         Caller::Root => Verdict::Allow,
-        Caller::User { role: Role::Admin, .. } if is_last_state && is_privileged => {
+        Caller::User { role: Role::Admin | Role::Deployer, .. }
+            if is_last_state && is_privileged =>
+        {
             Verdict::Refuse(Refusal::NoLeader)
         }
         // An admin's answers are never changed, since a client writes back the specification that it has read.
         Caller::User { role: Role::Admin, .. } => Verdict::Allow,
-        Caller::User { role: Role::Viewer, name } => match kind {
+        Caller::User { role: Role::Deployer, .. } => Verdict::Confine,
+        Caller::User { role: Role::Viewer, name, .. } => match kind {
             Kind::Swarm | Kind::SwarmStream | Kind::Events | Kind::Node => Verdict::Hide,
             Kind::Plain | Kind::Logs => Verdict::Allow,
             Kind::Private | Kind::Change => Verdict::Refuse(Refusal::NeedsAdmin(name.clone())),
@@ -58,7 +63,8 @@ mod tests {
 
     #[test]
     fn every_caller_has_a_verdict_for_every_kind() {
-        let user = |role| Caller::User { name: "a".into(), role };
+        let user =
+            |role| Caller::User { name: "a".into(), role, grant: swarm_access::Grant::default() };
         let callers = [
             (Caller::Root, false),
             (user(Role::Admin), false),
@@ -66,22 +72,25 @@ mod tests {
             (user(Role::Viewer), false),
             (Caller::Task, false),
             (Caller::Node("n".into()), false),
+            (user(Role::Deployer), false),
+            (user(Role::Deployer), true),
         ];
-        // For each caller: allowed, hidden or refused.
+        // For each caller: allowed, hidden, confined or refused.
         for (kind, expect) in [
-            (Kind::Swarm, "aaahhh"),
-            (Kind::SwarmStream, "aaahhh"),
-            (Kind::Events, "aaahhh"),
-            (Kind::Node, "aaahh-"),
-            (Kind::Plain, "aaaaa-"),
-            (Kind::Logs, "aaaa--"),
-            (Kind::Private, "aa----"),
-            (Kind::Change, "aa----"),
+            (Kind::Swarm, "aaahhhcc"),
+            (Kind::SwarmStream, "aaahhhcc"),
+            (Kind::Events, "aaahhhcc"),
+            (Kind::Node, "aaahh-cc"),
+            (Kind::Plain, "aaaaa-cc"),
+            (Kind::Logs, "aaaa--cc"),
+            (Kind::Private, "aa----c-"),
+            (Kind::Change, "aa----c-"),
         ] {
             let found =
                 callers.iter().map(|(caller, is_last)| match verdict(caller, *is_last, kind) {
                     Verdict::Allow => 'a',
                     Verdict::Hide => 'h',
+                    Verdict::Confine => 'c',
                     Verdict::Refuse(_) => '-',
                 });
             assert_eq!(found.collect::<String>(), expect, "{kind:?}");

@@ -1,7 +1,7 @@
 //! Handlers for images.
 
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use bollard_stubs::models::{ImageDeleteResponseItem, ImagePruneResponse, ImageSummary};
 use futures::{StreamExt, future, stream};
@@ -9,6 +9,7 @@ use http::{HeaderMap, StatusCode};
 use swarm_docker_values::filter_keys;
 
 use super::{platform, shape, transfer};
+use crate::access::ImageNames;
 use crate::engine_backend::{ImportImage, ListImages};
 use crate::error::ApiError;
 use crate::http::json::Json;
@@ -46,10 +47,13 @@ pub(super) async fn list(
 pub(super) async fn load(
     State(state): State<ApiState>,
     params: Params,
+    names: Option<Extension<ImageNames>>,
     body: Body,
 ) -> Result<Response, ApiError> {
+    let check_names = names.map(|Extension(names)| names.into_check());
     let quiet = params.flag_or("quiet", true);
-    let messages = state.engine.load_images(reader(body), platform::of(&params)?).await?;
+    let messages =
+        state.engine.load_images(reader(body), platform::of(&params)?, check_names).await?;
     if !quiet {
         return Ok(json_lines(messages));
     }

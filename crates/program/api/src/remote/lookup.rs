@@ -17,7 +17,7 @@ const SHORT_ID: usize = 12;
 
 /// A name of a task's container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reference<'a> {
+pub(crate) enum Reference<'a> {
     /// The container's ID, or its beginning.
     Container(&'a str),
     /// `SERVICE.REST`. The rest is a slot or a node's ID, followed by the beginning of a task's ID if there are several.
@@ -27,14 +27,14 @@ pub(super) enum Reference<'a> {
 
 /// A task that has a container.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Found {
-    pub(super) task_id: String,
-    pub(super) node_id: String,
-    pub(super) container_id: String,
+pub(crate) struct Found {
+    pub(crate) task_id: String,
+    pub(crate) node_id: String,
+    pub(crate) container_id: String,
 }
 
 impl<'a> Reference<'a> {
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
         match text.split_once('.') {
             Some(("", _) | (_, "")) => None,
             Some((service, rest)) => Some(Self::Task { service, rest }),
@@ -42,7 +42,7 @@ impl<'a> Reference<'a> {
         }
     }
 
-    pub(super) async fn find(self, control: &Control) -> Result<Option<Found>, ApiError> {
+    pub(crate) async fn find(self, control: &Control) -> Result<Option<Found>, ApiError> {
         match self {
             Self::Container(prefix) => {
                 let filters =
@@ -54,7 +54,7 @@ impl<'a> Reference<'a> {
     }
 }
 
-pub(super) fn is_container_id(text: &str) -> bool {
+pub(crate) fn is_container_id(text: &str) -> bool {
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     (SHORT_ID..=64).contains(&text.len()) && text.bytes().all(is_digit)
 }

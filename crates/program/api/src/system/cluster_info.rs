@@ -59,7 +59,7 @@ pub(super) async fn swarm_info(state: &ApiState) -> wire::SwarmInfo {
 /// Tells a client what it can do through its connection.
 pub(super) fn add_client(info: &mut wire::SwarmInfo, client: &Client) {
     match &client.caller {
-        Caller::User { name, role } => {
+        Caller::User { name, role, .. } => {
             info.user =
                 Some(wire::CurrentUser { name: name.clone(), role: role.as_str().to_owned() });
             if client.sees_last_state {

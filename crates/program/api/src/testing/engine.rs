@@ -314,6 +314,7 @@ impl EngineBackend for FakeEngine {
         &self,
         mut archive: BodyReader,
         _: Option<String>,
+        _: Option<crate::engine_backend::NameCheck>,
     ) -> EngineResult<ProgressStream> {
         let mut text = String::new();
         archive

@@ -8,7 +8,8 @@ use swarm_proto::Channel;
 use swarm_proto::users::records_client::RecordsClient;
 use swarm_proto::users::users_client::UsersClient;
 use swarm_proto::users::{
-    AddRequest, AuditRequest, Credentials, ListUsersRequest, RenewRequest, User, UserRequest,
+    AddRequest, AuditRequest, Credentials, Grant, ListUsersRequest, RenewRequest, UpdateRequest,
+    User, UserRequest,
 };
 use tonic::{Code, Response, Status};
 
@@ -39,12 +40,22 @@ pub(super) async fn create(
     let request = AddRequest {
         name: body.name,
         role: body.role,
+        grant: grant(body.grant),
         address: if body.address.is_empty() { own_address(&state)? } else { body.address },
         lifetime: body.expiry_seconds,
         signing_request: body.signing_request.into(),
     };
     let issued = on_leader(client(&state)?.add(request)).await?;
     Ok((StatusCode::CREATED, credentials_json(issued)?))
+}
+
+pub(super) async fn update(
+    State(state): State<ApiState>,
+    Path(name): Path<String>,
+    JsonBody(body): JsonBody<wire::UserRequest>,
+) -> Result<(), ApiError> {
+    let request = UpdateRequest { name, role: body.role, grant: grant(body.grant) };
+    on_leader(client(&state)?.update(request)).await.map(drop)
 }
 
 pub(super) async fn renew(
@@ -111,10 +122,16 @@ fn own_address(state: &ApiState) -> Result<String, ApiError> {
     })
 }
 
+fn grant(wire::Grant { stacks, networks, ports, images }: wire::Grant) -> Option<Grant> {
+    Some(Grant { stacks, networks, ports, images })
+}
+
 fn user_json(user: User) -> wire::User {
     let expires_at = format_rfc3339(swarm_access::users::expiry(&user)).unwrap_or_default();
-    let User { name, role, address, .. } = user;
-    wire::User { name, role, address, expires_at, state: String::new() }
+    let User { name, role, grant, address, .. } = user;
+    let Grant { stacks, networks, ports, images } = grant.unwrap_or_default();
+    let grant = wire::Grant { stacks, networks, ports, images };
+    wire::User { name, role, grant, address, expires_at, state: String::new() }
 }
 
 fn credentials_json(issued: Credentials) -> Result<Json<wire::Credentials>, ApiError> {

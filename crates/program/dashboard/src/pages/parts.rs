@@ -71,8 +71,12 @@ pub(super) fn image(reference: &str) -> Markup {
 
 pub(super) fn action(swarm: &Swarm, action: Action) -> Markup {
     let verb = super::dialog::verb(&action);
+    let is_offered = match action {
+        Action::Scale(_) | Action::Restart(_) | Action::RollBack(_) => swarm.mirror.may_deploy(),
+        Action::Drain(_) | Action::Activate(_) => swarm.mirror.is_admin(),
+    };
     html! {
-        @if swarm.mirror.is_admin() {
+        @if is_offered {
             button data-send=(Message::Ask(action)) disabled[swarm.mirror.outage.is_some()] { (verb) "…" }
         }
     }

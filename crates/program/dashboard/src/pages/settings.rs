@@ -65,7 +65,7 @@ fn value(name: &str, text: Option<&String>, shows_environment: bool) -> Markup {
 
 fn toggle(swarm: &Swarm, view: &View) -> Markup {
     html! {
-        @if swarm.mirror.is_admin() {
+        @if swarm.mirror.may_deploy() {
             button data-send=(Message::ToggleEnvironment) { @if view.shows_environment { "Hide" } @else { "Show" } " environment values" }
         }
     }

@@ -11,7 +11,7 @@ use crate::view::View;
 
 pub(super) fn render(swarm: &Swarm, id: &TaskId, tab: Tab, view: &View) -> Option<Markup> {
     let task = swarm.lists.tasks.iter().find(|task| task.id == *id)?;
-    let offered: &[Tab] = if swarm.mirror.is_admin() {
+    let offered: &[Tab] = if swarm.mirror.may_deploy() {
         &[Tab::Summary, Tab::Logs, Tab::Terminal]
     } else {
         &[Tab::Summary, Tab::Logs]

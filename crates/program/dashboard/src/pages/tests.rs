@@ -126,15 +126,14 @@ fn the_pages_of_a_large_swarm_are_small() {
 }
 
 #[test]
-fn a_viewer_is_offered_nothing_that_needs_an_admin() {
-    let offers = ["Restart…", "Drain…", "/terminal", "Check now", "environment values", "/audit"];
-    for (role, expect) in [("admin", true), ("viewer", false), ("unknown", false)] {
+fn a_user_is_offered_what_the_role_may_do() {
+    let offers = ["Restart…", "/terminal", "environment values", "Drain…", "Check now", "/audit"];
+    for (role, count) in [("admin", 6), ("deployer", 3), ("viewer", 0), ("unknown", 0)] {
         let info = json!({ "Swarm": { "User": { "Name": "a", "Role": role } } });
         let info = serde_json::from_value(info).expect("an object");
         let mirror = mirror_with(info, [1, 1, 2], "a");
         let all = pages(&mirror, &View::default()).concat();
-        for offer in offers {
-            assert_eq!(all.contains(offer), expect, "{role}: {offer}");
-        }
+        let offered: Vec<_> = offers.into_iter().filter(|offer| all.contains(offer)).collect();
+        assert_eq!(offered, offers[..count], "{role}");
     }
 }

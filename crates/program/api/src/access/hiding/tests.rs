@@ -1,37 +1,13 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
 use serde_json::json;
 
 use super::*;
+use crate::access::structures::{Structures, structures};
 
 /// The objects that the API shows.
 const ROOTS: [&str; 8] =
     ["Swarm", "SwarmInfo", "Node", "Service", "Task", "Secret", "Config", "Volume"];
-
-/// The key and the type of each field, by the name of its structure.
-type Structures = BTreeMap<String, Vec<(String, String)>>;
-
-/// Reads the definitions in `wire`, since a type can't list its own fields.
-fn structures() -> Structures {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/wire");
-    let files = fs::read_dir(directory).expect("the sources").flatten().map(|it| it.path());
-    let mut structures = Structures::new();
-    for path in files.chain([format!("{directory}.rs").into()]) {
-        for definition in fs::read_to_string(path).expect("a source").split("struct ").skip(1) {
-            let (name, rest) = definition.split_once(" {").expect("a name");
-            let fields =
-                rest.split('}').next().unwrap_or_default().split(',').filter_map(|field| {
-                    Some((
-                        field.split('"').nth(1)?.to_owned(),
-                        field.rsplit_once(": ")?.1.to_owned(),
-                    ))
-                });
-            structures.insert(name.to_owned(), fields.collect());
-        }
-    }
-    structures
-}
 
 /// A value of this type, in which each text names the field that holds it.
 fn sample(structures: &Structures, kind: &str, field: &str) -> Value {
@@ -114,12 +90,24 @@ fn hides_the_same_in_the_objects_of_a_node() {
 
 #[test]
 fn passes_on_nothing_but_json() {
+    let shows = |object: &mut Value| {
+        hide(object);
+        *object != 0
+    };
     for (text, expect) in [
         ("[]\n", Some("[]\n")),
-        (r#"[{"Data":"dA=="}, 1]"#, Some("[{},1]\n")),
+        ("[0, 1, 0, 2]", Some("[1,2]\n")),
+        ("0", None),
+        (r#" [{"Data":"dA=="}, 1]"#, Some("[{},1]\n")),
+        ("[0, 1, 0, 2]", Some("[1,2]\n")),
+        ("0", None),
         (r#" [{"Data":"dA=="}]"#, Some("[{}]\n")),
         (r#"{"Data":"dA==""#, None),
     ] {
-        assert_eq!(document(text.as_bytes()).ok().as_deref(), expect.map(str::as_bytes), "{text}");
+        assert_eq!(
+            document(text.as_bytes(), &shows).ok().flatten().as_deref(),
+            expect.map(str::as_bytes),
+            "{text}"
+        );
     }
 }

@@ -1,0 +1,233 @@
+//! Finds what a deployer's request concerns.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use swarm_access::Grant;
+use swarm_docker_values::reference::Reference;
+use swarm_proto::network::OVERLAY;
+use swarm_proto::v1;
+
+use super::operation::{Shown, Stored};
+use super::rules::{Denial, Network, Rules, owns_labelled, owns_repository};
+use crate::convert::service::service_json;
+use crate::distribution::lookup::ask;
+use crate::error::{ApiError, Class};
+use crate::remote::{self, EXEC_SEPARATOR};
+use crate::state::ApiState;
+use crate::{local_image, wire};
+
+/// Longer than a client's own lookup, since a failure here refuses the request.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The label with which the agent marks the container of a task.
+const TASK_ID: &str = "com.docker.swarm.task.id";
+
+/// An object of the deployer's stacks.
+pub(super) struct Own {
+    pub(super) id: String,
+    pub(super) name: String,
+}
+
+fn is_own(grant: &Grant, annotations: Option<&v1::Annotations>) -> bool {
+    annotations.is_some_and(|it| owns_labelled(grant, &it.name, &it.labels))
+}
+
+fn name_prefixes(grant: &Grant) -> Vec<String> {
+    grant.stacks().iter().map(|stack| format!("{stack}_")).collect()
+}
+
+pub(super) async fn rules(state: &ApiState, grant: &Grant) -> Result<Rules, ApiError> {
+    let control = state.control()?;
+    let secrets = v1::list_secrets_request::Filters {
+        name_prefixes: name_prefixes(grant),
+        ..Default::default()
+    };
+    let configs = v1::list_configs_request::Filters {
+        name_prefixes: name_prefixes(grant),
+        ..Default::default()
+    };
+    let (services, networks, secrets, configs) = tokio::try_join!(
+        control.list_services(v1::ListServicesRequest::default()),
+        control.list_networks(v1::ListNetworksRequest::default()),
+        control.list_secrets(v1::ListSecretsRequest { filters: Some(secrets) }),
+        control.list_configs(v1::ListConfigsRequest { filters: Some(configs) }),
+    )?;
+    let own_name = |it: Option<v1::Annotations>| {
+        Some(it).filter(|it| is_own(grant, it.as_ref()))?.map(|it| it.name)
+    };
+    let network = |network: v1::Network| {
+        let spec = network.spec?;
+        let is_overlay =
+            !spec.ingress && network.driver_state.or(spec.driver_config)?.name == OVERLAY;
+        let is_own = is_own(grant, spec.annotations.as_ref());
+        Some(Network { id: network.id, name: spec.annotations?.name, is_own, is_overlay })
+    };
+    Ok(Rules {
+        grant: grant.clone(),
+        // A service that the API can't show is of another runtime, and none of the deployer's.
+        services: services.services.iter().filter_map(|it| service_json(it).ok()).collect(),
+        networks: networks.networks.into_iter().filter_map(network).collect(),
+        secrets: secrets
+            .secrets
+            .into_iter()
+            .filter_map(|it| own_name(it.spec?.annotations))
+            .collect(),
+        configs: configs
+            .configs
+            .into_iter()
+            .filter_map(|it| own_name(it.spec?.annotations))
+            .collect(),
+    })
+}
+
+/// The IDs of the deployer's services, if these objects name their services only by ID.
+pub(super) async fn own_services(
+    state: &ApiState,
+    grant: &Grant,
+    shown: Shown,
+) -> Result<HashSet<String>, ApiError> {
+    if !matches!(shown, Shown::Tasks | Shown::Containers) {
+        return Ok(HashSet::new());
+    }
+    let filters = v1::list_services_request::Filters {
+        name_prefixes: name_prefixes(grant),
+        ..Default::default()
+    };
+    let listed =
+        state.control()?.list_services(v1::ListServicesRequest { filters: Some(filters) }).await?;
+    let own = listed
+        .services
+        .into_iter()
+        .filter(|it| is_own(grant, it.spec.as_ref().and_then(|it| it.annotations.as_ref())));
+    Ok(own.map(|service| service.id).collect())
+}
+
+/// Finds an object by its ID, its name or the beginning of its ID.
+pub(super) async fn own(
+    state: &ApiState,
+    grant: &Grant,
+    stored: Stored,
+    input: &str,
+) -> Result<Own, ApiError> {
+    let control = state.control()?;
+    macro_rules! find {
+        ($method:ident, $what:literal) => {{
+            let found = control.$method(input).await?;
+            (found.id, found.spec.and_then(|spec| spec.annotations), $what)
+        }};
+    }
+    let (id, annotations, what) = match stored {
+        Stored::Service => find!(find_service, "service"),
+        Stored::Secret => find!(find_secret, "secret"),
+        Stored::Config => find!(find_config, "config"),
+        Stored::Network => find!(find_network, "network"),
+    };
+    if !is_own(grant, annotations.as_ref()) {
+        return Err(Denial::Foreign(what, input.to_owned()).into());
+    }
+    Ok(Own { id, name: annotations.unwrap_or_default().name })
+}
+
+pub(super) async fn own_task(
+    state: &ApiState,
+    grant: &Grant,
+    input: &str,
+) -> Result<v1::Task, ApiError> {
+    let task = state.control()?.find_task(input).await?;
+    // The task has the labels of its time, and an admin may have moved the service to another stack since.
+    match own(state, grant, Stored::Service, &task.service_id).await {
+        Err(error) if error.class != Class::Unavailable => {
+            Err(Denial::Foreign("task", input.to_owned()).into())
+        }
+        found => found.map(|_| task),
+    }
+}
+
+/// Finds a container as `remote::route` will: on this node first. Returns its ID and its task.
+pub(super) async fn container(
+    state: &ApiState,
+    grant: &Grant,
+    input: &str,
+) -> Result<(String, v1::Task), ApiError> {
+    let (container_id, task_id) = match local(state, input).await {
+        Err(missing) if missing.class == Class::NotFound => {
+            let Some(reference) = remote::Reference::parse(input) else { return Err(missing) };
+            let found = reference.find(&state.control()?).await?.ok_or(missing)?;
+            // A node reports the ID of its task's container, and could name one of this manager's.
+            local(state, &found.container_id).await.unwrap_or((found.container_id, found.task_id))
+        }
+        found => found?,
+    };
+    let foreign = || ApiError::from(Denial::Foreign("container", input.to_owned()));
+    if task_id.is_empty() {
+        return Err(foreign());
+    }
+    let task = own_task(state, grant, &task_id).await?;
+    // Any container can have the label of a task, for example from its image.
+    let is_of_task = matches!(
+        task.status.as_ref().and_then(|status| status.runtime_status.as_ref()),
+        Some(v1::task_status::RuntimeStatus::Container(status)) if status.container_id == container_id
+    );
+    is_of_task.then_some((container_id, task)).ok_or_else(foreign)
+}
+
+/// The ID of a container on this node, and that of the task which its label names.
+async fn local(state: &ApiState, input: &str) -> Result<(String, String), ApiError> {
+    let found = state.engine.inspect_container(input, false).await?;
+    let task_id = found.config.and_then(|config| config.labels?.remove(TASK_ID));
+    Ok((found.id.unwrap_or_default(), task_id.unwrap_or_default()))
+}
+
+/// The ID of an exec on another node begins with that of its task, and that node checks that both fit.
+pub(super) async fn check_exec(state: &ApiState, grant: &Grant, id: &str) -> Result<(), ApiError> {
+    match id.split_once(EXEC_SEPARATOR) {
+        Some((task_id, _)) => own_task(state, grant, task_id).await.map(drop),
+        None => {
+            let container_id = state.engine.inspect_exec(id).await?.container_id;
+            container(state, grant, &container_id.unwrap_or_default()).await.map(drop)
+        }
+    }
+}
+
+/// A service may run the builds of its stacks, those that are granted, and what a registry gives to the deployer. Any
+/// other name or ID could stand for an image of another stack, on a manager or on a node.
+pub(super) async fn pin_image(
+    state: &ApiState,
+    grant: &Grant,
+    spec: &mut wire::ServiceSpec,
+    current: Option<&wire::Service>,
+    auth: &str,
+) -> Result<(), ApiError> {
+    let Some(wire::ContainerSpec { image, .. }) = &mut spec.task_template.container_spec else {
+        return Ok(());
+    };
+    // Scaling must work while the registry is down.
+    let kept = current.and_then(|service| service.spec.task_template.container_spec.as_ref());
+    if kept.is_some_and(|container| container.image == *image) {
+        return Ok(());
+    }
+    let reference =
+        Reference::parse(image).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let repository = reference.familiar_name();
+    let (name, digest) =
+        image.split_once('@').map_or((image.as_str(), None), |(name, it)| (name, Some(it)));
+    // The `docker` command appends the ID of a build as a digest.
+    if (owns_repository(grant, &repository) || grant.has_image(&repository))
+        && (digest.is_none() || local_image::build_id(state, name).await.as_deref() == digest)
+    {
+        return Ok(());
+    }
+    let refused = |reason: &str| {
+        let message = format!(
+            "access denied: image {name} is neither of the user's stacks nor granted, so its registry must give it to \
+             the user, with --with-registry-auth if it is private: {reason}"
+        );
+        ApiError::new(Class::Forbidden, message)
+    };
+    let found =
+        ask(state, image, auth, REGISTRY_TIMEOUT).await.map_err(|it| refused(&it.error.message))?;
+    let found = found.descriptor.digest.filter(|found| digest.is_none_or(|digest| digest == found));
+    *image =
+        format!("{name}@{}", found.ok_or_else(|| refused("the registry names another digest"))?);
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! What a deployer sees of an answer: the objects of the deployer's stacks in full, and the nodes as a viewer does. Pure.
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+use swarm_access::Grant;
+use swarm_docker_values::reference::Reference;
+
+use super::operation::Shown;
+use super::rules::{STACK_LABEL, owns, owns_repository};
+use crate::access::hiding::{Filter, hide};
+
+/// `services` has the IDs of the deployer's services, if the objects are tasks or containers.
+pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> Filter {
+    let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| services.contains(id));
+    Box::new(move |object| match shown {
+        Shown::Common => {
+            hide(object);
+            true
+        }
+        Shown::Specified => is_own(&grant, &object["Spec"]),
+        Shown::Tasks => is_of_service(&object["ServiceID"]),
+        Shown::Containers => is_of_service(&object["Labels"]["com.docker.swarm.service.id"]),
+        Shown::Networks => network(&grant, object),
+        Shown::Images => image(&grant, object),
+        // The events of containers name the execs of admins.
+        Shown::Events => {
+            let name = object["Actor"]["Attributes"]["name"].as_str().unwrap_or_default();
+            object["scope"] == "swarm" && (object["Type"] == "node" || owns(&grant, name, None))
+        }
+    })
+}
+
+/// Whoever knows the ID of an exec can start it, and an admin's may be privileged.
+pub(super) fn container(object: &mut Value) -> bool {
+    object.get_mut("ExecIDs").map(Value::take);
+    true
+}
+
+fn is_own(grant: &Grant, object: &Value) -> bool {
+    owns(grant, object["Name"].as_str().unwrap_or_default(), object["Labels"][STACK_LABEL].as_str())
+}
+
+fn network(grant: &Grant, object: &mut Value) -> bool {
+    if is_own(grant, object) {
+        return object["Scope"] == "swarm";
+    }
+    // These name the other stacks on a shared network.
+    for key in ["Containers", "Services"] {
+        object.get_mut(key).map(Value::take);
+    }
+    hide(object);
+    object["Scope"] == "swarm" && grant.has_network(object["Name"].as_str().unwrap_or_default())
+}
+
+fn image(grant: &Grant, object: &mut Value) -> bool {
+    let is_own = |name: &Value| {
+        let reference = name.as_str().and_then(|name| Reference::parse(name).ok());
+        reference.is_some_and(|reference| owns_repository(grant, &reference.familiar_name()))
+    };
+    for key in ["RepoTags", "RepoDigests"] {
+        if let Some(Value::Array(names)) = object.get_mut(key) {
+            names.retain(is_own);
+        }
+    }
+    object["RepoTags"].as_array().is_some_and(|names| !names.is_empty())
+}

@@ -1,0 +1,187 @@
+//! Deployers: what they do in their stacks, and what they can't do outside.
+
+use swarm_e2e::{PATIENCE, await_running, can_run, file};
+use swarm_testkit::{Cluster, Engine, busybox_image_tar, wait_until};
+
+use super::laptop::{Laptop, refused};
+
+/// In the environment, the secret and the logs of the stack `bank`.
+const PASSWORD: &str = "hunter2";
+
+/// Runs a task on each node. `more` has further settings of the service.
+fn stack(cluster: &Cluster, name: &str, secret: &str, more: &str) -> String {
+    let key = file(cluster, &format!("{name}.key"), secret.as_bytes());
+    let text = format!(
+        r#"version: "3.8"
+services:
+  web:
+    image: {name}_web
+    init: true
+    command: [sh, -c, "cat /run/secrets/key; echo; sleep 1000"]
+    environment: [KEY={secret}]
+    secrets: [key]
+    volumes: ["data:/data"]
+    networks: [default, proxy]
+    deploy: {{replicas: 2, placement: {{max_replicas_per_node: 1}}, update_config: {{parallelism: 0}}}}
+    {more}
+secrets: {{key: {{file: {}}}}}
+volumes: {{data: {{}}}}
+networks: {{proxy: {{external: true}}}}
+"#,
+        key.display()
+    );
+    let path = file(cluster, &format!("{name}.yml"), text.as_bytes());
+    format!("stack deploy --resolve-image never -c {} {name}", path.display())
+}
+
+fn load(cluster: &Cluster, image: &str) -> String {
+    format!("load --input {}", file(cluster, "image.tar", &busybox_image_tar(image)).display())
+}
+
+/// A swarm in which root runs the stack `bank`, and the deployer `ci` the stack `shop`.
+fn swarm_with_two_stacks() -> (Cluster, Laptop) {
+    let cluster = Cluster::swarm(2);
+    let (manager, laptop) = (&cluster[0], Laptop::new(&cluster));
+    manager.docker_line("network create --driver overlay proxy").ok();
+    manager.docker_line(&load(&cluster, "base:latest")).ok();
+    // The two stacks' images must have different IDs.
+    manager.docker_line("create --name base base true").ok();
+    manager.docker_line("commit base bank_web").ok();
+    manager.docker_line(&stack(&cluster, "bank", PASSWORD, "")).ok();
+    laptop.add(manager, "ci", "--role deployer --stack shop --network proxy --port 8080");
+    laptop.run("ci", &load(&cluster, "shop_web:latest")).ok();
+    laptop.run("ci", &stack(&cluster, "shop", "one", "ports: [\"8080:80\"]")).ok();
+    await_running(manager, "bank_web", 2);
+    await_running(manager, "shop_web", 2);
+    (cluster, laptop)
+}
+
+#[test]
+fn a_deployer_runs_a_stack_from_its_image_to_its_removal() {
+    if !can_run() {
+        return;
+    }
+    let (cluster, laptop) = swarm_with_two_stacks();
+    let run = |line: &str| laptop.run("ci", line).ok();
+    for slot in [1, 2] {
+        assert_eq!(run(&format!("exec shop_web.{slot} cat /run/secrets/key")), "one");
+    }
+    assert!(run("service inspect shop_web").contains("KEY=one"));
+    laptop.awaits("ci", "service logs shop_web", "one");
+
+    run(&stack(&cluster, "shop", "two", ""));
+    laptop.awaits("ci", "exec shop_web.2 cat /run/secrets/key", "two");
+    run("service rollback --detach shop_web");
+    laptop.awaits("ci", "exec shop_web.2 cat /run/secrets/key", "one");
+    run("service scale --detach shop_web=1");
+    assert!(run("stack ps shop").contains("shop_web.1"));
+    wait_until(PATIENCE, "a healthy stack", || {
+        Some(laptop.swarm("status -c ci"))
+            .filter(|it| it.success() && it.stdout.contains("Services: 1,"))
+    });
+
+    // A wider grant needs no new credentials.
+    let publish = "service update --detach --publish-add 8081:80 shop_web";
+    refused(laptop.run("ci", publish), "port 8081 is not granted");
+    let update = "user update ci --role deployer --stack shop --network proxy --port 8080-8089";
+    laptop.as_root(&cluster[0], update).ok();
+    run(publish);
+
+    run("stack rm shop");
+    assert_eq!(cluster[0].docker_line("stack ls --format {{.Name}}").ok(), "bank");
+    let log = laptop.as_root(&cluster[0], "audit").ok();
+    for expect in [["ci", "DELETE /services/", "shop_web"], ["ci", "/update", "port 8081"]] {
+        assert!(
+            log.lines().any(|line| expect.iter().all(|it| line.contains(it))),
+            "{expect:?}: {log}"
+        );
+    }
+}
+
+#[test]
+fn a_deployer_reaches_neither_a_node_nor_another_stack() {
+    if !can_run() {
+        return;
+    }
+    let (cluster, laptop) = swarm_with_two_stacks();
+    let manager = &cluster[0];
+    let lists = "service ls; stack ls; secret ls; network ls; ps --all; images; node ps node1 node2; \
+                 network inspect --verbose proxy; events --since 0 --until=-1s";
+    for line in lists.split("; ") {
+        let shown = laptop.run("ci", line).ok();
+        assert!(
+            !shown.contains("bank") && (shown.contains("shop") || line.contains("proxy")),
+            "{line}: {shown}"
+        );
+    }
+
+    let task = manager.docker_line("service ps --quiet --filter node=node2 bank_web").ok();
+    let container = manager.docker_line("ps --quiet --filter name=bank").ok();
+    let image = manager.inspect("bank_web:latest", "{{.Id}}");
+    let create = "service create --detach --no-resolve-image --name shop_x";
+    for line in [
+        "service inspect bank_web",
+        "service logs bank_web",
+        &format!("service logs {task}"),
+        &format!("inspect {task}"),
+        &format!("logs {container}"),
+        &format!("exec {container} env"),
+        "exec bank_web.1 env",
+        "exec bank_web.2 env",
+        "cp bank_web.1:/run/secrets -",
+        "service scale bank_web=0",
+        "service rm bank_web",
+        "secret rm bank_key",
+        "network rm proxy",
+        "save bank_web",
+        "volume ls",
+        "node update --availability drain node2",
+        "swarm unlock-key",
+        "run --privileged shop_web true",
+        "exec --privileged shop_web.1 true",
+        "exec --privileged shop_web.2 true",
+        &load(&cluster, "bank_web:latest"),
+        &format!("{create} --mount type=bind,source=/,target=/host shop_web"),
+        &format!(
+            "{create} --mount source=shop_root,target=/host,volume-opt=device=/,volume-opt=o=bind shop_web"
+        ),
+        &format!("{create} --mount source=bank_data,target=/data shop_web"),
+        &format!("{create} --secret bank_key shop_web"),
+        &format!("{create} --network host shop_web"),
+        &format!("{create} --network bank_default shop_web"),
+        &format!("{create} --cap-add SYS_ADMIN shop_web"),
+        &format!("{create} --label swarm.api=read shop_web"),
+        &format!("{create} --publish 22:22 shop_web"),
+        "service create --detach --no-resolve-image --name bank_x shop_web",
+        "service update --detach --label-add swarm.privileged=true shop_web",
+    ] {
+        let output = laptop.run("ci", line);
+        assert!(!output.stdout.contains(PASSWORD), "{line}");
+        let message = output.refused().to_lowercase();
+        // The `docker` command has its own words for an object that it does not find.
+        let reasons = ["access denied", "no such", "not found"];
+        assert!(reasons.iter().any(|it| message.contains(it)), "{line}: {message}");
+    }
+    assert_eq!(manager.docker_line("service ls --format {{.Name}}").ok(), "bank_web\nshop_web");
+
+    // Another stack's build is out of reach by its name and by its ID. The lab has no registry that could vouch for it.
+    for name in ["bank_web", &image, &format!("shop_web@{image}")] {
+        refused(
+            laptop.run("ci", &format!("{create} {name}")),
+            "neither of the user's stacks nor granted",
+        );
+    }
+    laptop.as_root(manager, "user update ci --role deployer --stack shop --image bank_web").ok();
+    laptop.run("ci", &format!("{create} --replicas 0 bank_web")).ok();
+
+    // What an admin has made in the stack stays the admin's.
+    let tool = "service create --detach --no-resolve-image --init --name shop_tool --cap-add ALL shop_web sleep 1000";
+    manager.docker_line(tool).ok();
+    await_running(manager, "shop_tool", 1);
+    for line in
+        ["exec shop_tool.1 true", "service update --detach --cap-drop ALL --args id shop_tool"]
+    {
+        refused(laptop.run("ci", line), "only an admin may");
+    }
+    refused(laptop.run("ci", &load(&cluster, "shop_web:latest")), "only an admin may");
+}
