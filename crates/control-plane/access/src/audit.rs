@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use swarm_base::calendar::format_rfc3339;
@@ -22,6 +22,8 @@ const REFUSALS: &str = "refusals.log";
 const FILE_BYTES_MAX: u64 = if cfg!(test) { 16 << 10 } else { 4 << 20 };
 /// How many changes and how many refusals a reader gets.
 const READ_MAX: usize = if cfg!(test) { 100 } else { 1000 };
+/// One command makes several attempts to connect, so the same refusal is recorded once in this time.
+const REPETITION: Duration = Duration::from_secs(1);
 /// Callers choose some of an entry's texts.
 const TEXT_CHARS_MAX: usize = 200;
 
@@ -30,12 +32,13 @@ const TEXT_CHARS_MAX: usize = 200;
 pub struct AuditLog {
     /// The lock keeps readers and writers from seeing a rotation.
     directory: Arc<Mutex<PathBuf>>,
+    last_refusal: Arc<Mutex<Option<(AuditEntry, Instant)>>>,
 }
 
 impl AuditLog {
     /// The first entry creates the directory.
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory: Arc::new(Mutex::new(directory)) }
+        Self { directory: Arc::new(Mutex::new(directory)), last_refusal: Arc::default() }
     }
 
     /// Adds an entry with the current time. A full disk must not lock the operators out, so a change that can't be
@@ -45,6 +48,9 @@ impl AuditLog {
             *text = shown(text, TEXT_CHARS_MAX);
         }
         let is_change = entry.refusal.is_empty();
+        if !is_change && self.is_repetition(&entry) {
+            return;
+        }
         let directory = self.directory.lock();
         entry.time = format_rfc3339(SystemTime::now()).unwrap_or_default();
         let line = serde_json::to_string(&entry).unwrap_or_default();
@@ -53,6 +59,16 @@ impl AuditLog {
         {
             warn!(%error, entry = line, "can't write to the audit log");
         }
+    }
+
+    fn is_repetition(&self, refusal: &AuditEntry) -> bool {
+        let mut last = self.last_refusal.lock();
+        let is_repetition =
+            last.as_ref().is_some_and(|(it, at)| it == refusal && at.elapsed() < REPETITION);
+        if !is_repetition {
+            *last = Some((refusal.clone(), Instant::now()));
+        }
+        is_repetition
     }
 
     /// The latest changes, and the latest refusals.

@@ -17,7 +17,7 @@ const DAY: u64 = 24 * 3600;
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum InvalidSetting {
     #[error(
-        "a user's name has 1 to {NAME_BYTES_MAX} characters: lowercase letters and digits, and after the first also . _ + -"
+        "a user's name has 2 to {NAME_BYTES_MAX} characters: lowercase letters and digits, and after the first also . _ + -"
     )]
     Name,
     #[error("the role must be viewer, deployer or admin")]
@@ -56,7 +56,7 @@ impl FromStr for UserName {
 
     fn from_str(text: &str) -> Result<Self, InvalidSetting> {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-        let is_valid = text.len() <= NAME_BYTES_MAX
+        let is_valid = (2..=NAME_BYTES_MAX).contains(&text.len())
             && text.starts_with(is_plain)
             && text.chars().all(|c| is_plain(c) || "._+-".contains(c));
         is_valid.then(|| Self(text.to_owned())).ok_or(InvalidSetting::Name)
@@ -144,10 +144,11 @@ mod tests {
 
     #[test]
     fn names_are_plain() {
-        for name in ["a", "ci-2.shop_eu+x", &"a".repeat(64)] {
+        for name in ["ab", "ci-2.shop_eu+x", &"a".repeat(64)] {
             assert!(name.parse::<UserName>().is_ok(), "{name}");
         }
-        for name in ["", "Alice", "-a", "..", "a/b", "a b", "(root)", "é", "a\n", &"a".repeat(65)]
+        for name in
+            ["", "a", "Alice", "-a", "..", "a/b", "a b", "(root)", "é", "a\n", &"a".repeat(65)]
         {
             assert_eq!(name.parse::<UserName>(), Err(InvalidSetting::Name), "{name}");
         }

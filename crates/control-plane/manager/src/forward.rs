@@ -108,7 +108,7 @@ pub(crate) async fn forward_to_leader(
 ) -> Response {
     let path = request.uri().path();
     if path == LIST_USERS {
-        // A user who was just added or removed through this manager must show as such. Without a leader, the last state does.
+        // The list must show a change that was just made. Without a leader, the last state has to do.
         leaders.caught_up().await;
     }
     if !is_for_leader(path)

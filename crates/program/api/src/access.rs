@@ -48,7 +48,7 @@ pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next:
     }
     let kind = routes::kind(request.method(), request.uri().path());
     match verdict(&client.caller, client.sees_last_state, kind) {
-        Verdict::Refuse(refusal) => audit::refuse(&state, &client, request, refusal.into()).await,
+        Verdict::Refuse(refusal) => audit::reject(&state, &client, request, refusal.into()).await,
         Verdict::Allow if kind == Kind::Change => {
             audit::serve(&state, &client, request, next).await
         }
@@ -57,7 +57,13 @@ pub(crate) async fn guard(State(state): State<ApiState>, request: Request, next:
         Verdict::Hide if client.caller == Caller::Task && relay::is_needed(&state, kind) => {
             relay::serve(&state, kind, request, next).await.into_response()
         }
-        Verdict::Hide => hiding::apply(&client.caller, kind, next.run(request).await).await,
+        Verdict::Hide => {
+            let response = hiding::apply(&client.caller, kind, next.run(request).await).await;
+            match client.caller {
+                Caller::Node(_) => relay::kept_alive(kind, response),
+                _ => response,
+            }
+        }
     }
 }
 

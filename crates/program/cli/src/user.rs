@@ -155,8 +155,14 @@ async fn carry_out(command: &Command, client: &mut Client) -> anyhow::Result<Exi
         }
         Command::Update { name, rights, .. } => {
             let route = format!("{USERS}/{name}/update");
+            let users: Vec<User> = client.get(USERS).await.map_err(explained)?;
             client.post::<Value>(&route, Some(&rights.request(name))).await.map_err(explained)?;
             terminal::line(&name.to_string());
+            // The flags replace the whole grant, so whoever has left one out needs the old ones.
+            if let Some(old) = users.iter().find(|user| user.name == name.to_string()) {
+                let old = format!("The user had: --role {} {}", old.role, flags(&old.grant));
+                terminal::line(shown(&old, ERROR_CHARS_MAX).trim_end());
+            }
             Ok(ExitCode::SUCCESS)
         }
         Command::Ls { format, .. } => list(client, *format).await.map(|()| ExitCode::SUCCESS),

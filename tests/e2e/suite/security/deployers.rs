@@ -133,6 +133,7 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
         "service rm bank_web",
         "secret rm bank_key",
         "network rm proxy",
+        "top shop_web.1",
         "save bank_web",
         "volume ls",
         "node update --availability drain node2",
@@ -163,6 +164,18 @@ fn a_deployer_reaches_neither_a_node_nor_another_stack() {
         assert!(reasons.iter().any(|it| message.contains(it)), "{line}: {message}");
     }
     assert_eq!(manager.docker_line("service ls --format {{.Name}}").ok(), "bank_web\nshop_web");
+
+    let log = laptop.as_root(manager, "audit").ok();
+    for expect in [
+        ["GET /services/bank_web", "refused"],
+        ["bank_web:latest", "refused"],
+        ["shop_web:latest", "accepted"],
+    ] {
+        assert!(
+            log.lines().any(|line| expect.iter().all(|it| line.contains(it))),
+            "{expect:?}: {log}"
+        );
+    }
 
     // Another stack's build is out of reach by its name and by its ID. The lab has no registry that could vouch for it.
     for name in ["bank_web", &image, &format!("shop_web@{image}")] {

@@ -58,6 +58,7 @@ fn viewers_read_admins_change_and_the_log_says_who() {
         "exec web.1 true",
         "cp web.1:/etc -",
         "swarm unlock-key",
+        "system df",
     ] {
         refused(laptop.run("viewer", line), "viewer is a viewer, and this needs the role admin");
     }
@@ -76,7 +77,7 @@ fn viewers_read_admins_change_and_the_log_says_who() {
     let log = laptop.swarm("audit -c admin").ok();
     let from = laptop.0.address().to_string();
     for expect in [
-        &["(root)", "uid 0", "POST /swarm/users", "admin", "accepted"][..],
+        &["(root)", "uid 0", "POST /swarm/users", "admin as admin", "accepted"][..],
         &["admin", &from, "node1", "POST /services/create", "web", "accepted"],
         &["admin", "DELETE /services/", "web", "accepted"],
         &["viewer", &from, "node2", "DELETE /services/web", "refused"],
@@ -101,19 +102,19 @@ fn a_wrong_command_changes_no_user() {
     for (line, expect) in [
         ("user add ci --role admin", "user ci already exists"),
         ("user add ../x --role admin", "a user's name has"),
-        ("user add x --role root", "the role must be"),
-        ("user add x --role admin --expiry 90", "the expiry must be"),
-        ("user add x --role admin --address 0.0.0.0", "the address must be"),
-        ("user add x --role admin --output missing/x", "can't write missing/x"),
+        ("user add xx --role root", "the role must be"),
+        ("user add xx --role admin --expiry 90", "the expiry must be"),
+        ("user add xx --role admin --address 0.0.0.0", "the address must be"),
+        ("user add xx --role admin --output missing/x", "can't write missing/x"),
         ("user renew ci --output .", "not a regular file"),
-        ("user add x --role deployer", "at least one --stack"),
+        ("user add xx --role deployer", "at least one --stack"),
         ("user update ci --role viewer --port 80", "only a deployer takes"),
         ("user renew nobody", "user nobody not found"),
         ("user rm nobody", "user nobody not found"),
     ] {
         refused(laptop.as_root(&cluster[0], line), expect);
     }
-    refused(laptop.as_root(&cluster[1], "user add x --role admin"), "not a swarm manager");
+    refused(laptop.as_root(&cluster[1], "user add xx --role admin"), "not a swarm manager");
     assert_eq!(laptop.as_root(&cluster[0], "user ls --format json").ok().lines().count(), 1);
     laptop.run("ci", "node ls").ok();
 }

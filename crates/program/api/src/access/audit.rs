@@ -11,19 +11,26 @@ use serde::Deserialize;
 use swarm_access::{AuditLog, Caller};
 use swarm_proto::users::AuditEntry;
 
-use super::Client;
+use super::{Client, ImageNames};
 use crate::error::{ApiError, status_of};
 use crate::http::body::read_all;
 use crate::http::params::Params;
 use crate::state::ApiState;
+use crate::{remote, wire};
 
+/// How the message of a refusal begins, whatever its status.
+const DENIED: &str = "access denied";
 /// The largest body that is searched for a name. A config of the largest size has less.
 const NAMED_BYTES_MAX: usize = 2 << 20;
 
-#[derive(Deserialize)]
+/// What the log takes from a body.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct Named {
-    #[serde(rename = "Name", alias = "name")]
     name: String,
+    /// Of a user.
+    role: String,
+    grant: wire::Grant,
 }
 
 /// An entry that waits for its status. Dropping it writes it without one, since a change goes on if its client leaves.
@@ -61,8 +68,8 @@ impl Drop for PendingEntry {
     }
 }
 
-/// Records a refusal, and returns it as a response.
-pub(super) async fn refuse(
+/// Answers a request that no handler has got, and records it if it was refused or meant a change.
+pub(super) async fn reject(
     state: &ApiState,
     client: &Client,
     request: Request,
@@ -70,12 +77,20 @@ pub(super) async fn refuse(
 ) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     drop(request);
-    if client.caller != Caller::Task || state.cluster.has_users() {
+    let is_refusal = error.message.starts_with(DENIED) || client.sees_last_state;
+    let is_kept = client.caller != Caller::Task || state.cluster.has_users();
+    if is_kept && (is_refusal || !method.is_safe()) {
         let mut pending = PendingEntry::new(state, client, &method, &path);
-        pending.entry.refusal.clone_from(&error.message);
+        pending.entry.object = stored_name(state, &path).await.unwrap_or_default();
+        if is_refusal {
+            pending.entry.refusal.clone_from(&error.message);
+        }
         pending.finish(status_of(error.class)).await;
     }
-    ApiError::new(error.class, format!("{error} ({method} {path})")).into_response()
+    if is_refusal {
+        return ApiError::new(error.class, format!("{error} ({method} {path})")).into_response();
+    }
+    error.into_response()
 }
 
 /// Serves a request, and records it.
@@ -91,7 +106,11 @@ pub(super) async fn serve(
     };
     let mut pending = PendingEntry::new(state, client, request.method(), request.uri().path());
     pending.entry.object = object.unwrap_or_default();
+    let images = request.extensions().get::<ImageNames>().cloned();
     let response = next.run(request).await;
+    if let Some(images) = images {
+        images.describe(&mut pending.entry);
+    }
     pending.finish(response.status()).await;
     response
 }
@@ -103,18 +122,33 @@ async fn with_object(
 ) -> Result<(Request, Option<String>), ApiError> {
     let (mut head, mut body) = request.into_parts();
     let params = Params::from_request_parts(&mut head, &()).await.ok();
+    let param = |key| params.as_ref()?.optional(key);
     let is_small = body.size_hint().exact().is_some_and(|size| size <= NAMED_BYTES_MAX as u64);
     let name = match head.uri.path() {
-        "/containers/create" => params.and_then(|params| params.optional("name")),
-        "/images/create" => params.and_then(|params| params.optional("fromImage")),
-        path if is_small && (path.ends_with("/create") || path == "/swarm/users") => {
+        "/containers/create" => param("name"),
+        "/images/create" => param("fromImage"),
+        "/build" => param("t"),
+        path if is_small && (path.ends_with("/create") || path.starts_with("/swarm/users")) => {
             let text = read_all(body, NAMED_BYTES_MAX).await?;
             body = Body::from(text.clone());
-            serde_json::from_slice(&text).ok().map(|Named { name }| name)
+            // Only the handlers' own parser finds the same name among keys that repeat.
+            let named = swarm_http::json::from_text(&String::from_utf8_lossy(&text));
+            named.ok().map(|named| object_of(path, named))
         }
         path => stored_name(state, path).await,
     };
     Ok((Request::from_parts(head, body), name))
+}
+
+/// The name in a body, and for a user also the role and the stacks.
+fn object_of(path: &str, Named { name, role, grant }: Named) -> String {
+    let Some(rest) = path.strip_prefix("/swarm/users") else { return name };
+    let name = rest.split('/').nth(1).unwrap_or(&name);
+    match (&*role, &*grant.stacks.join(",")) {
+        _ if !rest.is_empty() && !rest.ends_with("/update") => name.to_owned(),
+        (role, "") => format!("{name} as {role}"),
+        (role, stacks) => format!("{name} as {role} of {stacks}"),
+    }
 }
 
 async fn stored_name(state: &ApiState, path: &str) -> Option<String> {
@@ -127,6 +161,10 @@ async fn stored_name(state: &ApiState, path: &str) -> Option<String> {
         "configs" => control.find_config(id).await.ok()?.spec?.annotations,
         "networks" => control.find_network(id).await.ok()?.spec?.annotations,
         "nodes" => return Some(control.find_node(id).await.ok()?.description?.hostname),
+        "containers" => {
+            let found = remote::Reference::parse(id)?.find(&control).await.ok()??;
+            control.find_task(&found.task_id).await.ok()?.service_annotations
+        }
         _ => None,
     };
     Some(annotations?.name)

@@ -5,14 +5,13 @@
 //! judged: with the full IDs of its objects, and with a body that is written anew from the parsed one.
 
 mod fields;
+mod image_names;
 mod lookup;
 mod operation;
 mod rules;
 #[cfg(test)]
 mod tests;
 mod view;
-
-use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts as _, Request};
@@ -25,32 +24,21 @@ use http::request::Parts;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_access::{Caller, Grant};
-use swarm_docker_values::reference::Reference;
 
 use super::routes::Kind;
 use super::{Client, audit, hiding};
-use crate::engine_backend::NameCheck;
 use crate::error::{ApiError, Class};
 use crate::http::body::JSON_BYTES_MAX;
 use crate::http::params::Params;
 use crate::http::registry_auth;
 use crate::state::ApiState;
 use crate::wire;
+pub(crate) use image_names::ImageNames;
 use operation::{Operation, Stored};
-use rules::{Denial, Rules};
+use rules::Denial;
 
 /// `{}` in Base64.
 const NO_CREDENTIALS: &str = "e30=";
-
-/// Tells the handler of `docker load` which names the images may have, since those are inside the archive.
-#[derive(Clone)]
-pub(crate) struct ImageNames(Arc<Rules>);
-
-impl ImageNames {
-    pub(crate) fn into_check(self) -> NameCheck {
-        Box::new(move |names: &[Reference]| Ok(self.0.check_loaded(names)?))
-    }
-}
 
 impl From<Denial> for ApiError {
     fn from(denial: Denial) -> Self {
@@ -72,11 +60,17 @@ pub(super) async fn serve(
     let judged = judge(state, grant, &mut head, &mut body).await;
     let request = Request::from_parts(head, body);
     match judged {
-        Err(error) if error.class == Class::Forbidden => {
-            audit::refuse(state, client, request, error).await
+        Err(error) => audit::reject(state, client, request, error).await,
+        Ok(Some(filter)) => {
+            let (head, body) = request.into_parts();
+            let copy = Request::from_parts(head.clone(), Body::empty());
+            match hiding::filter(kind, next.run(Request::from_parts(head, body)).await, filter)
+                .await
+            {
+                Err(error) => audit::reject(state, client, copy, error).await,
+                Ok(response) => response,
+            }
         }
-        Err(error) => error.into_response(),
-        Ok(Some(filter)) => hiding::filter(kind, next.run(request).await, filter).await,
         Ok(None) if kind == Kind::Change => audit::serve(state, client, request, next).await,
         Ok(None) => next.run(request).await,
     }
@@ -92,7 +86,7 @@ async fn judge(
     let id = head.uri.path().split('/').nth(2).unwrap_or_default().to_owned();
     match Operation::of(&head.method, head.uri.path()).ok_or(Denial::Route)? {
         Operation::Free => {}
-        Operation::Absent => return Err(ApiError::not_found(Denial::Route.to_string())),
+        Operation::Absent => return Err(ApiError::not_found("a deployer sees no such object")),
         Operation::Read(shown) => {
             let own = lookup::own_services(state, grant, shown).await?;
             return Ok(Some(view::filter(shown, grant.clone(), own)));
@@ -130,7 +124,7 @@ async fn judge(
             set_body(head, body, &spec)?;
         }
         Operation::LoadImages => {
-            head.extensions.insert(ImageNames(Arc::new(lookup::rules(state, grant).await?)));
+            head.extensions.insert(ImageNames::new(state, grant));
         }
         Operation::InspectContainer => {
             // Any other status would end the search of `docker inspect` among the kinds of objects.

@@ -41,38 +41,42 @@ pub(super) async fn apply(caller: &Caller, kind: Kind, response: Response) -> Re
         hide(object);
         !lacks_local || object["scope"] == "swarm"
     };
-    filter(kind, response, Box::new(shows)).await
+    filter(kind, response, Box::new(shows)).await.into_response()
 }
 
 /// Applies a filter to the object in an answer, or to each of a list or a stream.
-pub(super) async fn filter(kind: Kind, response: Response, shows: Filter) -> Response {
+pub(super) async fn filter(
+    kind: Kind,
+    response: Response,
+    shows: Filter,
+) -> Result<Response, ApiError> {
     if !response.status().is_success() {
-        return response;
+        return Ok(response);
     }
     let (mut head, body) = response.into_parts();
     head.headers.remove(CONTENT_LENGTH);
-    if matches!(kind, Kind::Events | Kind::SwarmStream) {
+    if kind.is_stream() {
         let shown = lines(body)
             .try_filter_map(move |mut line| future::ok(shows(&mut line).then(|| json_line(&line))));
-        return Response::from_parts(head, Body::from_stream(shown));
+        return Ok(Response::from_parts(head, Body::from_stream(shown)));
     }
-    let hidden = async {
-        let text = read_all(body, ANSWER_BYTES_MAX).await?;
-        let hidden = tokio::task::spawn_blocking(move || document(&text, &*shows)).await;
-        let hidden = hidden.map_err(|error| ApiError::system(error.to_string()))?;
-        let hidden = hidden.map_err(|_| ApiError::system("the answer is not valid JSON"))?;
+    let text = read_all(body, ANSWER_BYTES_MAX).await?;
+    let shown = tokio::task::spawn_blocking(move || document(&text, &*shows)).await;
+    match shown.map_err(|error| ApiError::system(error.to_string()))? {
+        Ok(Some(text)) => Ok(Response::from_parts(head, text.into())),
         // Any other status would end the search of `docker inspect` among the kinds of objects.
-        hidden.ok_or_else(|| {
-            ApiError::not_found("access denied: this object is not in the user's stacks")
-        })
-    };
-    hidden.await.map(|text| Response::from_parts(head, Body::from(text))).into_response()
+        Ok(None) => {
+            Err(ApiError::not_found("access denied: this object is not in the user's stacks"))
+        }
+        Err(_) => Err(ApiError::system("the answer is not valid JSON")),
+    }
 }
 
-/// The lines of a stream of JSON.
+/// The lines of a stream of JSON, without the empty ones.
 pub(super) fn lines(body: Body) -> impl Stream<Item = io::Result<Value>> {
     let reader = StreamReader::new(body.into_data_stream().map_err(io::Error::other));
     FramedRead::new(reader, LinesCodec::new_with_max_length(LINE_BYTES_MAX))
+        .try_filter(|line| future::ready(!line.is_empty()))
         .map(|line| Ok(serde_json::from_str(&line.map_err(io::Error::other)?)?))
 }
 

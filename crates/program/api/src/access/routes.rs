@@ -17,13 +17,19 @@ pub(super) enum Kind {
     Plain,
     /// Shows what containers print.
     Logs,
-    /// Is for admins, but not worth an entry in the audit log. An image's history, for example, has its variables.
+    /// Is for admins, but not worth an entry in the audit log. An image's history and the build cache, for example,
+    /// have the values of variables.
     Private,
     /// Changes something, or hands out keys or files.
     Change,
 }
 
 impl Kind {
+    /// Whether the answer is lines of JSON that may never end.
+    pub(super) fn is_stream(self) -> bool {
+        matches!(self, Self::SwarmStream | Self::Events)
+    }
+
     /// Whether only a manager has the whole answer.
     pub(super) fn is_of_swarm(self) -> bool {
         matches!(self, Self::Swarm | Self::SwarmStream | Self::Events)
@@ -44,7 +50,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/events",
     ]),
     (Kind::Node, Method::GET, &[
-        "/info", "/system/df", "/containers/json", "/containers/{}/json", "/images/json", "/images/*/json",
+        "/info", "/containers/json", "/containers/{}/json", "/images/json", "/images/*/json",
         "/volumes", "/volumes/{}", "/plugins", "/plugins/*/json",
     ]),
     (Kind::Plain, Method::GET, &[
@@ -54,7 +60,7 @@ pub(super) const ROUTES: [(Kind, Method, &[&str]); 12] = [
         "/services/{}/logs", "/tasks/{}/logs", "/containers/{}/logs",
     ]),
     (Kind::Private, Method::GET, &[
-        "/swarm/users", "/swarm/audit", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
+        "/swarm/users", "/swarm/audit", "/system/df", "/containers/{}/top", "/containers/{}/changes", "/exec/{}/json",
         "/images/search", "/images/*/history", "/distribution/*", "/plugins/privileges", "/debug/*",
         "/checkpoints", "/containers/{}/checkpoints", "/containers/{}/checkpoints/{}",
     ]),

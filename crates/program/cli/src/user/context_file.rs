@@ -42,10 +42,8 @@ impl Destination {
                 path.display()
             );
         }
-        let file = std::path::absolute(path).and_then(|absolute| {
-            NamedTempFile::new_in(absolute.parent().unwrap_or(&absolute))
-                .map_err(|error| error.kind().into())
-        });
+        let file = std::path::absolute(path)
+            .and_then(|absolute| NamedTempFile::new_in(absolute.parent().unwrap_or(&absolute)));
         Ok(Self::File(
             file.with_context(|| format!("can't write {}", path.display()))?,
             path.to_owned(),

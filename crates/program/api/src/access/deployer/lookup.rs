@@ -219,8 +219,8 @@ pub(super) async fn pin_image(
     }
     let refused = |reason: &str| {
         let message = format!(
-            "access denied: image {name} is neither of the user's stacks nor granted, so its registry must give it to \
-             the user, with --with-registry-auth if it is private: {reason}"
+            "access denied: {reason}; image {name} is neither of the user's stacks nor granted, so its registry must \
+             give it to the user, with --with-registry-auth if it is private"
         );
         ApiError::new(Class::Forbidden, message)
     };

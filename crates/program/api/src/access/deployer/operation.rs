@@ -22,7 +22,7 @@ pub(super) enum Operation {
     CreateNetwork,
     LoadImages,
     InspectContainer,
-    /// Reads what a container prints or uses.
+    /// Reads what a container prints or uses. `docker top` is not among these, since it runs the node's `ps` as root.
     WatchContainer,
     CopyFiles,
     CreateExec,
@@ -60,7 +60,9 @@ const OPERATIONS: [(Operation, Method, &[&str]); 31] = [
     (Operation::Free, Method::POST, &["/auth"]),
     (Operation::Absent, Method::GET, &["/swarm/task-changes", "/volumes/{}", "/plugins/*/json"]),
     (Operation::Read(Shown::Common), Method::GET, &["/info", "/swarm", "/nodes", "/nodes/{}"]),
-    (Operation::Read(Shown::Specified), Method::GET, &["/services", "/services/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}"]),
+    (Operation::Read(Shown::Specified), Method::GET, &[
+        "/services", "/services/{}", "/secrets", "/secrets/{}", "/configs", "/configs/{}",
+    ]),
     (Operation::Read(Shown::Tasks), Method::GET, &["/tasks", "/tasks/{}"]),
     (Operation::Read(Shown::Networks), Method::GET, &["/networks", "/networks/", "/networks/{}"]),
     (Operation::Read(Shown::Containers), Method::GET, &["/containers/json"]),
@@ -79,7 +81,7 @@ const OPERATIONS: [(Operation, Method, &[&str]); 31] = [
     (Operation::CreateNetwork, Method::POST, &["/networks/create"]),
     (Operation::LoadImages, Method::POST, &["/images/load"]),
     (Operation::InspectContainer, Method::GET, &["/containers/{}/json"]),
-    (Operation::WatchContainer, Method::GET, &["/containers/{}/logs", "/containers/{}/stats", "/containers/{}/top"]),
+    (Operation::WatchContainer, Method::GET, &["/containers/{}/logs", "/containers/{}/stats"]),
     (Operation::CopyFiles, Method::GET, &["/containers/{}/archive"]),
     (Operation::CopyFiles, Method::HEAD, &["/containers/{}/archive"]),
     (Operation::CopyFiles, Method::PUT, &["/containers/{}/archive"]),

@@ -33,9 +33,10 @@ const FEATURES: [&str; 11] = [
 ];
 /// The other drivers connect from the node's own network, read its files, or write to its journal.
 const LOG_DRIVERS: [&str; 3] = ["json-file", "local", "none"];
+const ROTATION_OPTIONS: [&str; 3] = ["max-size", "max-file", "compress"];
 /// The other limits can give real-time priority, or lock memory.
 const ULIMITS: [&str; 2] = ["nofile", "nproc"];
-/// The templates in a volume's name whose values have no `_`, and that a deployer can't choose.
+/// The templates in the name of a volume or a host whose values have no `_`, and that a deployer can't choose.
 const HARMLESS_TEMPLATES: [&str; 3] = ["{{.Task.Slot}}", "{{.Task.ID}}", "{{.Node.ID}}"];
 
 /// Why a deployer may not do something. Clients see these texts.
@@ -44,7 +45,11 @@ pub(super) enum Denial {
     #[error("access denied: a deployer may not do this")]
     Route,
     #[error(
-        "access denied: {0} {1} is not in the user's stacks, whose objects are named STACK_NAME"
+        "access denied: a deployer must give the {0} a name, which begins with that of a stack and _"
+    )]
+    Unnamed(&'static str),
+    #[error(
+        "access denied: {0} {1} is not in the user's stacks; a stack shop would own the names that begin with shop_"
     )]
     Foreign(&'static str, String),
     #[error("access denied: a deployer may not set {0}")]
@@ -52,19 +57,19 @@ pub(super) enum Denial {
     #[error("access denied: a deployer may not use {0} {1:?}")]
     Value(&'static str, String),
     #[error(
-        "access denied: {0} {1} is not granted to the user; an admin can add --{0} with \"swarm user update\""
+        "access denied: {0} {1} is not granted to the user; an admin can run \"swarm user update\" with the flags in \"swarm user ls\" and a further --{0}"
     )]
     NotGranted(&'static str, String),
     #[error("access denied: {0} {1} is another service's")]
     Taken(&'static str, String),
     #[error(
-        "{0}; service {1} has that, and so only an admin may change it, enter it, or change what it uses"
+        "{0}; service {1} has that, or had it before its last update, and so only an admin may change it, enter it, or change what it uses"
     )]
     OfAdmin(Box<Denial>, String),
     #[error("access denied: a service outside the user's stacks uses {0} {1}")]
     Shared(&'static str, String),
     #[error(
-        "access denied: a deployer's image must be named STACK_NAME or STACK/NAME, and not {0}"
+        "access denied: image {0} is not in the user's stacks; a stack shop would own the names that begin with shop_ or shop/"
     )]
     ImageName(String),
 }
@@ -117,7 +122,7 @@ pub(super) fn have_one_registry(one: &wire::ServiceSpec, other: &wire::ServiceSp
 
 pub(super) fn check_file(grant: &Grant, spec: &wire::SecretSpec) -> Result<(), Denial> {
     fields::check(spec, &fields::FILE)?;
-    check_identity(grant, "the secret or config", &spec.name, &spec.labels)?;
+    check_identity(grant, "secret or config", &spec.name, &spec.labels)?;
     let templating = spec.templating.as_ref().map_or("", |driver| &driver.name);
     among("the template driver", templating, &["", "golang"])
 }
@@ -139,13 +144,17 @@ impl Rules {
     /// Judges a specification that the deployer sends, except for its image. Puts IDs in the place of its networks' names.
     pub(super) fn check_new(&self, spec: &mut wire::ServiceSpec) -> Result<(), Denial> {
         self.check_powers(spec)?;
+        let hostname = spec.task_template.container_spec.as_ref().map_or("", |it| &it.hostname);
+        let hostname = without_templates(hostname, &spec.name);
         for attachment in spec.networks.iter_mut().chain(&mut spec.task_template.networks) {
             let network = self.network(&attachment.target)?;
             attachment.target.clone_from(&network.id);
             if !network.is_own {
+                // A task's host name resolves like an alias.
                 attachment
                     .aliases
                     .iter()
+                    .chain([&hostname])
                     .try_for_each(|alias| self.check_alias(alias, &network.id))?;
             }
         }
@@ -242,10 +251,15 @@ impl Rules {
         container.mounts.iter().try_for_each(|mount| self.check_mount(&spec.name, mount))?;
         fields::check(spec, &fields::SERVICE)?;
         self.check_container(&spec.name, container)?;
-        // Options without a name would go to the node's default driver.
-        if let Some(driver) = task.log_driver.as_ref().filter(|it| **it != wire::Driver::default())
-        {
-            among("the log driver", &driver.name, &LOG_DRIVERS)?;
+        match &task.log_driver {
+            // These options go to the node's default driver, which may be any.
+            Some(wire::Driver { name, options }) if name.is_empty() => {
+                options.keys().try_for_each(|key| {
+                    among("without a log driver the option", key, &ROTATION_OPTIONS)
+                })?
+            }
+            Some(driver) => among("the log driver", &driver.name, &LOG_DRIVERS)?,
+            None => {}
         }
         spec.networks
             .iter()
@@ -288,8 +302,10 @@ impl Rules {
             among("the volume driver", driver, &["", "local"])?;
         }
         let name = mount.source.replace("{{.Service.Name}}", service);
-        let rest = HARMLESS_TEMPLATES.iter().fold(name.clone(), |name, it| name.replace(it, "0"));
-        if !rest.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c)) {
+        if !without_templates(&name, service)
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+        {
             return Err(Denial::Value("the volume", mount.source.clone()));
         }
         // Volumes are known only to their nodes, so their names must do: `shop_eu_data` may be of a stack `shop_eu`.
@@ -314,10 +330,12 @@ impl Rules {
         if neighbours.any(|service| service.spec.name.eq_ignore_ascii_case(alias)) {
             return Err(Denial::Taken("the name", alias.to_owned()));
         }
-        let is_plain = !alias.contains('.');
+        // With `_`, it could be the name of a service that another stack creates later.
+        let is_plain = alias.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+            && (!alias.contains('_') || self.grant.stack_of(alias).is_some());
         is_plain
             .then_some(())
-            .ok_or_else(|| Denial::Value("on a shared network the alias", alias.to_owned()))
+            .ok_or_else(|| Denial::Value("on a shared network the name", alias.to_owned()))
     }
 
     /// The network with this ID or name, if services may join it.
@@ -342,12 +360,21 @@ impl Rules {
     }
 }
 
+/// Puts sample values in the place of the templates that are allowed.
+fn without_templates(text: &str, service: &str) -> String {
+    let text = text.replace("{{.Service.Name}}", service);
+    HARMLESS_TEMPLATES.iter().fold(text, |text, template| text.replace(template, "0"))
+}
+
 fn check_identity(
     grant: &Grant,
     what: &'static str,
     name: &str,
     labels: &wire::Map,
 ) -> Result<(), Denial> {
+    if name.is_empty() {
+        return Err(Denial::Unnamed(what));
+    }
     if grant.stack_of(name).is_none() {
         return Err(Denial::Foreign(what, name.to_owned()));
     }

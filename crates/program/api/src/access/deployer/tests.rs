@@ -145,6 +145,7 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
     for (path, value, text) in [
         ("Name", json!("shop_other"), ""),
         ("Name", json!("bank_web"), "service bank_web is not in"),
+        ("Name", json!(""), "must give the service a name"),
         ("Name", json!("shop"), "service shop is not in"),
         (
             "Labels",
@@ -192,6 +193,7 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
             json!({ "Name": "json-file", "Options": { "max-size": "1m" } }),
             "",
         ),
+        ("TaskTemplate.LogDriver", json!({ "Options": { "max-size": "1m" } }), ""),
         ("TaskTemplate.LogDriver", json!({ "Name": "syslog" }), "log driver"),
         (
             "TaskTemplate.LogDriver",
@@ -201,7 +203,8 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("TaskTemplate.Networks", joins("shop_default", "auth.example.org"), ""),
         ("TaskTemplate.Networks", joins("id-proxy", "web"), ""),
         ("TaskTemplate.Networks", joins("proxy", "AUTH"), "another service's"),
-        ("TaskTemplate.Networks", joins("proxy", "auth.example.org"), "alias"),
+        ("TaskTemplate.Networks", joins("proxy", "auth.example.org"), "on a shared network"),
+        ("TaskTemplate.Networks", joins("proxy", "bank_later"), "on a shared network"),
         ("TaskTemplate.Networks", joins("id-bank", "web"), "not granted"),
         (
             "TaskTemplate.Networks",
@@ -215,6 +218,23 @@ fn a_service_gets_nothing_of_the_node_or_of_other_stacks() {
         ("EndpointSpec.Ports", port(22), "port 22 is not granted"),
     ] {
         expect(rules().check_new(&mut spec(path, value.clone())), text, &(path, value));
+    }
+}
+
+#[test]
+fn a_host_name_on_a_shared_network_follows_the_rule_for_aliases() {
+    for (network, hostname, text) in [
+        ("shop_default", "pay.example.org", ""),
+        ("proxy", "web-{{.Task.Slot}}", ""),
+        ("proxy", "{{.Service.Name}}", ""),
+        ("proxy", "pay.example.org", "on a shared network"),
+        ("proxy", "bank_web", "on a shared network"),
+        ("proxy", "{{\"auth\"}}", "on a shared network"),
+        ("proxy", "auth", "another service's"),
+    ] {
+        let mut spec = spec("~.Hostname", json!(hostname));
+        spec.task_template.networks = from(json!([{ "Target": network }]));
+        expect(rules().check_new(&mut spec), text, &hostname);
     }
 }
 
@@ -249,12 +269,12 @@ fn what_an_admin_has_given_more_is_out_of_reach() {
 fn loaded_images_have_only_the_names_of_the_stacks() {
     for (names, text) in [
         ("shop/api:1 docker.io/library/shop_api", ""),
-        ("shop_api nginx", "and not nginx"),
-        ("shop", "and not shop"),
-        ("shopping/api", "and not"),
-        ("base", "and not base"),
-        ("registry.example.org/shop/api", "and not"),
-        ("", "and not <none>"),
+        ("shop_api nginx", "image nginx is not in"),
+        ("shop", "image shop is not in"),
+        ("shopping/api", "is not in"),
+        ("base", "image base is not in"),
+        ("registry.example.org/shop/api", "is not in"),
+        ("", "image <none> is not in"),
     ] {
         let references: Vec<_> =
             names.split_whitespace().map(|it| Reference::parse(it).expect("valid")).collect();
