@@ -14,7 +14,7 @@ use axum::response::{IntoResponse as _, Response};
 
 pub(crate) use lookup::Reference;
 pub(crate) use proxy::LostExecs;
-pub(crate) use scope::Scope;
+pub(crate) use scope::{Scope, TASK_ID};
 
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;

@@ -5,7 +5,7 @@ use crate::error::{ApiError, Class};
 use crate::state::ApiState;
 
 /// The label with which the agent marks the container of a task.
-const TASK_ID: &str = "com.docker.swarm.task.id";
+pub(crate) const TASK_ID: &str = "com.docker.swarm.task.id";
 
 /// Marks a request that came through a tunnel.
 #[derive(Debug, Clone)]

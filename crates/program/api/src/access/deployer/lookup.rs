@@ -13,14 +13,12 @@ use super::rules::{Denial, Network, Rules, owns_labelled, owns_repository};
 use crate::convert::service::service_json;
 use crate::distribution::lookup::ask;
 use crate::error::{ApiError, Class};
-use crate::remote::{self, EXEC_SEPARATOR};
+use crate::remote::{self, EXEC_SEPARATOR, TASK_ID};
 use crate::state::ApiState;
 use crate::{local_image, wire};
 
 /// Longer than a client's own lookup, since a failure here refuses the request.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The label with which the agent marks the container of a task.
-const TASK_ID: &str = "com.docker.swarm.task.id";
 
 /// An object of the deployer's stacks.
 pub(super) struct Own {
