@@ -220,7 +220,16 @@ async fn a_manager_that_is_far_behind_catches_up_through_a_chunked_snapshot() {
     let count = 20 + 600 + 20 + 300;
     let second = world.join("n2", &addr).await.expect("joined");
     await_state(second.store(), |tables| tables.len::<Config>() == count).await;
-    let third = world.join("n3", &addr).await.expect("joined");
+    // Two managers have no leader while a busy machine keeps one of them at its snapshot.
+    let third = within(async {
+        loop {
+            match world.join("n3", &addr).await {
+                Err(error) if error.contains("does not have a leader") => {}
+                joined => break joined.expect("joined"),
+            }
+        }
+    })
+    .await;
     await_state(third.store(), |tables| tables.len::<Config>() == count).await;
     // Later changes arrive through the log, including an entry that is larger than a message. The leader may change
     // while snapshots of this size are written and read.
