@@ -214,7 +214,8 @@ async fn accept(listener: TcpListener, materials: TlsMaterials, queues: Queues) 
         // A dual-stack listener reports IPv4 addresses in their IPv6 form.
         let remote_addr = SocketAddr::new(remote_addr.ip().to_canonical(), remote_addr.port());
         let slot = peers.admit(remote_addr.ip());
-        let (materials, queues) = (materials.clone(), queues.clone());
+        let materials = materials.clone();
+        let queues = queues.clone();
         tokio::spawn(async move {
             let accepted = tokio::select! {
                 biased;

@@ -41,7 +41,8 @@ fn load(cluster: &Cluster, image: &str) -> String {
 /// A swarm in which root runs the stack `bank`, and the deployer `ci` the stack `shop`.
 fn swarm_with_two_stacks() -> (Cluster, Laptop) {
     let cluster = Cluster::swarm(2);
-    let (manager, laptop) = (&cluster[0], Laptop::new(&cluster));
+    let manager = &cluster[0];
+    let laptop = Laptop::new(&cluster);
     manager.docker_line("network create --driver overlay proxy").ok();
     manager.docker_line(&load(&cluster, "base:latest")).ok();
     // The two stacks' images must have different IDs.

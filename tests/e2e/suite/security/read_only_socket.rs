@@ -94,7 +94,8 @@ fn tasks_read_the_swarm_on_every_node_and_change_nothing() {
     }
 
     // A worker's socket has the swarm's events, and those of the worker's own containers.
-    let (socket, file) = (mounted(&cluster[1]), served(&cluster[1]));
+    let socket = mounted(&cluster[1]);
+    let file = served(&cluster[1]);
     for (node, name) in [(manager, "managers"), (&cluster[1], "workers")] {
         node.docker_line(&format!("create --name {name} {IMAGE} true")).ok();
     }

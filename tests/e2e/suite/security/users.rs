@@ -159,7 +159,8 @@ fn credentials_end_with_their_time_and_their_root() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (manager, laptop) = (&cluster[0], Laptop::new(&cluster));
+    let manager = &cluster[0];
+    let laptop = Laptop::new(&cluster);
     laptop.add(manager, "brief", "--role viewer --expiry 1s");
     laptop.add(manager, "admin", "--role admin");
     laptop.awaits("brief", "node ls", "the credentials of brief expired at");
@@ -187,7 +188,8 @@ fn a_restore_suspends_the_users_until_an_admin_has_looked() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (manager, laptop) = (&cluster[0], Laptop::new(&cluster));
+    let manager = &cluster[0];
+    let laptop = Laptop::new(&cluster);
     laptop.add(manager, "kept", "--role admin");
     laptop.add(manager, "removed", "--role admin");
     laptop.as_root(manager, "backup file").ok();
@@ -244,7 +246,8 @@ fn users_survive_a_stock_leader() {
         return;
     }
     let cluster = Cluster::swarm(1);
-    let (ours, laptop) = (&cluster[0], Laptop::new(&cluster));
+    let ours = &cluster[0];
+    let laptop = Laptop::new(&cluster);
     laptop.add(ours, "admin", "--role admin");
     ours.docker_given(&["network", "rm", "ingress"], "y\n").ok();
     let stock = StockEngine::start(cluster.lab().host("stock"), &[]);

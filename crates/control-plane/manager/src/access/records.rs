@@ -90,7 +90,8 @@ impl records_server::Records for Records {
         request: Request<ListUsersRequest>,
     ) -> Result<Response<UserList>, Status> {
         self.authorize(&request)?;
-        let (tables, now) = (self.group.store.view(), SystemTime::now());
+        let tables = self.group.store.view();
+        let now = SystemTime::now();
         let listed = users::all(&tables).into_iter().map(|user| ListedUser {
             state: State::of(&user, &tables, now).as_str().to_owned(),
             user: Some(user),

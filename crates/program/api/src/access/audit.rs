@@ -51,7 +51,8 @@ impl PendingEntry {
     }
 
     fn write(&mut self) -> Option<tokio::task::JoinHandle<()>> {
-        let (log, entry) = (self.log.take()?, std::mem::take(&mut self.entry));
+        let log = self.log.take()?;
+        let entry = std::mem::take(&mut self.entry);
         Some(tokio::task::spawn_blocking(move || log.record(entry)))
     }
 
@@ -75,7 +76,8 @@ pub(super) async fn reject(
     request: Request,
     error: ApiError,
 ) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     drop(request);
     let is_refusal = error.message.starts_with(DENIED) || client.sees_last_state;
     let is_kept = client.caller != Caller::Task || state.cluster.has_users();
@@ -153,7 +155,8 @@ fn object_of(path: &str, Named { name, role, grant }: Named) -> String {
 
 async fn stored_name(state: &ApiState, path: &str) -> Option<String> {
     let mut segments = path.split('/').skip(1);
-    let (resource, id) = (segments.next()?, segments.next()?);
+    let resource = segments.next()?;
+    let id = segments.next()?;
     let control = state.control().ok()?;
     let annotations = match resource {
         "services" => control.find_service(id).await.ok()?.spec?.annotations,

@@ -240,7 +240,8 @@ impl Mirror {
     }
 
     fn set_time(&self, stat: &Stat) -> io::Result<()> {
-        let (path, time) = (stat.path.as_slice(), modified(stat));
+        let path = stat.path.as_slice();
+        let time = modified(stat);
         Ok(utimensat(&self.root, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
     }
 

@@ -35,7 +35,8 @@ impl ImageNames {
     /// The check blocks. It looks at the swarm when the archive has arrived, since the client decides how long that
     /// takes.
     pub(crate) fn into_check(self) -> NameCheck {
-        let (runtime, rules) = (Handle::current(), OnceCell::new());
+        let runtime = Handle::current();
+        let rules = OnceCell::new();
         Box::new(move |names: &[Reference]| {
             let rules =
                 rules.get_or_init(|| runtime.block_on(lookup::rules(&self.state, &self.grant)));
