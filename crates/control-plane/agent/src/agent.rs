@@ -42,7 +42,7 @@ impl Agent {
     /// If the task records cannot be read.
     pub async fn open(config: AgentConfig) -> io::Result<Self> {
         config.executor.join();
-        let reporter = Arc::new(Reporter::default());
+        let reporter = Arc::new(Reporter::new(config.executor.mixed_overlays().cloned()));
         let worker =
             Worker::open(&config.directory, config.executor.clone(), reporter.clone()).await?;
         let heartbeat_sender = Sender::start(&config.node_id);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::Usage;
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_peer::Peers;
 use swarm_proto::Channel;
 use swarm_proto::v1::{
@@ -181,6 +182,11 @@ pub trait Executor: Send + Sync {
     /// Tells the leader which images the node has, and keeps those that it asks for, for the length of a session.
     async fn share_images(&self, _channel: Channel) -> std::convert::Infallible {
         std::future::pending().await
+    }
+
+    /// The node's part in the gossip of stock engines, if it can have one.
+    fn mixed_overlays(&self) -> Option<&MixedOverlays> {
+        None
     }
 
     /// The node's streams to other nodes, if it can have any.

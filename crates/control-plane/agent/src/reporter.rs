@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::v1::TaskStatus;
 use swarm_proto::v1::update_task_status_request::TaskStatusUpdate;
@@ -12,8 +13,10 @@ use tokio::sync::Notify;
 const BATCH_MAX: usize = 1000;
 
 /// The statuses of the node's tasks, and which of them the manager does not have yet. A newer status of a task replaces the older one.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Reporter {
+    /// Gets every status at once, whether or not a manager can be reached.
+    overlays: Option<MixedOverlays>,
     statuses: Mutex<Statuses>,
     reported: Notify,
 }
@@ -27,7 +30,12 @@ struct Statuses {
 }
 
 impl Reporter {
+    pub(crate) fn new(overlays: Option<MixedOverlays>) -> Self {
+        Self { overlays, ..Self::default() }
+    }
+
     pub(crate) fn report(&self, task: &str, status: TaskStatus) {
+        self.overlays.iter().for_each(|overlays| overlays.report(task, &status));
         let mut statuses = self.statuses();
         statuses.newest.insert(task.into(), status);
         statuses.waiting.insert(task.into());
@@ -35,10 +43,13 @@ impl Reporter {
     }
 
     /// Sends a task's status again if the manager has another one. It may have been restored from a backup, or have lost
-    /// the end of its log to `--force-new-cluster`.
+    /// the end of its log to `--force-new-cluster`. A stock leader drops the fields that only we have.
     pub(crate) fn correct(&self, task: &str, known: Option<&TaskStatus>) {
-        let version =
-            |status: &TaskStatus| (status.state, status.timestamp, status.fetched_image.clone());
+        let version = |status: &TaskStatus| {
+            let ours =
+                (status.fetched_image.clone(), status.dns_names.is_empty(), status.is_unready);
+            (status.state, status.timestamp, ours)
+        };
         let mut statuses = self.statuses();
         if statuses.newest.get(task).is_some_and(|own| Some(version(own)) != known.map(version)) {
             statuses.waiting.insert(task.into());

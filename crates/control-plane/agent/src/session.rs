@@ -190,6 +190,9 @@ impl Session<'_> {
             let managers = message.managers.iter().filter_map(|manager| manager.peer.as_ref());
             heartbeat_sender.know(managers.map(|peer| peer.addr.as_str()));
         }
+        if let Some(overlays) = self.config.executor.mixed_overlays() {
+            overlays.observe(&message);
+        }
         if let Some(node) = &message.node {
             self.config.executor.configure(node).await;
         }

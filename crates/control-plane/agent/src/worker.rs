@@ -138,6 +138,7 @@ impl Worker {
 
     /// Starts a task, or applies its new version if it is already running.
     fn start_or_update(&self, managers: &mut BTreeMap<TaskId, TaskManager>, task: Task) {
+        self.executor.mixed_overlays().inspect(|overlays| overlays.assign(&task));
         if let Some(manager) = managers.get_mut(&task.id) {
             self.reporter.correct(&task.id, task.status.as_ref());
             self.measured.update(&task, manager.controller());
@@ -159,6 +160,7 @@ impl Worker {
     fn drop_task(self: &Arc<Self>, managers: &mut BTreeMap<TaskId, TaskManager>, id: &str) {
         let Some(manager) = managers.remove(id) else { return };
         self.measured.remove(id);
+        self.executor.mixed_overlays().inspect(|overlays| overlays.unassign(id));
         let worker = self.clone();
         let id = id.to_owned();
         tokio::spawn(async move {
@@ -168,6 +170,7 @@ impl Worker {
             if !managers.contains_key(&id) {
                 worker.database.delete(&id);
                 worker.reporter.remove(&id);
+                worker.executor.mixed_overlays().inspect(|overlays| overlays.forget(&id));
             }
         });
     }

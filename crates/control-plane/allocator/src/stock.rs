@@ -42,8 +42,8 @@ impl StockNodes {
         &self.all
     }
 
-    /// Whether a task runs on an overlay network that no longer connects it, and does not say so yet. Docker's gossip
-    /// needs a stock manager. Without one, new tasks go to our nodes, which cannot reach those on stock engines.
+    /// Whether a task runs on an overlay network that no longer connects it, and does not say so yet. Without a stock
+    /// manager, the new tasks of a network that the two kinds of nodes can't share go to our nodes.
     pub(crate) fn is_cut_off(&self, tables: &Tables, task: &Task) -> bool {
         // After a stock leader, our own nodes look like stock engines until they have registered again.
         let is_ready = |node: &Node| node.state() == State::Ready;
@@ -52,7 +52,7 @@ impl StockNodes {
             && task.is_running()
             && task.desired_state() == TaskState::Running
             && task.status.as_ref().is_some_and(|status| status.err.is_empty())
-            && overlays(task).next().is_some()
+            && overlays(task).any(|network| network.unshared_feature().is_some())
             && tables.get::<Node>(&task.node_id).is_some_and(|node| is_ready(node))
     }
 }

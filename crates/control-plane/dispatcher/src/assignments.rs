@@ -17,8 +17,9 @@ use swarm_proto::v1::{
     VolumeAssignment, VolumePublishStatus, task_spec,
 };
 use swarm_store::Tables;
+use swarm_task_rules::endpoints::is_stopping;
 
-use crate::endpoints::{HeldTasks, is_stopping};
+use crate::endpoints::HeldTasks;
 
 /// A secret or config that tasks refer to. Ordered, so that messages are deterministic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

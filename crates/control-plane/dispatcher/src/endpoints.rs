@@ -28,11 +28,11 @@ use std::time::{Duration, Instant};
 use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::Task;
 use swarm_store::{Commit, Kind, Tables};
+use swarm_task_rules::endpoints::is_stopping;
 
 use directory::{Directory, Round};
 pub use frame::{Cursor, EncodedFrame};
 pub(crate) use pace::Pace;
-pub(crate) use records::is_stopping;
 use touched::Touched;
 use waits::Waits;
 

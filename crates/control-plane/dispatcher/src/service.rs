@@ -230,8 +230,7 @@ impl Dispatcher {
     }
 }
 
-/// Our nodes do not announce the driver themselves, or a stock leader would give them tasks on networks whose endpoints
-/// it can't tell them.
+/// Nodes of older versions do not announce the driver themselves, since they can't use it under a stock leader.
 fn with_overlay_plugin(mut description: NodeDescription) -> NodeDescription {
     let plugin = PluginDescription { r#type: "Network".to_owned(), name: OVERLAY.to_owned() };
     if let (Some(_), Some(engine)) = (&description.data_path, &mut description.engine)

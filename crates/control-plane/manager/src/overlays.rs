@@ -1,45 +1,66 @@
 //! The rules that keep overlay networks away from leaders that cannot serve them.
 //!
-//! Our nodes learn the endpoints of a network from the leader. A stock engine or an older version of ours does not serve
-//! them. So a swarm gets no overlay networks while it has such a manager, and no such manager while it uses them.
+//! Under a stock leader, our nodes have plain networks only, and only if they all take part in Docker's gossip. Under a
+//! leader of our oldest version they have none. So a swarm gets no other networks while it has such a manager, and no such
+//! manager while it uses them.
 
 use swarm_allocator::publishes_on_ingress;
+use swarm_proto::network::Feature;
 use swarm_proto::v1::{Network, Node, Service};
 use swarm_store::{Object as _, Tables};
 use tonic::Status;
 
-/// Refuses `what` while a manager does not serve endpoints. A manager that has not described itself yet does not count.
-pub(crate) fn check_managers(tables: &Tables, what: &str) -> Result<(), Status> {
-    let is_unable =
-        |node: &Node| node.may_lead() && node.description.is_some() && node.data_path().is_none();
-    let Some(node) = tables.iter::<Node>().find(|node| is_unable(node)) else { return Ok(()) };
-    let (kind, remedy) = if node.is_stock_engine() {
-        ("is a stock Docker Engine", "demote")
-    } else {
-        ("runs an older version", "upgrade or demote")
-    };
-    Err(Status::failed_precondition(format!(
-        "cannot {what}: manager {} {kind}, which as the leader would not tell the nodes where tasks run; \
-         {remedy} it first",
-        hostname(node)
-    )))
+/// Refuses `what` while a manager could not serve a network with this feature. A manager that has not described itself
+/// yet does not count.
+pub(crate) fn check_managers(
+    tables: &Tables,
+    what: &str,
+    feature: Option<Feature>,
+) -> Result<(), Status> {
+    let managers =
+        tables.iter::<Node>().filter(|node| node.may_lead() && node.description.is_some());
+    for node in managers.filter(|node| node.data_path().is_none()) {
+        if let Some(obstacle) = obstacle(tables, node.is_stock_engine(), feature) {
+            let (kind, remedy) = if node.is_stock_engine() {
+                ("is a stock Docker Engine", "demote")
+            } else {
+                ("runs an older version", "upgrade or demote")
+            };
+            let name = hostname(node);
+            return Err(Status::failed_precondition(format!(
+                "cannot {what}: manager {name} {kind}, and if it leads, {obstacle}; {remedy} it first"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a new manager that does not serve endpoints, if the swarm needs them. The ingress network alone needs none.
-pub(crate) fn check_unused(tables: &Tables, who: &str) -> Result<(), Status> {
-    let network = tables.iter::<Network>().find(|it| it.is_overlay() && !it.is_ingress());
-    let usage =
-        network.map(|network| format!("the swarm has the overlay network {}", network.name()));
-    let usage = usage.or_else(|| {
-        publisher(tables)
-            .map(|service| format!("service {} publishes an ingress port", service.name()))
+pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result<(), Status> {
+    let networks = tables.iter::<Network>().filter(|it| it.is_overlay() && !it.is_ingress());
+    let networks = networks.map(|it| {
+        (format!("the swarm has the overlay network {}", it.name()), it.unshared_feature())
     });
-    match usage {
+    let ports = publisher(tables).map(|it| {
+        (format!("service {} publishes an ingress port", it.name()), Some(Feature::Ingress))
+    });
+    let mut uses = networks.chain(ports);
+    match uses.find_map(|(usage, feature)| Some((usage, obstacle(tables, is_stock, feature)?))) {
         None => Ok(()),
-        Some(usage) => Err(Status::failed_precondition(format!(
-            "{who} cannot become a manager while {usage}: as the leader, a stock Docker Engine or an older version \
-             would not tell the nodes where tasks run; it can be a worker"
+        Some((usage, obstacle)) => Err(Status::failed_precondition(format!(
+            "{who} cannot become a manager while {usage}: if it leads, {obstacle}; it can be a worker"
         ))),
+    }
+}
+
+/// Why a network would not work under a leader that serves no endpoints.
+fn obstacle(tables: &Tables, is_stock: bool, feature: Option<Feature>) -> Option<String> {
+    match feature {
+        _ if !is_stock => Some("nodes don't learn where tasks run".to_owned()),
+        Some(feature) => Some(format!("{} work on stock engines only", feature.name())),
+        None => tables.iter::<Node>().find(|node| node.lacks_gossip()).map(|node| {
+            format!("node {}, which runs an older version, has no overlay networks", hostname(node))
+        }),
     }
 }
 

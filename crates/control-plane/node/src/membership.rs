@@ -88,7 +88,7 @@ impl Membership {
         let agent = Agent::open(AgentConfig {
             node_id: materials.identity().node_id.into(),
             directory: directory.worker(),
-            executor,
+            executor: executor.clone(),
             connector: managers.clone(),
             tls_info,
             data_path_addr: record.data_path_addr(),
@@ -98,6 +98,10 @@ impl Membership {
             NodeError::system(format!("this node's tasks cannot be read: {error}"))
         })?;
         let agent = Arc::new(agent);
+        if let Some(overlays) = executor.mixed_overlays() {
+            let saved = record.clone();
+            overlays.join(move || saved.get().addresses()).await;
+        }
         let last_error = agent.last_error();
         let (register, registered) = watch::channel(false);
         let mut tasks = JoinSet::new();

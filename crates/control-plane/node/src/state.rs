@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
+use swarm_mixed_overlay::Addresses;
 use tokio::sync::watch;
 
 /// The format that this build writes. It refuses files in other formats.
@@ -65,6 +66,15 @@ impl SavedMembership {
             raft_id: 0,
             managers: Vec::new(),
             force_new_cluster: false,
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> Addresses {
+        let ip = |address: &str| address.parse().ok().map(|address: SocketAddr| address.ip());
+        Addresses {
+            listen: ip(&self.listen_addr),
+            advertised: ip(&self.advertise_addr),
+            data_path: self.tunnel_address().parse().ok(),
         }
     }
 

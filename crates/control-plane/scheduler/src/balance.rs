@@ -20,7 +20,7 @@ use crate::image;
 use crate::neighbours::{Neighbours, ResolvedAffinity};
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
-use crate::overlay::has_stock_manager;
+use crate::overlay::Mix;
 use crate::task::{is_active, is_placed};
 
 /// The state of a node, as far as it matters for balancing.
@@ -50,7 +50,7 @@ pub fn next_shift(
     sample: &Task,
     mut load: impl FnMut(&Node) -> NodeLoad,
 ) -> Option<Shift> {
-    let demand = Demand::new(sample, has_stock_manager(tables));
+    let demand = Demand::new(sample, Mix::of_swarm(tables));
     // Affinity to other services or cluster volumes decide the placement of these tasks, not an even spread.
     if !demand.affinity.is_empty() || !demand.volumes.is_empty() {
         return None;
@@ -76,7 +76,7 @@ pub struct Site {
 
 /// The sites of all nodes that have a task of the service of `sample`, by the IDs of the nodes.
 pub fn sites(tables: &Tables, sample: &Task) -> HashMap<NodeId, Site> {
-    let demand = Demand::new(sample, false);
+    let demand = Demand::new(sample, Default::default());
     let affinity = Neighbours::new(tables).resolve(tables, &Nodes::default(), &demand);
     let site = |node: &Arc<Node>| Site {
         branch: demand.spread.iter().map(|label| label.value(node).to_owned()).collect(),

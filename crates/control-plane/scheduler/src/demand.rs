@@ -15,7 +15,7 @@ use crate::constraint::{self, Constraint, Label};
 use crate::failures::VersionedService;
 use crate::image::LocalImageNeeds;
 use crate::node::NodeInfo;
-use crate::overlay::OverlayNeeds;
+use crate::overlay::{Mix, OverlayNeeds};
 use crate::policy::PolicyNeeds;
 use crate::successor;
 use crate::volumes::{Request, cluster_mounts};
@@ -100,7 +100,7 @@ impl Demand {
         active - u64::from(is_vacated && has_replaced)
     }
 
-    pub(crate) fn new(task: &Task, has_stock_manager: bool) -> Self {
+    pub(crate) fn new(task: &Task, mix: Mix) -> Self {
         let default = TaskSpec::default();
         let spec = task.spec.as_deref().unwrap_or(&default);
         let reservations = task.reservations();
@@ -121,7 +121,7 @@ impl Demand {
             nano_cpus: reservations.map_or(0, |reservations| reservations.nano_cpus),
             memory_bytes: reservations.map_or(0, |reservations| reservations.memory_bytes),
             generic: reservations.map(generic).unwrap_or_default(),
-            overlay: OverlayNeeds::of(task, has_stock_manager),
+            overlay: OverlayNeeds::of(task, mix),
             policy: PolicyNeeds::of(task),
             plugins: plugins(task, spec),
             constraints,

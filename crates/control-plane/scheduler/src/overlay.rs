@@ -1,12 +1,38 @@
 //! Which nodes can take a task with overlay networks.
 //!
-//! Our nodes learn the endpoints from our managers, and stock engines learn them by a gossip that needs a stock manager.
-//! The two kinds cannot reach each other, so the managers decide which kind gets the tasks.
+//! Our nodes and stock engines share plain networks through Docker's gossip. Any other network works on one kind of node
+//! only: on stock engines while one of them may lead, and otherwise on ours.
 
+use std::sync::Arc;
+
+use swarm_proto::network::Feature;
 use swarm_proto::v1::{Node, Task};
 use swarm_store::Tables;
 
 use crate::refusal::Refusal;
+
+const OVERLAY_NETWORKS: &str = "overlay networks";
+
+/// The kinds of nodes in a swarm that limit where overlay networks work.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Mix {
+    has_stock_manager: bool,
+    /// Its tasks could not reach those on stock engines.
+    has_node_without_gossip: bool,
+}
+
+impl Mix {
+    pub(crate) fn of<'a>(nodes: impl IntoIterator<Item = &'a Arc<Node>>) -> Self {
+        nodes.into_iter().fold(Self::default(), |mix, node| Self {
+            has_stock_manager: mix.has_stock_manager || node.is_stock_manager(),
+            has_node_without_gossip: mix.has_node_without_gossip || node.lacks_gossip(),
+        })
+    }
+
+    pub(crate) fn of_swarm(tables: &Tables) -> Self {
+        Self::of(tables.iter::<Node>())
+    }
+}
 
 /// What the overlay networks of a task need from its node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,20 +40,25 @@ pub(crate) enum OverlayNeeds {
     /// The task has no overlay network.
     #[default]
     Nothing,
-    /// A stock engine, because the swarm has a stock manager.
-    Gossip,
+    /// A node of either kind.
+    Shared,
+    /// A stock engine. Without a feature, the cause is a node that lacks the gossip.
+    StockEngine(Option<Feature>),
     /// One of our nodes, with these features.
-    DataPath { ipv6: bool, encryption: bool },
+    DataPath { cause: Option<Feature>, ipv6: bool, encryption: bool },
 }
 
 impl OverlayNeeds {
-    pub(crate) fn of(task: &Task, has_stock_manager: bool) -> Self {
+    pub(crate) fn of(task: &Task, mix: Mix) -> Self {
         let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
         let overlays = networks.filter(|network| network.is_overlay());
+        let cause = overlays.clone().find_map(|network| network.unshared_feature());
         match overlays.clone().next() {
             None => Self::Nothing,
-            Some(_) if has_stock_manager => Self::Gossip,
+            Some(_) if cause.is_none() && !mix.has_node_without_gossip => Self::Shared,
+            Some(_) if mix.has_stock_manager => Self::StockEngine(cause),
             Some(_) => Self::DataPath {
+                cause,
                 ipv6: overlays.clone().any(|network| network.has_ipv6()),
                 encryption: overlays.clone().any(|network| network.is_encrypted()),
             },
@@ -35,23 +66,24 @@ impl OverlayNeeds {
     }
 
     pub(crate) fn check(self, node: &Node) -> Result<(), Refusal> {
-        let (ipv6, encryption) = match self {
-            Self::Nothing => return Ok(()),
-            Self::Gossip if node.is_stock_engine() => return Ok(()),
-            Self::Gossip => return Err(Refusal::StockManager),
-            Self::DataPath { ipv6, encryption } => (ipv6, encryption),
+        let (ipv6, encryption) = match (self, node.is_stock_engine()) {
+            (Self::Nothing, _) | (Self::Shared | Self::StockEngine(_), true) => return Ok(()),
+            (Self::StockEngine(cause), false) => {
+                return Err(unshared(cause, "the swarm has a stock manager"));
+            }
+            (Self::DataPath { cause, .. }, true) => {
+                return Err(unshared(cause, "stock Docker Engine"));
+            }
+            (Self::DataPath { ipv6, encryption, .. }, false) => (ipv6, encryption),
+            (Self::Shared, false) => (false, false),
         };
-        let Some(path) = node.data_path() else {
-            return Err(if node.is_stock_engine() {
-                Refusal::StockEngine
-            } else {
-                Refusal::Outdated
-            });
-        };
+        let path = node
+            .data_path()
+            .ok_or_else(|| Refusal::Lacks(OVERLAY_NETWORKS, "older version".into()))?;
         let features = [
-            (true, "overlay networks", &path.overlay_error),
-            (ipv6, "overlay networks with IPv6", &path.ipv6_error),
-            (encryption, "encrypted networks", &path.encryption_error),
+            (true, OVERLAY_NETWORKS, &path.overlay_error),
+            (ipv6, Feature::Ipv6.name(), &path.ipv6_error),
+            (encryption, Feature::Encryption.name(), &path.encryption_error),
         ];
         match features.into_iter().find(|(is_needed, _, error)| *is_needed && !error.is_empty()) {
             Some((_, feature, error)) => Err(Refusal::Lacks(feature, error.clone())),
@@ -60,13 +92,17 @@ impl OverlayNeeds {
     }
 }
 
-/// Whether any manager is a stock engine.
-pub(crate) fn has_stock_manager(tables: &Tables) -> bool {
-    tables.iter::<Node>().any(|node| node.is_stock_manager())
+fn unshared(cause: Option<Feature>, reason: &str) -> Refusal {
+    match cause {
+        Some(feature) => Refusal::Lacks(feature.name(), reason.to_owned()),
+        None => {
+            Refusal::Lacks(OVERLAY_NETWORKS, format!("{reason}, and a node runs an older version"))
+        }
+    }
 }
 
 /// Why a node cannot join the overlay networks of a task; `None` if it can.
 pub fn overlay_refusal(tables: &Tables, task: &Task, node: &Node) -> Option<String> {
-    let needs = OverlayNeeds::of(task, has_stock_manager(tables));
+    let needs = OverlayNeeds::of(task, Mix::of_swarm(tables));
     needs.check(node).err().map(|refusal| refusal.text_for("this node"))
 }

@@ -72,7 +72,7 @@ impl Scheduler {
                     return false;
                 };
                 let Some(info) = self.nodes.get(&node) else { return true };
-                let demand = Demand::new(task, self.has_stock_manager);
+                let demand = Demand::new(task, self.mix);
                 if self.probes.ask(now, tables, (task, &demand), [info], writes) {
                     return true;
                 }

@@ -12,12 +12,6 @@ pub(crate) const STOCK_OR_OLDER: &str = "stock Docker Engine or older version";
 pub(crate) enum Refusal {
     NotReady,
     Resources,
-    /// The task has an overlay network, and the node is a stock engine.
-    StockEngine,
-    /// The task has an overlay network, and the node runs a version without them.
-    Outdated,
-    /// The task has an overlay network, the swarm has a stock manager, and the node is not a stock engine.
-    StockManager,
     /// The node lacks this feature, for this reason.
     Lacks(&'static str, String),
     /// The node's administrator does not allow this privilege or device.
@@ -54,13 +48,6 @@ impl Refusal {
         match self {
             Self::NotReady => format!("{nodes} not available for new tasks"),
             Self::Resources => format!("{} on {nodes}", Conflict::Resources),
-            Self::StockEngine => {
-                format!("overlay networks not available on {nodes}: stock Docker Engine")
-            }
-            Self::Outdated => format!("overlay networks not available on {nodes}: older version"),
-            Self::StockManager => {
-                format!("overlay networks not available on {nodes}: the swarm has a stock manager")
-            }
             Self::Lacks(feature, reason) => format!("{feature} not available on {nodes}: {reason}"),
             Self::NotAllowed(what) => format!("{what} not allowed on {nodes}"),
             Self::DataElsewhere => format!("its data is not on {nodes}"),

@@ -21,7 +21,7 @@ use crate::local_volumes::awaits_order;
 use crate::neighbours::Neighbours;
 use crate::node::NodeInfo;
 use crate::nodes::Nodes;
-use crate::overlay::has_stock_manager;
+use crate::overlay::Mix;
 use crate::ports::{Claim, claim};
 use crate::start::is_held;
 use crate::successor;
@@ -53,10 +53,10 @@ pub struct Scheduler {
     pub(crate) retryable: BTreeSet<(Claim, Arc<Demand>)>,
     /// When to update stale reasons; `None` means immediately.
     pub(crate) reasons_due: Option<SystemTime>,
-    /// Whether overlay networks use Docker's gossip. The demands of waiting tasks depend on it.
-    pub(crate) has_stock_manager: bool,
-    /// Whether a node became a stock manager, or stopped being one, since the last plan.
-    has_new_managers: bool,
+    /// The demands of waiting tasks depend on it.
+    pub(crate) mix: Mix,
+    /// Whether a node has changed its part in the mix since the last plan.
+    has_new_mix: bool,
     is_behind: bool,
 }
 
@@ -69,7 +69,7 @@ impl ControlLoop for Scheduler {
         // Failures can't be derived from the tables, so they are kept for nodes that still exist.
         let Self { nodes: before, probes, .. } = std::mem::take(self);
         self.probes = probes.restarted();
-        self.has_stock_manager = has_stock_manager(tables);
+        self.mix = Mix::of_swarm(tables);
         for node in tables.iter::<Node>() {
             let failures = before.get(&node.id).map(|info| info.failures.clone());
             self.nodes.insert(node.clone(), failures.unwrap_or_default(), placed(tables, &node.id));
@@ -98,10 +98,8 @@ impl ControlLoop for Scheduler {
     }
 
     fn plan(&mut self, now: SystemTime, tables: &Tables) -> Vec<Write> {
-        // Waiting tasks are grouped by demands that depend on `has_stock_manager`, so all groups must be built again.
-        if std::mem::take(&mut self.has_new_managers)
-            && self.has_stock_manager != has_stock_manager(tables)
-        {
+        // Waiting tasks are grouped by demands that depend on the mix, so all groups must be built again.
+        if std::mem::take(&mut self.has_new_mix) && self.mix != Mix::of_swarm(tables) {
             self.resync(now, tables);
         }
         let mut writes = Vec::new();
@@ -176,9 +174,7 @@ impl Scheduler {
     fn observe_node(&mut self, tables: &Tables, delta: &Delta<Node>) {
         let Some(node) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
         self.touched.insert(node.node_id());
-        let is_stock =
-            |node: &Option<Arc<Node>>| node.as_deref().is_some_and(Node::is_stock_manager);
-        self.has_new_managers |= is_stock(&delta.old) != is_stock(&delta.new);
+        self.has_new_mix |= Mix::of(&delta.old) != Mix::of(&delta.new);
         if delta.new.is_none() {
             self.nodes.remove(&node.id);
         } else if !self.nodes.replace(node) {
@@ -243,7 +239,7 @@ impl Scheduler {
             let tasks = self.preassigned.entry(task.node_id()).or_default();
             tasks.insert(task.task_id());
         } else if is_active(task) && !awaits_order(tables, task) {
-            self.waiting.insert(&task.id, Demand::new(task, self.has_stock_manager));
+            self.waiting.insert(&task.id, Demand::new(task, self.mix));
         }
     }
 

@@ -1,8 +1,9 @@
 //! The rules for a task on its node, which managers must know too: its [`lifecycle`], the [`labels`] that change
-//! how it runs, and the [`image`] that it needs.
+//! how it runs, the [`image`] that it needs, and its [`endpoints`] on overlay networks.
 //!
 //! Pure: no I/O, no clock.
 
+pub mod endpoints;
 pub mod image;
 pub mod labels;
 pub mod lifecycle;

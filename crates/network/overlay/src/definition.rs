@@ -6,6 +6,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_proto::network::{MTU_OPTION, VNI_OPTION};
 use swarm_proto::v1::Network;
 
+use crate::plan::TUNNEL;
 use crate::{Error, Result};
 
 /// An IPv6 address ends with the 32 bits of the IPv4 address.
@@ -21,6 +22,9 @@ pub(crate) enum Path {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Definition {
     pub(crate) vni: u32,
+    /// Stock engines use an identifier for each subnet. These are for the subnets after the first, if the network can
+    /// have such nodes.
+    pub(crate) further_vnis: Vec<u32>,
     /// The gateways, with the prefixes of their subnets. There is at least one.
     pub(crate) gateways: Vec<Ipv4Net>,
     pub(crate) gateway_v6: Option<Ipv6Net>,
@@ -32,7 +36,8 @@ pub(crate) struct Definition {
 
 impl Definition {
     pub(crate) fn of(network: &Network) -> Result<Self> {
-        let vni = network.option(VNI_OPTION).and_then(|list| list.split(',').next()?.parse().ok());
+        let vnis = network.option(VNI_OPTION).unwrap_or_default().split(',');
+        let mut vnis = vnis.map_while(|vni| vni.parse().ok());
         let mut gateways = Vec::new();
         let mut gateway_v6 = None;
         for config in network.ipam.iter().flat_map(|ipam| &ipam.configs) {
@@ -49,14 +54,28 @@ impl Definition {
         if gateways.is_empty() {
             return Err(Error::Definition("IPv4 subnet"));
         }
+        let further = if network.unshared_feature().is_none() { gateways.len() - 1 } else { 0 };
         Ok(Self {
-            vni: vni.ok_or(Error::Definition("VXLAN identifier"))?,
+            vni: vnis.next().ok_or(Error::Definition("VXLAN identifier"))?,
+            further_vnis: vnis.take(further).collect(),
             gateways,
             gateway_v6: gateway_v6.filter(|_| network.has_ipv6()),
             is_ingress: network.is_ingress(),
             is_encrypted: network.is_encrypted(),
             mtu: network.option(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).filter(|mtu| *mtu > 0),
         })
+    }
+
+    /// The names and identifiers of the VXLAN devices for the subnets after the first.
+    pub(crate) fn further_tunnels(&self) -> impl Iterator<Item = (String, u32)> {
+        self.further_vnis.iter().zip(2..).map(|(vni, number)| (format!("{TUNNEL}{number}"), *vni))
+    }
+
+    /// The name of the VXLAN device on which stock engines expect the frames for an address.
+    pub(crate) fn tunnel_to(&self, address: Ipv4Addr) -> String {
+        let mut further = self.further_tunnels().zip(&self.gateways[1..]);
+        let found = further.find(|(_, subnet)| subnet.contains(&address));
+        found.map_or(TUNNEL.to_owned(), |((name, _), _)| name)
     }
 
     pub(crate) fn path(&self) -> Path {

@@ -132,6 +132,11 @@ impl Overlays {
         self.change(move |state| state.apply(frame)).await
     }
 
+    /// Frames that add up to all that were applied, also by earlier daemons.
+    pub async fn frames(&self) -> [Frame; 2] {
+        self.inner.state.lock().await.frames()
+    }
+
     /// For a node that leaves: removes each network as soon as no container uses it, and then WireGuard.
     pub async fn clear(&self) -> Result<()> {
         self.change(OverlayState::clear).await

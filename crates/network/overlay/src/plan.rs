@@ -27,9 +27,10 @@ pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Key, PlanEntry, Value};
 pub(crate) use holders::Holders;
 pub(crate) use ingress::{HostLink, Port, answering_ports};
+pub use recipients::mac as recipient_mac;
 use sets::{Field, HAIRPINS};
 
-/// The name of a router's VXLAN device.
+/// The name of a router's VXLAN device. The devices for further subnets add a number.
 pub(crate) const TUNNEL: &str = "tunnel";
 
 /// Everything that the plan for a network depends on.
@@ -64,7 +65,12 @@ impl<'a> Plan<'a> {
 
     /// Whether the network's packets may go to this other node. Any node may receive a packet for an ingress port.
     pub(crate) fn needs(&self, number: NodeNumber) -> bool {
-        number != self.own && (self.definition.is_ingress || self.network.has_endpoints_on(number))
+        let has_ingress = self.definition.is_ingress && !self.is_from_gossip(number);
+        number != self.own && (has_ingress || self.network.has_endpoints_on(number))
+    }
+
+    fn is_from_gossip(&self, number: NodeNumber) -> bool {
+        self.peers.get(&number).is_some_and(|peer| peer.is_from_gossip)
     }
 
     /// The remote end of the tunnel to a node. A tunnel can't connect IPv4 with IPv6.
@@ -82,10 +88,10 @@ impl<'a> Plan<'a> {
     }
 
     fn peer_entries(&self, number: NodeNumber) -> Vec<PlanEntry> {
-        let Some(end) = self.needed_end(number) else {
+        let Some(end) = self.needed_end(number).filter(|_| !self.is_from_gossip(number)) else {
             return Vec::new();
         };
-        let mut entries = vec![(Key::TunnelEnd(number.mac()), Value::Address(end))];
+        let mut entries = vec![(Key::TunnelEnd(TUNNEL.into(), number.mac()), Value::Address(end))];
         entries.extend(self.definition.families().map(|is_ipv6| {
             (Key::Neighbour(TUNNEL.into(), number.next_hop(is_ipv6)), Value::Mac(number.mac()))
         }));

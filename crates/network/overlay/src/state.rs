@@ -116,6 +116,10 @@ impl OverlayState {
         self.reconcile(changes);
     }
 
+    pub(crate) fn frames(&self) -> [Frame; 2] {
+        self.view.frames()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.apply(Frame { is_snapshot: true, ..Frame::default() });
         self.has_left = true;

@@ -116,6 +116,11 @@ impl OverlayView {
         [snapshot, Frame { removed_networks, ..Frame::default() }]
     }
 
+    /// Whether only Docker's gossip has named a node. Such a node may be a stock engine, which answers no probes.
+    pub(crate) fn is_from_gossip(&self, node: NodeNumber) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_from_gossip)
+    }
+
     /// What all tunnels depend on.
     fn own_settings(&self) -> (NodeNumber, u16, Option<String>) {
         (self.own, self.vxlan_port, self.peers.get(&self.own).map(|own| own.address.clone()))

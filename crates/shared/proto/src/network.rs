@@ -24,6 +24,31 @@ pub const ENCRYPTED_OPTION: &str = "encrypted";
 /// The option that limits the size of packets.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
+/// The number that a node uses for itself while no leader of ours has given it one.
+pub const UNNUMBERED: u32 = 65_535;
+
+/// What keeps an overlay network from spanning our nodes and stock engines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    /// It is the ingress network.
+    Ingress,
+    /// It is encrypted.
+    Encryption,
+    /// It has IPv6 addresses.
+    Ipv6,
+}
+
+impl Feature {
+    /// What users call it, in the plural.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ingress => "ingress ports",
+            Self::Encryption => "encrypted networks",
+            Self::Ipv6 => "overlay networks with IPv6",
+        }
+    }
+}
+
 /// The `recipient` in the endpoints of a service or an attached container: the FNV-1a hash of its ID.
 pub fn recipient(id: &str) -> u64 {
     let mut hasher = FnvHasher::default();
@@ -51,6 +76,16 @@ impl Network {
     /// Whether its traffic between nodes is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.option(ENCRYPTED_OPTION).is_some()
+    }
+
+    /// Why tasks on our nodes and on stock engines can't share this overlay network; `None` if they can.
+    pub fn unshared_feature(&self) -> Option<Feature> {
+        let features = [
+            (self.is_ingress(), Feature::Ingress),
+            (self.is_encrypted(), Feature::Encryption),
+            (self.has_ipv6(), Feature::Ipv6),
+        ];
+        features.into_iter().find_map(|(has, feature)| has.then_some(feature))
     }
 
     /// The value of a driver's option.

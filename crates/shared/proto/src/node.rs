@@ -66,6 +66,11 @@ impl Node {
             && !self.status.as_ref().is_some_and(|status| status.swift)
     }
 
+    /// Whether the node runs a version of ours that has overlay networks, but can't share them with stock engines.
+    pub fn lacks_gossip(&self) -> bool {
+        self.data_path().is_some_and(|path| !path.gossips)
+    }
+
     /// What the node has announced since it last registered.
     pub fn absence(&self) -> Absence {
         self.status.as_ref().map_or(Absence::None, |status| status.absence())
@@ -77,8 +82,7 @@ impl Node {
             || self.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager)
     }
 
-    /// Whether the node is a stock engine that may lead. While a swarm has one, its overlay networks use Docker's
-    /// gossip.
+    /// Whether the node is a stock engine that may lead.
     pub fn is_stock_manager(&self) -> bool {
         self.may_lead() && self.is_stock_engine()
     }

@@ -71,7 +71,7 @@ impl Place {
     }
 
     /// The namespace of a running container, given by name or ID.
-    pub(crate) fn container(engine: &impl Engine, container: &str) -> Self {
+    pub(crate) fn container(engine: &(impl Engine + ?Sized), container: &str) -> Self {
         let pid = engine.inspect(container, "{{.State.Pid}}");
         Self { netns: format!("/proc/{pid}/ns/net").into(), timeout: TIMEOUT }
     }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use swarm_base::ErrorClass;
 use swarm_base::error::Error;
 use swarm_engine::{Engine, Lease, LeaseRequest, Lessor};
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_proto::Channel;
 use swarm_proto::id::{NetworkId, TaskId};
 use swarm_proto::v1::resource_allocator_client::ResourceAllocatorClient;
@@ -42,8 +43,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RECLAIM_DELAY: Duration = Duration::from_secs(1);
 
 /// The node's attachments.
-#[derive(Default)]
 pub(super) struct Attachments {
+    overlays: MixedOverlays,
     /// The connection of the latest session.
     pub(super) channel: watch::Sender<Option<Channel>>,
     /// By the IDs of their tasks. An attachment that has ended has no lease.
@@ -62,7 +63,12 @@ impl Lessor for Attachments {
             let attach = async {
                 loop {
                     match self.attach(&request).await {
-                        Ok(Some(lease)) => return Ok(lease),
+                        Ok(Some(lease)) => {
+                            if !lease.address.is_unspecified() {
+                                self.overlays.await_names(&lease.network_id).await;
+                            }
+                            return Ok(lease);
+                        }
                         Ok(None) => {}
                         Err(status) if is_final(&status) => return Err(status),
                         Err(_) => sleep(RETRY_DELAY).await,
@@ -83,6 +89,11 @@ impl Lessor for Attachments {
 }
 
 impl Attachments {
+    pub(super) fn new(overlays: MixedOverlays) -> Self {
+        let (channel, leases, own_networks) = Default::default();
+        Self { overlays, channel, leases, own_networks }
+    }
+
     /// Returns none if the managers answered with the container's previous attachment, not knowing that it has ended.
     async fn attach(&self, request: &LeaseRequest) -> Result<Option<Lease>, Status> {
         let channel =

@@ -16,7 +16,7 @@ use swarm_csi::NodeVolumes;
 use swarm_engine::{
     Engine, LogOptions, LogSource, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition,
 };
-use swarm_overlay::Overlays;
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_proto::id::TaskId;
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::restart_policy::RestartCondition;
@@ -45,7 +45,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Controls the container of one task.
 pub(crate) struct ContainerController {
     engine: Engine,
-    overlays: Overlays,
+    overlays: MixedOverlays,
     images: TaskImages,
     task: Arc<Task>,
     name: String,
@@ -73,7 +73,7 @@ pub(crate) struct ContainerController {
 impl ContainerController {
     pub(crate) fn new(
         engine: Engine,
-        overlays: Overlays,
+        overlays: MixedOverlays,
         images: TaskImages,
         mut task: Task,
         machine: &Machine,
@@ -172,6 +172,7 @@ impl Controller for ContainerController {
         if let Some(error) = &self.template_error {
             return Err(fatal(error));
         }
+        self.check_networks()?;
         let mut body = create_body(&self.task).map_err(|error| fatal(&error))?;
         let host = body.host_config.get_or_insert_default();
         access::grant(&self.task, &self.policy, host).map_err(|error| fatal(&error))?;
@@ -231,6 +232,7 @@ impl Controller for ContainerController {
 
     async fn shutdown(&self) -> Result<(), ControllerError> {
         self.set_ready(false).await?;
+        self.overlays.await_withdrawal(&self.task.id).await;
         let engine = self.engine.clone();
         let name = self.name.clone();
         self.run_to_completion(async move {
@@ -444,13 +446,29 @@ impl ContainerController {
         volumes.await_turn(&self.name).await
     }
 
+    /// A stock leader does not know what our nodes lack. If they reject a task, it soon prefers other nodes.
+    fn check_networks(&self) -> Result<(), ControllerError> {
+        let Some(feature) = self.overlays.lacking_feature(&self.task) else { return Ok(()) };
+        Err(ControllerError::Fatal(format!(
+            "{} not available on this node: the leader is a stock Docker Engine",
+            feature.name()
+        )))
+    }
+
     /// Waits until the node can connect the task to its overlay networks. A container that runs is connected already.
     async fn await_addresses(&self) -> Result<(), ControllerError> {
         for lease in networks::leases(&self.task) {
             if self.state().await.is_some_and(|state| state.running == Some(true)) {
                 break;
             }
-            let confirmed = self.overlays.await_address(&lease.network_id, lease.address).await;
+            self.check_networks()?;
+            self.overlays.await_names(&lease.network_id).await;
+            let confirmed = self
+                .engine
+                .networks()
+                .overlays()
+                .await_address(&lease.network_id, lease.address)
+                .await;
             confirmed.map_err(|error| ControllerError::Temporary(error.to_string()))?;
         }
         Ok(())
@@ -459,7 +477,7 @@ impl ContainerController {
     /// Lets the node's own services send connections to the task, or stops that, even while no manager can be reached.
     async fn set_ready(&self, is_ready: bool) -> Result<(), ControllerError> {
         let Ok(id) = self.engine.resolve(&self.name) else { return Ok(()) };
-        let changed = self.overlays.set_ready(id.as_str(), is_ready).await;
+        let changed = self.engine.networks().overlays().set_ready(id.as_str(), is_ready).await;
         changed.map_err(|error| ControllerError::Temporary(error.to_string()))
     }
 
@@ -472,7 +490,7 @@ impl ContainerController {
         }
         let Some(lease) = networks::leases(&self.task).next() else { return Ok(Progress::Done) };
         self.set_ready(false).await?;
-        self.overlays.await_drain(&lease.network_id, lease.address).await;
+        self.engine.networks().overlays().await_drain(&lease.network_id, lease.address).await;
         Ok(Progress::Done)
     }
 

@@ -1,6 +1,7 @@
 //! Follows the managers' stream of endpoints for the length of a session, and applies it to the node.
 
 use swarm_base::log::causes;
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_overlay::{Overlays, PathReport};
 use swarm_proto::Channel;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
@@ -15,6 +16,7 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 /// Returns when the stream has ended. The node then keeps what it knows.
 pub(super) async fn follow(
     overlays: &Overlays,
+    mixed: &MixedOverlays,
     channel: Channel,
     session_id: &str,
 ) -> Result<(), Status> {
@@ -22,7 +24,9 @@ pub(super) async fn follow(
     let frames = match client.follow(FollowRequest { session_id: session_id.to_owned() }).await {
         Ok(frames) => frames.into_inner(),
         // A stock manager, or an older one of ours.
-        Err(status) if status.code() == Code::Unimplemented => return std::future::pending().await,
+        Err(status) if status.code() == Code::Unimplemented => {
+            match mixed.follow_without_frames().await {}
+        }
         Err(status) => return Err(status),
     };
     let (applied, mut to_acknowledge) = watch::channel(0);
@@ -46,7 +50,7 @@ pub(super) async fn follow(
         Ok(())
     };
     tokio::select! {
-        ended = apply(overlays, frames, &applied, &checked) => ended,
+        ended = apply(overlays, mixed, frames, &applied, &checked) => ended,
         ended = report => ended,
         ended = acknowledge => ended,
     }
@@ -54,17 +58,18 @@ pub(super) async fn follow(
 
 async fn apply(
     overlays: &Overlays,
+    mixed: &MixedOverlays,
     mut frames: Streaming<Frame>,
     applied: &watch::Sender<u64>,
     checked: &watch::Sender<ReportRequest>,
 ) -> Result<(), Status> {
     while let Some(frame) = frames.message().await? {
         if frame.check_id != 0 {
-            checked.send_replace(check(overlays, frame).await);
+            checked.send_replace(check(overlays, mixed, frame).await);
             continue;
         }
         let to_acknowledge = frame.wants_acknowledgement.then_some(frame.sequence);
-        overlays.apply(frame).await.map_err(|error| Status::aborted(error.to_string()))?;
+        mixed.apply(frame).await.map_err(|error| Status::aborted(error.to_string()))?;
         if let Some(sequence) = to_acknowledge {
             applied.send_replace(sequence);
         }
@@ -73,11 +78,10 @@ async fn apply(
 }
 
 /// Later frames wait, since the snapshot describes exactly the earlier ones.
-async fn check(overlays: &Overlays, mut snapshot: Frame) -> ReportRequest {
+async fn check(overlays: &Overlays, mixed: &MixedOverlays, mut snapshot: Frame) -> ReportRequest {
     let check_id = snapshot.check_id;
     let absent = std::mem::take(&mut snapshot.absent_peers);
-    let mut found =
-        compare(overlays, snapshot).await.unwrap_or_else(|error| vec![error.to_string()]);
+    let mut found = mixed.check(snapshot).await.unwrap_or_else(|error| vec![error.to_string()]);
     let paths = overlays.check_paths(&absent).await.unwrap_or_else(|error| {
         found.push(format!("the node can't send probes: {}", causes(&error)));
         PathReport::default()
@@ -89,11 +93,4 @@ async fn check(overlays: &Overlays, mut snapshot: Frame) -> ReportRequest {
         lacks_address: paths.lacks_address,
         ..ReportRequest::default()
     }
-}
-
-async fn compare(overlays: &Overlays, snapshot: Frame) -> swarm_overlay::Result<Vec<String>> {
-    if snapshot.repairs {
-        overlays.apply(snapshot.clone()).await?;
-    }
-    overlays.check(snapshot).await
 }

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
+use swarm_mixed_overlay::MixedOverlays;
 use swarm_overlay::Overlays;
 use swarm_peer::{Peers, Subject};
 use swarm_proto::Channel;
+use swarm_proto::network::OVERLAY;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     DataPath, EngineDescription, GenericResource, Node, NodeDescription, Platform,
@@ -34,7 +36,7 @@ use crate::controller::{Controller, Executor};
 use crate::dependencies::Dependencies;
 use crate::tunnels::{self, PeerService, Receivers, TunnelSink};
 
-/// The drivers that this engine always has, by kind. Our own managers add `overlay`.
+/// The drivers that this engine always has, by kind.
 const DRIVERS: [(&str, &str); 12] = [
     ("Log", "fluentd"),
     ("Log", "gelf"),
@@ -71,6 +73,7 @@ pub struct ExecutorConfig {
 pub struct ContainerExecutor {
     engine: Engine,
     overlays: Overlays,
+    mixed: MixedOverlays,
     disk: Disk,
     images: TaskImages,
     plugins: DescribedPlugins,
@@ -95,14 +98,17 @@ impl ContainerExecutor {
         let images =
             TaskImages::new(engine.clone(), registries, peers.clone(), config.image_gc_threshold);
         let labels = watch::Sender::new(config.labels.clone());
+        let mixed =
+            MixedOverlays::new(overlays.clone(), engine.config().exec_root.join("gossip.json"));
         Self {
+            attachments: Arc::new(Attachments::new(mixed.clone())),
+            mixed,
             disk: Disk::new(engine.config().data_root.clone()),
             local_volumes: LocalVolumes::new(engine.clone(), peers.clone()),
             engine,
             overlays,
             images,
             plugins: DescribedPlugins::default(),
-            attachments: Arc::default(),
             volumes,
             peers,
             config,
@@ -165,10 +171,12 @@ impl ContainerExecutor {
             r#type: kind.to_owned(),
             name: name.to_owned(),
         };
+        let has_overlays = self.overlays.support().await.overlay_error.is_empty();
+        let drivers = DRIVERS.into_iter().chain(has_overlays.then_some(("Network", OVERLAY)));
         EngineDescription {
             engine_version: self.config.engine_version.clone(),
             labels: self.labels.borrow().clone(),
-            plugins: DRIVERS.into_iter().map(plugin).chain(plugins).collect(),
+            plugins: drivers.map(plugin).chain(plugins).collect(),
         }
     }
 }
@@ -191,6 +199,7 @@ impl Executor for ContainerExecutor {
             ipv6_error: support.ipv6_error,
             encryption_error: support.encryption_error,
             checks_recipients: true,
+            gossips: true,
             gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
         };
         NodeDescription {
@@ -243,7 +252,7 @@ impl Executor for ContainerExecutor {
 
     async fn follow_networks(&self, channel: Channel, session_id: &str) -> Result<(), Status> {
         self.attachments.channel.send_replace(Some(channel.clone()));
-        endpoints::follow(&self.overlays, channel, session_id).await
+        endpoints::follow(&self.overlays, &self.mixed, channel, session_id).await
     }
 
     async fn accept_tunnels(&self, channel: Channel) -> Result<(), Status> {
@@ -254,6 +263,10 @@ impl Executor for ContainerExecutor {
 
     async fn share_images(&self, channel: Channel) -> Infallible {
         self.images.follow(channel).await
+    }
+
+    fn mixed_overlays(&self) -> Option<&MixedOverlays> {
+        Some(&self.mixed)
     }
 
     fn peers(&self) -> Option<&Peers> {
@@ -272,7 +285,7 @@ impl Executor for ContainerExecutor {
         self.images.release().await;
         self.volumes.leave().await;
         self.engine.networking().end_leases().await;
-        if let Err(error) = self.overlays.clear().await {
+        if let Err(error) = self.mixed.leave().await {
             warn!(%error, "failed to remove the overlay networks");
         }
     }
@@ -285,7 +298,7 @@ impl Executor for ContainerExecutor {
         }
         let controller = ContainerController::new(
             self.engine.clone(),
-            self.overlays.clone(),
+            self.mixed.clone(),
             self.images.clone(),
             task.clone(),
             &self.machine(),

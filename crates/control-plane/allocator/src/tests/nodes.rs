@@ -56,9 +56,10 @@ fn tasks_on_stock_engines_say_when_the_last_stock_manager_has_gone() {
     let mut world = World::new();
     world.put(Node { role: NodeRole::Manager.into(), ..stock_node("manager") });
     world.put(stock_node("worker"));
-    world.network("net", "");
+    world.network("net", "ipv6");
+    world.network("shared", "");
     world.service("s", &["net"], vec![]);
-    world.service("plain", &[], vec![]);
+    world.service("plain", &["shared"], vec![]);
     world.task("t", "s");
     world.task("u", "plain");
     world.settle();

@@ -8,10 +8,11 @@ use swarm_proto::id::{NetworkId, NodeId, ServiceId, TaskId};
 use swarm_proto::network::VXLAN_PORT;
 use swarm_proto::v1::{Network, Node, Service, Task};
 use swarm_store::Tables;
+use swarm_task_rules::endpoints::{endpoint_state, places};
 
 use super::network::NetworkTable;
 use super::peers::Peers;
-use super::records::{self, endpoint_state, places};
+use super::records;
 use super::touched::Touched;
 
 /// The records that followers get.
@@ -21,6 +22,8 @@ pub(super) struct Directory {
     pub(super) sequence: u64,
     pub(super) vxlan_port: u32,
     pub(super) peers: Peers,
+    /// The nodes that are stock engines.
+    pub(super) stock_engines: BTreeSet<NodeId>,
     /// The networks that have records.
     pub(super) networks: BTreeMap<NetworkId, NetworkTable>,
     /// The nodes that have endpoints.
@@ -117,7 +120,7 @@ impl Directory {
     }
 
     fn touch_everything(&self, tables: &Tables, touched: &mut Touched) {
-        touched.nodes.extend(self.peers.node_ids().cloned());
+        touched.nodes.extend(self.peers.node_ids().chain(&self.stock_engines).cloned());
         touched.nodes.extend(tables.iter::<Node>().map(|node| node.id.as_str().into()));
         touched.networks.extend(self.ingress.clone());
         touched.networks.extend(tables.iter::<Network>().map(|network| network.network_id()));
@@ -130,9 +133,15 @@ impl Directory {
     fn update_nodes(&mut self, tables: &Tables, touched: &mut Touched, round: &mut Round) {
         let port = tables.cluster().map_or(VXLAN_PORT, |cluster| cluster.vxlan_port());
         let mut concerns_all = std::mem::replace(&mut self.vxlan_port, port) != port;
+        let was_mixed = !self.stock_engines.is_empty();
         for node_id in std::mem::take(&mut touched.nodes) {
             let before = self.peers.standing(&node_id);
             let node = tables.get::<Node>(&node_id).map(Arc::as_ref);
+            if node.is_some_and(Node::is_stock_engine) {
+                self.stock_engines.insert(node_id.clone());
+            } else {
+                self.stock_engines.remove(&node_id);
+            }
             concerns_all |= self.peers.set(self.sequence, &node_id, node);
             if self.peers.standing(&node_id) == before {
                 continue;
@@ -142,6 +151,9 @@ impl Directory {
                 round.lost.push(node_id.clone());
             }
             round.woken.insert(node_id);
+        }
+        if was_mixed == self.stock_engines.is_empty() {
+            round.woken.extend(self.peers.node_ids().cloned());
         }
         if concerns_all {
             round.woken.extend(self.members.keys().cloned());

@@ -28,12 +28,20 @@ pub struct Cursor {
     networks: BTreeSet<NetworkId>,
     own_number: u32,
     vxlan_port: u32,
+    has_stock_engines: bool,
 }
 
 impl Cursor {
     /// The cursor of a new stream to this node.
     pub fn new(node_id: NodeId) -> Self {
-        Self { node_id, sequence: None, networks: BTreeSet::new(), own_number: 0, vxlan_port: 0 }
+        Self {
+            node_id,
+            sequence: None,
+            networks: BTreeSet::new(),
+            own_number: 0,
+            vxlan_port: 0,
+            has_stock_engines: false,
+        }
     }
 
     pub(super) fn node_id(&self) -> &NodeId {
@@ -57,9 +65,13 @@ impl Cursor {
                     && own_number == self.own_number
                     && directory.peers.reaches(*known))
         });
+        let has_stock_engines = !directory.stock_engines.is_empty();
+        let known = known.filter(|_| has_stock_engines == self.has_stock_engines);
+        self.has_stock_engines = has_stock_engines;
         let changed = |sent: u32, now: u32| if known.is_none() || sent != now { now } else { 0 };
         let mut header = Frame {
             is_snapshot: known.is_none(),
+            has_stock_engines: known.is_none() && has_stock_engines,
             own_number: changed(self.own_number, own_number),
             vxlan_port: changed(self.vxlan_port, directory.vxlan_port),
             ..Frame::default()

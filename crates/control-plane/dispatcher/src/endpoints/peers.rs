@@ -123,5 +123,6 @@ fn peer(node: &Node) -> Peer {
         number: node.number,
         address: node.tunnel_address().to_owned(),
         wireguard_key: key.cloned().unwrap_or_default(),
+        is_from_gossip: false,
     }
 }

@@ -99,7 +99,11 @@ pub(super) fn check_ingress(
         return Ok(());
     }
     if !ports.is_subset(&before.map(ingress_ports).unwrap_or_default()) {
-        overlays::check_managers(tables, "publish a port in ingress mode")?;
+        overlays::check_managers(
+            tables,
+            "publish a port in ingress mode",
+            Some(swarm_proto::network::Feature::Ingress),
+        )?;
     }
     if !tables.iter::<Network>().any(|network| network.is_ingress()) {
         return Err(Status::failed_precondition(

@@ -98,6 +98,7 @@ pub(super) async fn update(
                 overlays::check_unused(
                     transaction,
                     &format!("node {}", overlays::hostname(stored)),
+                    stored.is_stock_engine(),
                 )?;
             }
             let node = Node { spec: Some(spec), ..at_version(&**stored, version) };

@@ -104,8 +104,8 @@ impl MembershipService {
         health::check(&self.group.materials, &addr, HEALTH_MAX).await?;
         let mut known = self.group.member_of(&identity.node_id);
         if claim.is_none() && known.is_none() {
-            // A stock engine may have got its certificate just before the first overlay network was created.
-            overlays::check_unused(&self.group.store.view(), "this node")?;
+            // A stock engine may have got its certificate just before such a network was created.
+            overlays::check_unused(&self.group.store.view(), "this node", true)?;
         }
         let is_known = known.as_ref().is_some_and(|member| is_claimed(member, claim));
         match claim {

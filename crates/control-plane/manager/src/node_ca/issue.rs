@@ -32,7 +32,7 @@ pub(super) async fn admit(
             let role = role_of_token(cluster, &request.token).ok_or_else(wrong_token)?;
             if role == Role::Manager && !request.serves_endpoints {
                 // Stock engines try again after other codes, and then show a timeout instead of the reason.
-                overlays::check_unused(transaction, "this node")
+                overlays::check_unused(transaction, "this node", true)
                     .map_err(|refused| Status::invalid_argument(refused.message()))?;
             }
             // Identifiers have 127 random bits; a collision would be refused as an existing object.

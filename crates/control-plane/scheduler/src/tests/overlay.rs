@@ -22,7 +22,9 @@ fn on_overlay(id: &str, feature: &str) -> Task {
 
 fn own(id: &str, change: fn(&mut DataPath)) -> Node {
     let mut node = node(id);
-    change(node.description.get_or_insert_default().data_path.get_or_insert_default());
+    let path = node.description.get_or_insert_default().data_path.get_or_insert_default();
+    path.gossips = true;
+    change(path);
     node
 }
 
@@ -34,7 +36,8 @@ fn nodes_that_lack_a_feature_are_skipped_with_their_reason() {
     let no_ipv6 = own("n", |path| path.ipv6_error = "no IPv6".into());
     let no_tun = own("n", |path| path.encryption_error = "no TUN".into());
     for (node, feature, reason) in [
-        (node("n"), "", "overlay networks not available on 1 node: stock Docker Engine"),
+        (node("n"), "", ""),
+        (node("n"), "encrypted", "encrypted networks not available on 1 node: stock Docker Engine"),
         (older, "", "overlay networks not available on 1 node: older version"),
         (no_vxlan, "", "overlay networks not available on 1 node: no VXLAN"),
         (no_ipv6.clone(), "ipv6", "overlay networks with IPv6 not available on 1 node: no IPv6"),
@@ -58,16 +61,16 @@ fn nodes_that_lack_a_feature_are_skipped_with_their_reason() {
 }
 
 #[test]
-fn a_stock_manager_keeps_overlay_networks_on_stock_engines() {
+fn a_stock_manager_keeps_encrypted_networks_on_stock_engines() {
     let mut world = World::new();
     world.service("s", replicated());
     world.node(Node { role: NodeRole::Manager.into(), ..node("stock") });
     world.node(own("own", |_| ()));
     let pinned = Task {
-        networks: on_overlay("", "").networks,
+        networks: on_overlay("", "encrypted").networks,
         ..constrained(task("b", "s"), "node.id==own")
     };
-    create(&mut world, [on_overlay("a", ""), pinned]);
+    create(&mut world, [on_overlay("a", "encrypted"), pinned]);
     world.settle();
     assert_eq!(world.task("a").node_id, "stock");
     assert!(
@@ -78,4 +81,20 @@ fn a_stock_manager_keeps_overlay_networks_on_stock_engines() {
     world.apply(Write::UpdateNode(Box::new(node("stock"))));
     world.settle();
     assert_eq!(world.task("b").node_id, "own");
+}
+
+#[test]
+fn stock_engines_get_plain_networks_once_all_our_nodes_have_the_gossip() {
+    let mut world = World::new();
+    world.service("s", replicated());
+    world.node(node("stock"));
+    world.node(own("own", |path| path.gossips = false));
+    let networks = on_overlay("", "").networks;
+    create(&mut world, [Task { networks, ..constrained(task("t", "s"), "node.id==stock") }]);
+    world.settle();
+    let reason = "stock Docker Engine, and a node runs an older version";
+    assert!(world.err("t").contains(reason), "{}", world.err("t"));
+    world.apply(Write::UpdateNode(Box::new(own("own", |_| ()))));
+    world.settle();
+    assert_eq!(world.task("t").node_id, "stock");
 }

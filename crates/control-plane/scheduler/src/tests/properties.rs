@@ -190,7 +190,8 @@ fn overcommitted(world: &World, old: &dyn Fn(&Task) -> bool) -> Option<String> {
     for node in world.tables.iter::<Node>() {
         let tasks: Vec<&Arc<Task>> =
             world.tables.tasks_by_node(&node.id).filter(|task| is_placed(task)).collect();
-        let cpus: i64 = tasks.iter().map(|task| Demand::new(task, false).nano_cpus).sum();
+        let cpus: i64 =
+            tasks.iter().map(|task| Demand::new(task, Default::default()).nano_cpus).sum();
         if cpus > 4 * CPU {
             return Some(format!("{} gives {cpus} of its CPUs", node.id));
         }
@@ -207,7 +208,7 @@ fn overcommitted(world: &World, old: &dyn Fn(&Task) -> bool) -> Option<String> {
             if task.desired_state() <= TaskState::Complete {
                 let count = of_service.entry(&task.service_id).or_default();
                 *count += 1;
-                let limit = Demand::new(task, false).max_replicas;
+                let limit = Demand::new(task, Default::default()).max_replicas;
                 if limit > 0 && *count > limit && !old(task) {
                     return Some(format!("{} has {count} of {}", node.id, task.service_id));
                 }
@@ -277,7 +278,7 @@ let most = counts.iter().max();
             // Waiting tasks fit on no node, and their reason is up to date.
             let fresh = fresh(&world);
             for task in world.tables.iter::<Task>().filter(|task| is_waiting(task)) {
-                let demand = Demand::new(task, false);
+                let demand = Demand::new(task, Default::default());
                 let room = fresh.iter().find(|info| filter::check(&demand, &ResolvedAffinity::default(), info).is_ok());
                 prop_assert!(room.is_none(), "{} would fit after {event:?}", task.id);
                 let explanation = filter::explain(fresh.iter().filter_map(|info| filter::check(&demand, &ResolvedAffinity::default(), info).err()));

@@ -111,6 +111,12 @@ impl Netlink {
         self.change(Message::SetLink(message), 0, || format!("describe link {index}"))
     }
 
+    /// Changes the Ethernet address of a link, which drops its neighbours.
+    pub fn set_link_mac(&mut self, index: u32, mac: MacAddress) -> Result<()> {
+        let message = LinkUnspec::new_with_index(index).address(mac.0.to_vec()).build();
+        self.change(Message::SetLink(message), 0, || format!("change the address of link {index}"))
+    }
+
     /// The text that describes a link; none if it has none or does not exist.
     pub fn link_alias(&mut self, name: &str) -> Result<Option<String>> {
         let attributes = self.link_by_name(name)?.map(|link| link.attributes).unwrap_or_default();

@@ -52,7 +52,12 @@ impl Router {
     /// Removes whatever exists of a router.
     pub(crate) fn remove(path: &Path) -> Result<()> {
         // The kernel destroys a namespace later. Until then, its tunnel would keep a new one from the same identifier.
-        let _ = netns::run_in(path, || swarm_network::netlink::delete_link_promptly(TUNNEL));
+        let _ = netns::run_in(path, || {
+            let links = Netlink::open()?.links()?;
+            let mut tunnels =
+                links.iter().filter_map(link_name).filter(|name| name.starts_with(TUNNEL));
+            tunnels.try_for_each(swarm_network::netlink::delete_link_promptly)
+        });
         Ok(netns::remove(path)?)
     }
 
@@ -61,8 +66,10 @@ impl Router {
         self.links = self.read_links()?;
         let used: BTreeSet<&str> =
             plan.locals.values().map(|local| local.attachment.host_interface.as_str()).collect();
-        for name in
-            self.links.keys().filter(|name| *name != TUNNEL && !used.contains(name.as_str()))
+        for name in self
+            .links
+            .keys()
+            .filter(|name| !name.starts_with(TUNNEL) && !used.contains(name.as_str()))
         {
             self.netlink.delete_link(name)?;
         }
@@ -118,7 +125,9 @@ impl Router {
         let name = |index| names.get(&index).map(|name| (*name).clone());
         let mut entries = Entries::new();
         for Neighbour { link, address, mac } in self.netlink.neighbours(NeighbourTable::Fdb)? {
-            entries.extend(name(link).map(|_| (Key::TunnelEnd(mac), Value::Address(address))));
+            entries.extend(
+                name(link).map(|link| (Key::TunnelEnd(link, mac), Value::Address(address))),
+            );
         }
         for Neighbour { link, address, mac } in self.netlink.neighbours(NeighbourTable::Ip)? {
             entries.extend(name(link).map(|link| (Key::Neighbour(link, address), Value::Mac(mac))));
@@ -141,7 +150,8 @@ impl Router {
     fn read_links(&mut self) -> Result<HashMap<String, u32>> {
         let links = self.netlink.links()?;
         let named = links.iter().filter_map(|link| Some((link_name(link)?, link.header.index)));
-        let ours = named.filter(|(name, _)| *name == TUNNEL || name.starts_with(LINK_PREFIX));
+        let ours =
+            named.filter(|(name, _)| name.starts_with(TUNNEL) || name.starts_with(LINK_PREFIX));
         Ok(ours.map(|(name, index)| (name.to_owned(), index)).collect())
     }
 
@@ -183,13 +193,15 @@ impl Router {
     /// Adds, replaces or removes an entry that is not an element.
     fn write_one(&mut self, key: &Key, value: &Value, is_wanted: bool) -> Result<()> {
         let name = match (key, value) {
-            (Key::Neighbour(name, _), _) | (_, Value::Hop(name, _)) => name,
-            _ => TUNNEL,
+            (Key::TunnelEnd(name, _) | Key::Neighbour(name, _), _) | (_, Value::Hop(name, _)) => {
+                name
+            }
+            _ => return Ok(()),
         };
         // A container may delete its link, and its entries go with it.
         let Some(&link) = self.links.get(name) else { return Ok(()) };
         let (table, neighbour) = match (key, value) {
-            (&Key::TunnelEnd(mac), &Value::Address(address)) => {
+            (&Key::TunnelEnd(_, mac), &Value::Address(address)) => {
                 (NeighbourTable::Fdb, Neighbour { link, address, mac })
             }
             (&Key::Neighbour(_, address), &Value::Mac(mac)) => {

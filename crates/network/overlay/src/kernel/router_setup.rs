@@ -49,26 +49,31 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
         // A complete router of an older daemon lacks this.
         let seconds = ruleset::HALF_CLOSED_MAX.as_secs().to_string();
         sysctl::set_if_present("netfilter/nf_conntrack_tcp_timeout_close_wait", &seconds)?;
-        if netlink.link_alias(TUNNEL)? == Some(tunnel.description())
-            && faults::of_router(definition, tunnel)?.is_empty()
-        {
+        let found = netlink.link_alias(TUNNEL)?.unwrap_or_default();
+        let is_same = found == tunnel.description();
+        // The other kinds of routers use the node's number in more places.
+        let has_new_number = !is_same
+            && !definition.is_ingress
+            && !definition.is_encrypted
+            && tunnel.has_settings_of(&found);
+        let link = NewLink { name: TUNNEL, mac: tunnel.mac, netns: namespace.as_raw_fd() };
+        let Tunnel { vni, port, local, mtu, .. } = *tunnel;
+        let vxlan = Vxlan { link, vni, port, local, mtu };
+        if (is_same || has_new_number) && faults::of_router(definition, tunnel)?.is_empty() {
+            add_further_tunnels(&mut netlink, &mut outside, definition, &vxlan)?;
+            if has_new_number {
+                renumber(&mut netlink, definition, tunnel)?;
+            }
             return load_rules(definition);
         }
         configure(definition)?;
-        netlink.delete_link(TUNNEL)?;
-        let link = NewLink { name: TUNNEL, mac: tunnel.own.mac(), netns: namespace.as_raw_fd() };
-        let Tunnel { vni, port, local, mtu, .. } = *tunnel;
-        outside.add_vxlan(&Vxlan { link, vni, port, local, mtu })?;
+        for name in tunnel_names(definition) {
+            netlink.delete_link(&name)?;
+        }
+        outside.add_vxlan(&vxlan)?;
+        add_further_tunnels(&mut netlink, &mut outside, definition, &vxlan)?;
         load_rules(definition)?;
-        // The device opens its socket when it starts.
-        let index = netlink.start_link(TUNNEL).map_err(|error| match error {
-            swarm_network::Error::Netlink { source, .. }
-                if source.kind() == ErrorKind::AddrInUse =>
-            {
-                Error::PortInUse(port)
-            }
-            other => other.into(),
-        })?;
+        let index = start_tunnel(&mut netlink, &vxlan)?;
         if definition.is_ingress {
             add_return_path(&mut netlink, definition, link, mtu)?;
         } else {
@@ -82,9 +87,50 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
     })?
 }
 
+/// The device opens its socket when it starts.
+fn start_tunnel(netlink: &mut Netlink, vxlan: &Vxlan<'_>) -> Result<u32> {
+    netlink.start_link(vxlan.link.name).map_err(|error| match error {
+        swarm_network::Error::Netlink { source, .. } if source.kind() == ErrorKind::AddrInUse => {
+            Error::PortInUse(vxlan.port)
+        }
+        other => other.into(),
+    })
+}
+
+/// Adds those that are missing, as in a router of an older daemon.
+fn add_further_tunnels(
+    netlink: &mut Netlink,
+    outside: &mut Netlink,
+    definition: &Definition,
+    first: &Vxlan<'_>,
+) -> Result<()> {
+    for (name, vni) in definition.further_tunnels() {
+        let vxlan = Vxlan { link: NewLink { name: &name, ..first.link }, vni, ..*first };
+        if netlink.link_by_name(&name)?.is_none() {
+            outside.add_vxlan(&vxlan)?;
+        }
+        start_tunnel(netlink, &vxlan)?;
+    }
+    Ok(())
+}
+
+/// A new device would lose packets. The kernel keeps them while the neighbours are missing.
+fn renumber(netlink: &mut Netlink, definition: &Definition, tunnel: &Tunnel) -> Result<()> {
+    for name in tunnel_names(definition) {
+        let index = netlink.link_index(&name)?;
+        netlink.set_link_mac(index, tunnel.mac)?;
+    }
+    let index = netlink.link_index(TUNNEL)?;
+    Ok(netlink.set_link_alias(index, &tunnel.description())?)
+}
+
+fn tunnel_names(definition: &Definition) -> impl Iterator<Item = String> {
+    definition.further_tunnels().map(|(name, _)| name).chain([TUNNEL.to_owned()])
+}
+
 /// A kernel that lacks the ARP family or `dup` has everything but containers as gateways.
 fn load_rules(definition: &Definition) -> Result<()> {
-    let required = ruleset::router(definition) + &ruleset::arrivals();
+    let required = ruleset::router(definition) + &ruleset::arrivals(definition);
     if definition.is_ingress {
         return Ok(nft::apply(&required)?);
     }

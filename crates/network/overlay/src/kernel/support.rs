@@ -98,12 +98,14 @@ fn try_parts(path: &Path) -> Result<(), MissingPart> {
     netlink.add_veth_between(link(near), link(far), 1450).map_err(lacks("veth"))?;
     let definition = Definition {
         vni: 1,
+        further_vnis: Vec::new(),
         gateways: vec![Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 1), 24)],
         gateway_v6: None,
         is_ingress: true,
         is_encrypted: false,
         mtu: None,
     };
-    let script = ruleset::router(&definition) + &ruleset::arrivals() + &ruleset::return_path();
+    let script =
+        ruleset::router(&definition) + &ruleset::arrivals(&definition) + &ruleset::return_path();
     nft::apply(&script).map_err(lacks("nftables with NAT, zones and the family netdev"))
 }

@@ -3,8 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
+use swarm_network::MacAddress;
 use swarm_network::addresses::{host_addresses, source_towards};
 use swarm_network::netlink::{Netlink, link_mtu};
+use swarm_proto::network::{UNNUMBERED, recipient};
 
 use crate::definition::Definition;
 use crate::node_number::NodeNumber;
@@ -25,6 +27,8 @@ const MTU_MIN_V6: u32 = 1280;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tunnel {
     pub(crate) own: NodeNumber,
+    /// No other node's device may have the same, since the kernel drops frames that seem to come from itself.
+    pub(crate) mac: MacAddress,
     pub(crate) vni: u32,
     pub(crate) port: u16,
     /// The source of outer packets.
@@ -40,6 +44,8 @@ pub(crate) struct Tunnel {
 /// The way from this node to the others.
 #[derive(Debug, Clone)]
 pub(crate) struct Underlay {
+    /// The data path's address.
+    address: IpAddr,
     /// Unspecified if the host does not have the data path's address, such as behind a NAT.
     pub(crate) local: IpAddr,
     interface: Option<String>,
@@ -65,14 +71,31 @@ impl Tunnel {
         let mtu = mtu.max(if definition.has_ipv6() { MTU_MIN_V6 } else { MTU_MIN });
         let port = view.vxlan_port;
         let interface = underlay.interface;
-        Ok(Self { own: view.own, vni: definition.vni, port, local, interface, netns, mtu })
+        let mac = if view.own == NodeNumber::of(UNNUMBERED) {
+            mac_of(underlay.address)
+        } else {
+            view.own.mac()
+        };
+        Ok(Self { own: view.own, mac, vni: definition.vni, port, local, interface, netns, mtu })
     }
 
-    /// A text that differs whenever the device must be created anew.
+    /// A text that differs whenever the device must change.
     pub(crate) fn description(&self) -> String {
         let Self { own, vni, port, local, mtu, .. } = self;
         format!("node {} vni {vni} port {port} local {local} mtu {mtu}", own.0)
     }
+
+    /// Whether another description differs at most in the node's number.
+    pub(crate) fn has_settings_of(&self, other: &str) -> bool {
+        let settings = |text: &str| text.splitn(3, ' ').last().map(str::to_owned);
+        settings(other) == settings(&self.description())
+    }
+}
+
+/// The Ethernet address of a node without a number. Its first byte is unlike that of any endpoint of ours.
+fn mac_of(address: IpAddr) -> MacAddress {
+    let [.., b, c, d, e, f] = recipient(&address.to_string()).to_be_bytes();
+    MacAddress([0x0a, b, c, d, e, f])
 }
 
 impl Underlay {
@@ -95,7 +118,12 @@ impl Underlay {
             Some(name) => Netlink::open()?.link_by_name(name)?,
             None => None,
         };
-        Ok(Self { local, interface, mtu: link.as_ref().and_then(link_mtu).unwrap_or(ETHERNET_MTU) })
+        Ok(Self {
+            address,
+            local,
+            interface,
+            mtu: link.as_ref().and_then(link_mtu).unwrap_or(ETHERNET_MTU),
+        })
     }
 
     /// The room in a UDP packet. As in Docker, a user's MTU describes the underlay.

@@ -24,8 +24,8 @@ use crate::view::Part;
 #[derive(Debug, Default)]
 pub(crate) struct VxlanFilter {
     rules: Arc<Mutex<Rules>>,
-    /// The identifier of each network.
-    vnis: BTreeMap<NetworkId, u32>,
+    /// The identifiers of each network.
+    vnis: BTreeMap<NetworkId, Vec<u32>>,
     /// Restores the table after another firewall has removed it.
     guard: Option<Guard>,
 }
@@ -42,11 +42,11 @@ impl VxlanFilter {
         if plan.definition.is_encrypted {
             return Ok(());
         }
-        self.vnis.insert(id.into(), tunnel.vni);
+        self.vnis.insert(id.into(), [&[tunnel.vni], &plan.definition.further_vnis[..]].concat());
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
         plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.needed_end(*node)));
-        let vnis = self.vnis.values().copied().collect();
+        let vnis = self.vnis.values().flatten().copied().collect();
         let interface = tunnel.interface.clone();
         rules.scope = Some(Scope { port: tunnel.port, vnis, local: tunnel.local, interface });
         rules.load()?;
@@ -92,7 +92,10 @@ impl VxlanFilter {
         }
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
-        rules.scope.iter_mut().for_each(|scope| scope.vnis = self.vnis.values().copied().collect());
+        rules
+            .scope
+            .iter_mut()
+            .for_each(|scope| scope.vnis = self.vnis.values().flatten().copied().collect());
         if was_known { rules.load() } else { Ok(()) }
     }
 

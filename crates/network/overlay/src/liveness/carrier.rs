@@ -32,8 +32,13 @@ impl<'a> Carrier<'a> {
         from(own).chain(from(NodeNumber(0)).take_while(move |node| *node < own))
     }
 
-    /// The network's next node by number, which may be this one.
+    /// The network's next node by number that can be probed, or this one.
     pub(super) fn node_after(&self, node: NodeNumber) -> Option<NodeNumber> {
+        let mut later = std::iter::successors(self.any_after(node), |node| self.any_after(*node));
+        later.find(|node| !self.view.is_from_gossip(*node))
+    }
+
+    fn any_after(&self, node: NodeNumber) -> Option<NodeNumber> {
         let next = NodeNumber(node.0.checked_add(1)?);
         if self.is_ingress {
             self.view.peers.range(next..).next().map(|(node, _)| *node)
@@ -52,6 +57,7 @@ impl<'a> Carrier<'a> {
     pub(super) fn expects_answer(&self, node: NodeNumber) -> bool {
         let has_router = |record: &EndpointRecord| record.state() != State::Starting;
         node != self.view.own
+            && !self.view.is_from_gossip(node)
             && (self.reaches_all() && self.view.peers.contains_key(&node)
                 || self.network.endpoints_on(node).any(has_router))
     }
@@ -60,6 +66,6 @@ impl<'a> Carrier<'a> {
         &self,
         node: NodeNumber,
     ) -> impl Iterator<Item = &'a EndpointRecord> + use<'a> {
-        self.network.endpoints_on(node).filter(|record| is_backend(record))
+        self.network.endpoints_on(node).filter(|record| is_backend(record) && record.mac == 0)
     }
 }

@@ -14,8 +14,8 @@ pub(crate) type Entries = BTreeMap<Key, Value>;
 /// An entry only needs entries of the variants before its own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
-    /// In the VXLAN device's forwarding database, with a [`Value::Address`].
-    TunnelEnd(MacAddress),
+    /// In the forwarding database of the VXLAN device with this name, with a [`Value::Address`].
+    TunnelEnd(String, MacAddress),
     /// On the link with this name, with a [`Value::Mac`].
     Neighbour(String, IpAddr),
     /// To one address, with a [`Value::Hop`].
@@ -77,7 +77,7 @@ impl Key {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TunnelEnd(mac) => write!(f, "the tunnel's end for {mac}"),
+            Self::TunnelEnd(_, mac) => write!(f, "the tunnel's end for {mac}"),
             Self::Neighbour(link, address) => write!(f, "the neighbour {address} on {link}"),
             Self::Route(address) => write!(f, "the route to {address}"),
             Self::Element(set, key) => {

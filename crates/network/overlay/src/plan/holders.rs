@@ -1,7 +1,7 @@
 //! Which addresses of a network still lead to a container, and so may keep their connections.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::Plan;
 use crate::node_number::NodeNumber;
@@ -9,7 +9,20 @@ use crate::view::Part;
 
 /// The node of each address that leads to a container.
 #[derive(Debug, Default)]
-pub(crate) struct Holders(BTreeMap<Ipv4Addr, NodeNumber>);
+pub(crate) struct Holders(BTreeMap<Ipv4Addr, Holder>);
+
+/// A node can get another address, and after a stock leader it gets another number. One of the two stays.
+#[derive(Debug, Clone, Copy)]
+struct Holder {
+    number: NodeNumber,
+    end: Option<IpAddr>,
+}
+
+impl Holder {
+    fn is(self, other: Self) -> bool {
+        self.number == other.number || self.end.is_some() && self.end == other.end
+    }
+}
 
 impl Holders {
     /// Follows the changes of some parts. Returns the addresses whose containers are gone.
@@ -28,12 +41,13 @@ impl Holders {
             }
         }
         addresses.retain(|address| {
-            let now = plan.holder(*address);
+            let now =
+                plan.holder(*address).map(|number| Holder { number, end: plan.tunnel_end(number) });
             let before = match now {
                 Some(node) => self.0.insert(*address, node),
                 None => self.0.remove(address),
             };
-            before.is_some() && before != now
+            before.is_some_and(|before| !now.is_some_and(|now| now.is(before)))
         });
         addresses
     }

@@ -23,18 +23,23 @@ impl Plan<'_> {
     pub(super) fn remote_entries(&self, record: &EndpointRecord) -> Vec<PlanEntry> {
         let node = NodeNumber::of(record.node);
         let addresses = self.definition.addresses(record.address.into());
-        let Some(end) = self.tunnel_end(node).filter(|_| record.recipient != 0) else {
+        let [_, _, published @ ..] = record.mac.to_be_bytes();
+        let way = match (record.mac, record.recipient) {
+            (0, 0) => None,
+            (0, recipient) => Some((TUNNEL.to_owned(), mac(recipient, record.address.into()))),
+            _ => Some((self.definition.tunnel_to(record.address.into()), MacAddress(published))),
+        };
+        let Some((end, (link, mac))) = self.tunnel_end(node).zip(way) else {
             let hop = |ip: IpAddr| Value::Hop(TUNNEL.into(), Some(node.next_hop(ip.is_ipv6())));
             return addresses.map(|ip| (Key::Route(ip), hop(ip))).collect();
         };
-        let mac = mac(record.recipient, record.address.into());
         let entries = addresses.flat_map(|ip| {
             [
-                (Key::Neighbour(TUNNEL.into(), ip), Value::Mac(mac)),
-                (Key::Route(ip), Value::Hop(TUNNEL.into(), None)),
+                (Key::Neighbour(link.clone(), ip), Value::Mac(mac)),
+                (Key::Route(ip), Value::Hop(link.clone(), None)),
             ]
         });
-        entries.chain([(Key::TunnelEnd(mac), Value::Address(end))]).collect()
+        entries.chain([(Key::TunnelEnd(link.clone(), mac), Value::Address(end))]).collect()
     }
 }
 
@@ -49,8 +54,10 @@ pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> Plan
     RECIPIENTS.element(&[Field::Mac(own)], &[Field::Mac(MacAddress([high, low, a, b, c, d]))])
 }
 
+/// The Ethernet address of frames for an endpoint on one of our nodes.
+///
 /// The first byte ends in 0b110: a local unicast address, unlike that of any node. That leaves 45 bits.
-fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
+pub fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
     let [_, _, first, b, c, d, e, f] = (recipient ^ u64::from(address.to_bits())).to_be_bytes();
     MacAddress([first & 0xf8 | 0b110, b, c, d, e, f])
 }

@@ -71,7 +71,7 @@ pub(crate) fn router(definition: &Definition) -> String {
     script.choice();
     script.rule("forward", "tcp flags & syn == syn tcp option maxseg size set rt mtu");
     // Nodes that briefly disagree about an address must not pass its packets back and forth.
-    script.rule("forward", &format!("iifname \"{TUNNEL}\" oifname \"{TUNNEL}\" drop"));
+    script.rule("forward", &format!("iifname \"{TUNNEL}*\" oifname \"{TUNNEL}*\" drop"));
     if definition.is_ingress {
         script.ingress(definition)
     } else {
@@ -81,15 +81,20 @@ pub(crate) fn router(definition: &Definition) -> String {
 }
 
 /// The rule that accepts the frames for this node's containers. The kernel drops other frames that do not have the
-/// tunnel's own address. The tunnel must exist.
-pub(crate) fn arrivals() -> String {
+/// tunnel's own address. The tunnels must exist.
+pub(crate) fn arrivals(definition: &Definition) -> String {
     let table = format!("netdev {ARRIVALS_TABLE}");
-    format!(
-        "add table {table}\nflush table {table}\n{}\
-         add chain {table} arrivals {{ type filter hook ingress device \"{TUNNEL}\" priority 0; policy accept; }}\n\
-         add rule {table} arrivals ether daddr set ether daddr map @recipients meta pkttype set host\n",
-        RECIPIENTS.declaration()
-    )
+    let mut script =
+        format!("add table {table}\nflush table {table}\n{}", RECIPIENTS.declaration());
+    let further = definition.further_tunnels().map(|(name, _)| (format!("arrivals_{name}"), name));
+    for (chain, device) in [("arrivals".to_owned(), TUNNEL.to_owned())].into_iter().chain(further) {
+        let _ = write!(
+            script,
+            "add chain {table} {chain} {{ type filter hook ingress device \"{device}\" priority 0; policy accept; }}\n\
+             add rule {table} {chain} ether daddr set ether daddr map @recipients meta pkttype set host\n"
+        );
+    }
+    script
 }
 
 /// The rules that let a container use another one as its gateway.

@@ -72,7 +72,7 @@ fn endpoint(last: u8, of: u8, node: u32, state: State) -> EndpointRecord {
 }
 
 fn peer(number: u32) -> Peer {
-    Peer { number, address: format!("192.0.2.{number}"), wireguard_key: Vec::new() }
+    Peer { number, address: format!("192.0.2.{number}"), ..Peer::default() }
 }
 
 pub(crate) fn local(last: u8, is_ready: Option<bool>) -> (Ipv4Addr, Local) {

@@ -103,7 +103,11 @@ fn fixed_parts(router: &Router, locals: &Locals) -> Result<Vec<String>> {
     let Router { definition, tunnel, .. } = router;
     let mut found = netns::run_in(&router.netns, || -> Result<_> {
         let mut found = faults::of_rules(Family::Inet, TABLE, &ruleset::router(definition))?;
-        found.extend(faults::of_rules(Family::Netdev, ARRIVALS_TABLE, &ruleset::arrivals())?);
+        found.extend(faults::of_rules(
+            Family::Netdev,
+            ARRIVALS_TABLE,
+            &ruleset::arrivals(definition),
+        )?);
         found.extend(faults::of_router(definition, tunnel)?);
         let mut netlink = Netlink::open()?;
         for local in locals.values() {

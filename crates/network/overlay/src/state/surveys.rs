@@ -25,8 +25,10 @@ impl OverlayState {
             routers.sort_by_key(|(_, router)| Reverse(router.tunnel.mtu));
             let mut peers = vec![Vec::new(); routers.len()];
             let ring = self.view.peers.range(own..).chain(self.view.peers.range(..own));
-            let others =
-                ring.map(|(node, _)| *node).filter(|node| *node != own && !absent.contains(node));
+            let others = ring
+                .filter(|(_, peer)| !peer.is_from_gossip)
+                .map(|(node, _)| *node)
+                .filter(|node| *node != own && !absent.contains(node));
             let carried = others.filter_map(|node| {
                 let has_node = |(id, router): &(&NetworkId, &Router)| {
                     router.definition.is_ingress || self.view.networks[*id].has_endpoints_on(node)

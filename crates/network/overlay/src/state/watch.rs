@@ -11,7 +11,8 @@ use crate::view::Changes;
 impl OverlayState {
     /// Whether the node has a network, and other nodes to watch.
     pub(crate) fn has_neighbours(&self) -> bool {
-        self.view.peers.len() > 1 && self.active_routers().next().is_some()
+        self.view.peers.values().filter(|peer| !peer.is_from_gossip).nth(1).is_some()
+            && self.active_routers().next().is_some()
     }
 
     /// Passes the frames that have arrived to the monitor, and lets it act. Returns what must be planned again.

@@ -154,7 +154,7 @@ pub(super) async fn create(
     if is_overlay {
         check_overlay(&state, &body)?;
         if state.global.is_none() {
-            stock_leader::check(&state.control()?, "create an overlay network").await?;
+            stock_leader::check_network(&state.control()?, &body).await?;
         }
     } else {
         state.engine.check_network(&body)?;

@@ -46,7 +46,8 @@ async fn controller(directory: &std::path::Path) -> ContainerController {
         architecture: "x86_64".to_owned(),
     };
     let volumes = NodeVolumes::open(&engine.config().data_root.join("csi"), Default::default());
-    let overlays = engine.networks().overlays().clone();
+    let overlays =
+        MixedOverlays::new(engine.networks().overlays().clone(), directory.join("gossip.json"));
     ContainerController::new(engine, overlays, images, task(), &machine, Arc::default(), volumes)
 }
 

@@ -98,6 +98,29 @@ fn a_stream_works_once_its_node_has_a_number() {
 }
 
 #[test]
+fn the_first_and_the_last_stock_engine_cause_a_snapshot() {
+    let mut world = World::new();
+    let mut follower = world.follower("n1");
+    let mut next = |world: &mut World| {
+        let is_woken = world.publish().followers.contains("n1");
+        let frame = follower.pull(&mut world.publisher).filter(|_| is_woken)?;
+        Some((frame.is_snapshot, frame.has_stock_engines))
+    };
+    let stock = |id: &str| Node {
+        id: id.into(),
+        description: Some(Default::default()),
+        ..Default::default()
+    };
+    world.put(stock("a"));
+    assert_eq!(next(&mut world), Some((true, true)));
+    world.put(stock("b"));
+    world.delete::<Node>("a");
+    assert_eq!(next(&mut world), None);
+    world.delete::<Node>("b");
+    assert_eq!(next(&mut world), Some((true, false)));
+}
+
+#[test]
 fn the_cluster_chooses_the_port() {
     let mut world = World::new();
     let mut follower = Follower::new("n1");

@@ -19,6 +19,10 @@ fn with_subnet(name: &str, subnet: &str) -> NetworkSpec {
     NetworkSpec { ipam: Some(IpamOptions { driver: None, configs }), ..overlay(name) }
 }
 
+fn with_ipv6(name: &str) -> NetworkSpec {
+    NetworkSpec { ipv6_enabled: true, ..overlay(name) }
+}
+
 fn with_driver(spec: NetworkSpec, name: &str) -> NetworkSpec {
     NetworkSpec { driver_config: Some(Driver { name: name.into(), ..Default::default() }), ..spec }
 }
@@ -51,7 +55,8 @@ async fn remove_service(client: &mut Client, service: &Service) {
 /// Makes a node a "stock" engine, an "older" version, or a "current" one.
 async fn describe(store: &Store, id: &str, kind: &str) {
     let mut node = Node::clone(store.view().get(id).expect("exists"));
-    let data_path = (kind == "current").then(Box::default);
+    let path = swarm_proto::v1::DataPath { gossips: kind == "current", ..Default::default() };
+    let data_path = ["current", "without gossip"].contains(&kind).then(|| path.into());
     node.description = Some(NodeDescription { data_path, ..Default::default() });
     node.status.get_or_insert_default().swift = kind != "stock";
     store.update(|tx| tx.update(node)).await.expect("written");
@@ -191,7 +196,7 @@ async fn stock_and_older_managers_prevent_new_networks_and_ports() {
         let web = create(&mut client, published("web", 80)).await.expect("created");
         describe(&store, "manager", kind).await;
         for status in [
-            add(&mut client, overlay("net")).await.err(),
+            add(&mut client, with_ipv6("net")).await.err(),
             create(&mut client, published("new", 81)).await.err(),
             client.update_service(update_of(&web, published("web", 82))).await.err(),
         ] {
@@ -200,7 +205,24 @@ async fn stock_and_older_managers_prevent_new_networks_and_ports() {
         }
         client.update_service(update_of(&web, published("web", 80))).await.expect("no new port");
         add(&mut client, with_driver(overlay("local"), "bridge")).await.expect("no overlay");
+        assert_eq!(add(&mut client, overlay("plain")).await.is_ok(), kind == "stock");
     }
+}
+
+#[tokio::test]
+async fn a_stock_manager_needs_the_gossip_on_all_our_nodes() {
+    let (store, mut client) = cluster().await;
+    add(&mut client, overlay("net")).await.expect("created");
+    describe(&store, "worker", "stock").await;
+    describe(&store, "manager", "without gossip").await;
+    let obstacle = "node manager, which runs an older version, has no overlay networks";
+    let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
+    assert!(status.message().contains(obstacle), "{status}");
+    describe(&store, "manager", "current").await;
+    set_role(&store, &mut client, NodeRole::Manager).await.expect("promoted");
+    describe(&store, "manager", "without gossip").await;
+    let status = add(&mut client, overlay("new")).await.expect_err("refused");
+    assert!(status.message().contains(obstacle), "{status}");
 }
 
 #[tokio::test]
@@ -208,7 +230,7 @@ async fn networks_in_use_prevent_the_promotion_of_stock_engines() {
     let (store, mut client) = cluster().await;
     describe(&store, "worker", "stock").await;
     add(&mut client, ingress("in")).await.expect("created");
-    let id = add(&mut client, overlay("net")).await.expect("created").id;
+    let id = add(&mut client, with_ipv6("net")).await.expect("created").id;
     let web = create(&mut client, published("web", 80)).await.expect("created");
     let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
     let cannot = "node worker cannot become a manager while";

@@ -1,0 +1,181 @@
+//! Adds the gossip to what a node knows without it: our leader's frames, or else its own tasks. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::Ipv4Net;
+use swarm_gossip::{Endpoint, MemberName};
+use swarm_overlay::recipient_mac;
+use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
+use swarm_proto::id::NetworkId;
+use swarm_proto::network::UNNUMBERED;
+use swarm_proto::v1::Network;
+
+use crate::own_tasks::service_record;
+use crate::tables::{Table, Tables};
+
+/// What the gossip says about the node's networks.
+pub(crate) type Heard = BTreeMap<NetworkId, HeardNetwork>;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct HeardNetwork {
+    /// With their owners.
+    pub(crate) endpoints: Vec<(MemberName, Endpoint)>,
+    /// Whether all other members have been asked. Until then, a missing endpoint means nothing.
+    pub(crate) is_complete: bool,
+}
+
+/// An endpoint on another node, which has no number yet.
+struct Remote {
+    record: EndpointRecord,
+    service: Option<ServiceRecord>,
+    tunnel_end: IpAddr,
+}
+
+/// `before` is the previous result. Its nodes keep their numbers.
+pub(crate) fn merge(mut tables: Tables, heard: &Heard, before: &Tables) -> Tables {
+    let is_from_leader = tables.is_numbered();
+    let own_end = tables.peers.get(&tables.own_number).and_then(tunnel_end);
+    let known_ends: BTreeSet<IpAddr> = tables.peers.values().filter_map(tunnel_end).collect();
+    let mut numbers = Numbers::new(&tables, before);
+    let nothing = HeardNetwork::default();
+    for (id, table) in &mut tables.networks {
+        if table.definition.unshared_feature().is_some() {
+            continue;
+        }
+        let heard = heard.get(id).unwrap_or(&nothing);
+        // A stock engine may have the address of a node of ours that is gone.
+        let news = heard.endpoints.iter().filter(|(owner, endpoint)| {
+            !(owner.is_ours() && known_ends.contains(&endpoint.tunnel_end))
+        });
+        let earlier = before.networks.get(id).filter(|_| !heard.is_complete);
+        let earlier = earlier.into_iter().flat_map(|earlier| kept(before, earlier, is_from_leader));
+        let subnets = subnets(&table.definition);
+        for remote in news.map(|(_, endpoint)| Remote::of(endpoint)).chain(earlier) {
+            let address = remote.record.address;
+            if table.endpoints.contains_key(&address)
+                || Some(remote.tunnel_end) == own_end
+                || !subnets.iter().any(|gateway| is_host_of(*gateway, address.into()))
+            {
+                continue;
+            }
+            let Some(node) = numbers.of(remote.tunnel_end) else { continue };
+            table.endpoints.insert(address, EndpointRecord { node, ..remote.record });
+            remote
+                .service
+                .filter(|_| !is_from_leader)
+                .into_iter()
+                .for_each(|it| add_service(table, it));
+        }
+    }
+    tables.peers.extend(numbers.given.into_iter().map(|(end, number)| {
+        (number, Peer { number, address: end.to_string(), is_from_gossip: true, ..Peer::default() })
+    }));
+    tables
+}
+
+impl Remote {
+    fn of(endpoint: &Endpoint) -> Self {
+        let listing = endpoint.listing.clone();
+        let state = match &listing {
+            None => State::Starting,
+            Some(listing) if listing.is_disabled => State::Draining,
+            Some(_) => State::Serving,
+        };
+        let service = listing.as_ref().and_then(|it| it.service.clone()).map(service_record);
+        let record = EndpointRecord {
+            address: endpoint.address.addr().into(),
+            service_id: service.as_ref().map(|service| service.id.clone()).unwrap_or_default(),
+            state: state.into(),
+            names: listing
+                .into_iter()
+                .flat_map(|it| [it.name].into_iter().chain(it.aliases))
+                .collect(),
+            mac: number_of(endpoint.mac),
+            ..EndpointRecord::default()
+        };
+        Self { record, service, tunnel_end: endpoint.tunnel_end }
+    }
+}
+
+/// The earlier endpoints on other nodes, except those that our leader has sent and would send again.
+fn kept<'a>(
+    before: &'a Tables,
+    table: &'a Table,
+    has_leader: bool,
+) -> impl Iterator<Item = Remote> {
+    table.endpoints.values().filter_map(move |record| {
+        let mac = match record.mac {
+            0 if has_leader || record.node == before.own_number || record.recipient == 0 => {
+                return None;
+            }
+            0 => number_of(recipient_mac(record.recipient, record.address.into()).0),
+            mac => mac,
+        };
+        Some(Remote {
+            record: EndpointRecord { mac, recipient: 0, ..record.clone() },
+            service: table.services.get(&record.service_id).cloned(),
+            tunnel_end: tunnel_end(before.peers.get(&record.node)?)?,
+        })
+    })
+}
+
+/// During an update, the service has the aliases of its old and its new tasks.
+fn add_service(table: &mut Table, service: ServiceRecord) {
+    let known = table.services.entry(service.id.clone().into()).or_insert_with(|| service.clone());
+    known.aliases.extend(service.aliases);
+    known.aliases.sort();
+    known.aliases.dedup();
+}
+
+/// The numbers that stand for nodes from gossip. They mean nothing to other nodes, and leaders give such high ones last.
+struct Numbers {
+    given: BTreeMap<IpAddr, u32>,
+    earlier: BTreeMap<IpAddr, u32>,
+    taken: BTreeSet<u32>,
+    next: u32,
+}
+
+impl Numbers {
+    fn new(tables: &Tables, before: &Tables) -> Self {
+        let earlier = before
+            .peers
+            .values()
+            .filter(|it| it.is_from_gossip && !tables.peers.contains_key(&it.number));
+        let earlier = earlier.filter_map(|peer| Some((tunnel_end(peer)?, peer.number))).collect();
+        let taken = tables.peers.keys().chain(before.peers.keys()).chain([&tables.own_number]);
+        Self { given: BTreeMap::new(), earlier, taken: taken.copied().collect(), next: UNNUMBERED }
+    }
+
+    fn of(&mut self, end: IpAddr) -> Option<u32> {
+        let number = self.given.get(&end).or(self.earlier.get(&end)).copied().or_else(|| {
+            self.next = (1..self.next).rev().find(|number| !self.taken.contains(number))?;
+            Some(self.next)
+        })?;
+        self.given.insert(end, number);
+        Some(number)
+    }
+}
+
+fn tunnel_end(peer: &Peer) -> Option<IpAddr> {
+    peer.address.parse().ok()
+}
+
+fn number_of([a, b, c, d, e, f]: [u8; 6]) -> u64 {
+    u64::from_be_bytes([0, 0, a, b, c, d, e, f])
+}
+
+/// The network's gateways, with the prefixes of their subnets.
+fn subnets(network: &Network) -> Vec<Ipv4Net> {
+    let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
+    let subnets = configs.filter_map(|config| {
+        let subnet: Ipv4Net = config.subnet.parse().ok()?;
+        Ipv4Net::new(config.gateway.parse().ok()?, subnet.prefix_len()).ok()
+    });
+    subnets.collect()
+}
+
+fn is_host_of(gateway: Ipv4Net, address: Ipv4Addr) -> bool {
+    gateway.contains(&address) && address != gateway.addr()
+}

@@ -1,0 +1,160 @@
+//! The node's own tasks on overlay networks, each with the status that the node has given it. Pure.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::Ipv4Net;
+use swarm_gossip::{Endpoint, Listing, Service};
+use swarm_overlay::recipient_mac;
+use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
+use swarm_proto::id::{NetworkId, TaskId};
+use swarm_proto::network::UNNUMBERED;
+use swarm_proto::v1::{Annotations, Task, TaskState, TaskStatus};
+use swarm_task_rules::endpoints::{Place, endpoint, endpoint_state, places, virtual_ip};
+
+use crate::tables::{Table, Tables};
+
+/// The tasks have only the fields that their endpoints depend on.
+#[derive(Debug, Default)]
+pub(crate) struct OwnTasks(BTreeMap<TaskId, Box<Task>>);
+
+impl OwnTasks {
+    /// Follows the managers' version of a task. The node knows the status better.
+    pub(crate) fn assign(&mut self, task: &Task) -> bool {
+        if shared_places(task).next().is_none() {
+            return false;
+        }
+        let known = self.0.remove(&task.id).and_then(|known| known.status);
+        let name =
+            |it: &Annotations| Annotations { name: it.name.clone(), ..Annotations::default() };
+        let kept = Task {
+            id: task.id.clone(),
+            service_id: task.service_id.clone(),
+            service_annotations: task.service_annotations.as_ref().map(name),
+            spec: task.spec.clone(),
+            networks: task.networks.clone(),
+            endpoint: task.endpoint.clone(),
+            desired_state: task.desired_state,
+            status: known.or(task.status.as_ref().map(essence)),
+            ..Task::default()
+        };
+        self.0.insert(task.task_id(), Box::new(kept));
+        true
+    }
+
+    pub(crate) fn report(&mut self, id: &str, status: &TaskStatus) -> bool {
+        let status = Some(essence(status));
+        self.0
+            .get_mut(id)
+            .is_some_and(|task| std::mem::replace(&mut task.status, status) != task.status)
+    }
+
+    /// The task keeps its route while its container stops.
+    pub(crate) fn unassign(&mut self, id: &str) -> bool {
+        self.0.get_mut(id).map(|task| task.set_desired_state(TaskState::Remove)).is_some()
+    }
+
+    pub(crate) fn forget(&mut self, id: &str) -> bool {
+        self.0.remove(id).is_some()
+    }
+
+    /// The networks on which others may send new connections to a task.
+    pub(crate) fn networks_of_running(&self, id: &str) -> Vec<NetworkId> {
+        let task = self.0.get(id).filter(|task| task.is_running());
+        task.into_iter()
+            .flat_map(|task| shared_places(task))
+            .map(|at| at.network.network_id())
+            .collect()
+    }
+
+    /// What our leader would send if the swarm had only this node.
+    pub(crate) fn tables(&self, tunnel_end: IpAddr, vxlan_port: u32) -> Tables {
+        let own = Peer { number: UNNUMBERED, address: tunnel_end.to_string(), ..Peer::default() };
+        let peers = BTreeMap::from([(UNNUMBERED, own)]);
+        let mut tables = Tables { own_number: UNNUMBERED, vxlan_port, peers, ..Tables::default() };
+        let mut records: Vec<_> = self.records().collect();
+        // If an address or a service has several records, one that drains gives way.
+        records.sort_by_key(|(.., record)| record.state() != State::Draining);
+        for (task, place, record) in records {
+            let table = tables
+                .networks
+                .entry(place.network.network_id())
+                .or_insert_with(|| Table { definition: place.network.clone(), ..Table::default() });
+            let service = service(task, &place).map(service_record);
+            table.services.extend(service.map(|it| (it.id.clone().into(), it)));
+            table.endpoints.insert(record.address, record);
+        }
+        tables
+    }
+
+    /// What the node tells the gossip.
+    pub(crate) fn endpoints(&self, tunnel_end: IpAddr) -> BTreeMap<NetworkId, Vec<Endpoint>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (task, place, record) in self.records() {
+            let names = record.names.split_first().filter(|_| record.state() != State::Starting);
+            let listing = names.map(|(name, aliases)| Listing {
+                name: name.clone(),
+                aliases: aliases.to_vec(),
+                service: service(task, &place),
+                is_disabled: record.state() == State::Draining,
+            });
+            all.entry(place.network.network_id()).or_default().push(Endpoint {
+                id: task.id.clone(),
+                address: Ipv4Net::new_assert(place.address.into(), place.prefix_len),
+                mac: recipient_mac(record.recipient, place.address.into()).0,
+                tunnel_end,
+                listing,
+            });
+        }
+        all
+    }
+
+    fn records(&self) -> impl Iterator<Item = (&Task, Place<'_>, EndpointRecord)> {
+        let unfinished =
+            self.0.values().filter_map(|task| Some((&**task, endpoint_state(task, true)?)));
+        unfinished.flat_map(|(task, state)| {
+            shared_places(task).map(move |place| {
+                let record = EndpointRecord { node: UNNUMBERED, ..endpoint(task, &place, state) };
+                (task, place, record)
+            })
+        })
+    }
+}
+
+pub(crate) fn service_record(service: Service) -> ServiceRecord {
+    let Service { id, name, aliases, virtual_ip } = service;
+    ServiceRecord {
+        id,
+        name,
+        aliases,
+        virtual_ip: virtual_ip.map_or(0, u32::from),
+        ports: Vec::new(),
+    }
+}
+
+fn shared_places(task: &Task) -> impl Iterator<Item = Place<'_>> {
+    places(task).filter(|place| place.network.unshared_feature().is_none())
+}
+
+/// The task's service, as it was when the task was created.
+fn service(task: &Task, place: &Place<'_>) -> Option<Service> {
+    let annotations = task.service_annotations.as_ref().filter(|_| !task.service_id.is_empty())?;
+    Some(Service {
+        id: task.service_id.clone(),
+        name: annotations.name.clone(),
+        aliases: place.aliases.to_vec(),
+        virtual_ip: virtual_ip(task.endpoint.as_ref(), place.network),
+    })
+}
+
+fn essence(status: &TaskStatus) -> TaskStatus {
+    let TaskStatus { state, is_unready, is_withdrawn, .. } = *status;
+    TaskStatus {
+        state,
+        is_unready,
+        is_withdrawn,
+        dns_names: status.dns_names.clone(),
+        ..Default::default()
+    }
+}

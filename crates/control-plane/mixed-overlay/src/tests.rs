@@ -1,0 +1,235 @@
+//! What a node makes of its leader's frames, its own tasks and the gossip.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use swarm_gossip::{Endpoint, Listing, MemberName, Service};
+use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::{EndpointRecord, Frame, Peer};
+use swarm_proto::network::{ENCRYPTED_OPTION, UNNUMBERED};
+use swarm_proto::v1::{
+    Annotations, Driver, IpamConfig, IpamOptions, Network, NetworkAttachment, Task, TaskState,
+    TaskStatus,
+};
+
+use crate::merge::{Heard, HeardNetwork, merge};
+use crate::own_tasks::OwnTasks;
+use crate::tables::{Table, Tables};
+
+/// The hosts: this node, another one of ours, and a stock engine.
+const OWN: u8 = 1;
+const OURS: u8 = 2;
+const STOCK: u8 = 3;
+
+fn host(number: u8) -> IpAddr {
+    [10, 77, 0, number].into()
+}
+
+fn address(last: u8) -> u32 {
+    Ipv4Addr::new(10, 0, 0, last).into()
+}
+
+fn network() -> Network {
+    let config = IpamConfig {
+        subnet: "10.0.0.0/25".into(),
+        gateway: "10.0.0.1".into(),
+        ..Default::default()
+    };
+    let ipam = Some(IpamOptions { configs: vec![config], ..Default::default() });
+    Network { id: "net".into(), ipam, ..Network::default() }
+}
+
+/// Our leader's frames, with draining tasks at these addresses on these hosts.
+fn stream(tasks: &[(u8, u8)]) -> Tables {
+    let peer = |number: u8| Peer {
+        number: number.into(),
+        address: host(number).to_string(),
+        ..Peer::default()
+    };
+    let record = |&(last, node): &(u8, u8)| EndpointRecord {
+        address: address(last),
+        node: node.into(),
+        state: State::Draining.into(),
+        recipient: 7,
+        ..EndpointRecord::default()
+    };
+    let endpoints = tasks.iter().map(record).map(|it| (it.address, it)).collect();
+    Tables {
+        own_number: OWN.into(),
+        vxlan_port: 4789,
+        peers: [OWN, OURS].map(|number| (number.into(), peer(number))).into(),
+        networks: [("net".into(), Table { definition: network(), endpoints, ..Table::default() })]
+            .into(),
+    }
+}
+
+/// Gossip about serving tasks at these addresses on these hosts.
+fn heard(tasks: &[(u8, u8)], is_complete: bool) -> Heard {
+    let endpoint = |&(last, node): &(u8, u8)| {
+        let stock: MemberName = serde_json::from_str("\"0123456789ab\"").unwrap();
+        let service = Service { id: "web".into(), name: "web".into(), ..Service::default() };
+        let endpoint = Endpoint {
+            id: last.to_string(),
+            address: format!("10.0.0.{last}/25").parse().unwrap(),
+            mac: [2, 0x42, 10, 0, 0, last],
+            tunnel_end: host(node),
+            listing: Some(Listing {
+                name: "web.1".into(),
+                service: Some(service),
+                ..Listing::default()
+            }),
+        };
+        (if node >= STOCK { stock } else { MemberName::of_random([node; 6]) }, endpoint)
+    };
+    [("net".into(), HeardNetwork { endpoints: tasks.iter().map(endpoint).collect(), is_complete })]
+        .into()
+}
+
+fn status(state: TaskState) -> TaskStatus {
+    let dns_names =
+        if state == TaskState::Running { vec!["db.1.t".into(), "c0ffee".into()] } else { vec![] };
+    TaskStatus { state: state.into(), dns_names, ..TaskStatus::default() }
+}
+
+fn task(network: Network) -> Task {
+    let attachment = NetworkAttachment {
+        network: Some(network.into()),
+        addresses: vec!["10.0.0.9/25".into()],
+        aliases: vec!["database".into()],
+        ..NetworkAttachment::default()
+    };
+    Task {
+        id: "t".into(),
+        service_id: "s".into(),
+        service_annotations: Some(Annotations { name: "db".into(), ..Annotations::default() }),
+        networks: vec![attachment],
+        desired_state: TaskState::Running.into(),
+        status: Some(status(TaskState::Assigned)),
+        ..Task::default()
+    }
+}
+
+fn own_tables() -> Tables {
+    let mut tasks = OwnTasks::default();
+    tasks.assign(&task(network()));
+    tasks.tables(host(OWN), 4789)
+}
+
+fn lines(tables: &Tables) -> Vec<String> {
+    let line = |it: &EndpointRecord| {
+        format!(
+            "{} on {} {:?}",
+            Ipv4Addr::from(it.address),
+            tables.peers[&it.node].address,
+            it.state()
+        )
+    };
+    tables.networks["net"].endpoints.values().map(line).collect()
+}
+
+#[test]
+fn under_our_leader_gossip_adds_only_the_tasks_of_other_hosts() {
+    let gossip = [(5, OURS), (6, OURS), (7, OWN), (8, STOCK), (9, STOCK), (1, STOCK), (200, STOCK)];
+    let merged = merge(stream(&[(5, OURS), (9, OWN)]), &heard(&gossip, true), &Tables::default());
+    let expected = [
+        "10.0.0.5 on 10.77.0.2 Draining",
+        "10.0.0.8 on 10.77.0.3 Serving",
+        "10.0.0.9 on 10.77.0.1 Draining",
+    ];
+    assert_eq!(lines(&merged), expected);
+    assert!(merged.networks["net"].services.is_empty(), "the store has no such service");
+}
+
+#[test]
+fn under_a_stock_leader_gossip_adds_all_but_the_nodes_own_tasks() {
+    let gossip = heard(&[(5, OURS), (7, OWN), (8, STOCK), (9, STOCK)], true);
+    let merged = merge(own_tables(), &gossip, &Tables::default());
+    let expected = [
+        "10.0.0.5 on 10.77.0.2 Serving",
+        "10.0.0.8 on 10.77.0.3 Serving",
+        "10.0.0.9 on 10.77.0.1 Starting",
+    ];
+    assert_eq!(lines(&merged), expected);
+    let services = merged.networks["net"].services.values();
+    assert_eq!(services.map(|it| &it.name).collect::<Vec<_>>(), ["db", "web"]);
+}
+
+#[test]
+fn routes_stay_until_the_gossip_is_complete() {
+    let before = merge(stream(&[(5, OURS)]), &heard(&[(8, STOCK)], true), &Tables::default());
+    assert_eq!(merge(before.clone().without_gossip(), &heard(&[], false), &before), before);
+    assert_eq!(lines(&merge(own_tables(), &heard(&[], false), &before)).len(), 3);
+    assert_eq!(lines(&merge(own_tables(), &heard(&[], true), &before)).len(), 1);
+}
+
+#[test]
+fn an_encrypted_network_takes_no_part() {
+    let options = [(ENCRYPTED_OPTION.into(), String::new())].into();
+    let encrypted =
+        Network { driver_state: Some(Driver { name: "overlay".into(), options }), ..network() };
+    assert!(!OwnTasks::default().assign(&task(encrypted.clone())));
+    let mut tables = stream(&[]);
+    tables.networks.values_mut().for_each(|table| table.definition = encrypted.clone());
+    assert_eq!(merge(tables.clone(), &heard(&[(8, STOCK)], true), &Tables::default()), tables);
+}
+
+#[test]
+fn a_task_has_a_route_until_it_ends_and_names_while_it_serves() {
+    let mut tasks = OwnTasks::default();
+    let published = |tasks: &OwnTasks| {
+        let endpoint = tasks.endpoints(host(OWN)).into_values().flatten().next()?;
+        Some(
+            endpoint
+                .listing
+                .map(|it| (it.name, it.service.unwrap().aliases.concat(), it.is_disabled)),
+        )
+    };
+    let listed =
+        |is_disabled| Some(Some(("db.1.t".to_owned(), "database".to_owned(), is_disabled)));
+    tasks.assign(&task(network()));
+    assert_eq!(published(&tasks), Some(None));
+    tasks.report("t", &status(TaskState::Running));
+    tasks.assign(&task(network()));
+    assert_eq!(published(&tasks), listed(false), "the managers' status is older");
+    tasks.report("t", &TaskStatus { is_unready: true, ..status(TaskState::Running) });
+    assert_eq!(published(&tasks), Some(None));
+    tasks.report("t", &status(TaskState::Running));
+    tasks.unassign("t");
+    assert_eq!(published(&tasks), listed(true));
+    tasks.report("t", &status(TaskState::Shutdown));
+    assert_eq!(published(&tasks), None);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    /// Each step has our leader's tasks or a stock leader, and some gossip.
+    #[test]
+    fn frames_add_up_and_gossip_overrides_nothing(steps in prop::collection::vec((
+        prop::option::of(prop::collection::vec((2..12u8, OWN..=OURS), 0..5)),
+        prop::collection::vec((1..12u8, OWN..=STOCK + 2), 0..8),
+        any::<bool>(),
+    ), 1..10)) {
+        let mut applied = Tables::default();
+        for (leader, gossip, is_complete) in steps {
+            let base = leader.map_or_else(own_tables, |tasks| stream(&tasks));
+            let gossip = heard(&gossip, is_complete);
+            let merged = merge(base.clone(), &gossip, &applied);
+            let own = merged.clone().without_gossip();
+            prop_assert_eq!(&own.peers, &base.peers);
+            prop_assert_eq!(&own.networks["net"].endpoints, &base.networks["net"].endpoints);
+            let numbers = |tables: &Tables| -> BTreeMap<String, u32> {
+                let peers = tables.peers.values().filter(|peer| peer.is_from_gossip);
+                peers.map(|peer| (peer.address.clone(), peer.number)).collect()
+            };
+            for (address, number) in numbers(&merged) {
+                prop_assert!(number < UNNUMBERED && numbers(&applied).get(&address).is_none_or(|it| *it == number));
+            }
+            applied.apply(merged.changes_since(&applied));
+            prop_assert_eq!(&applied, &merged);
+            prop_assert_eq!(merge(base, &gossip, &applied).changes_since(&applied), Frame::default());
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Derives a task's endpoints on overlay networks. Our leader does so for all tasks, and a node for its own.
+
+use std::net::Ipv4Addr;
+
+use swarm_proto::endpoints::EndpointRecord;
+use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::network::recipient;
+use swarm_proto::v1::port_config::PublishMode;
+use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::{Endpoint, Network, PortConfig, Task, TaskState};
+
+/// A task's place on an overlay network.
+pub struct Place<'a> {
+    /// The task's copy of the network.
+    pub network: &'a Network,
+    /// The task's IPv4 address.
+    pub address: u32,
+    /// The length of its subnet's prefix.
+    pub prefix_len: u8,
+    /// The other names of its service, or of the container that it attaches.
+    pub aliases: &'a [String],
+}
+
+/// Whether the managers want the task to stop. The desired state of a job's task is COMPLETE while it runs.
+pub fn is_stopping(task: &Task) -> bool {
+    task.desired_state() > TaskState::Complete
+}
+
+/// The task's places on overlay networks.
+pub fn places(task: &Task) -> impl Iterator<Item = Place<'_>> {
+    task.networks.iter().filter_map(|attachment| {
+        let network = attachment.network.as_deref().filter(|n| n.is_overlay())?;
+        let (address, prefix_len) = attachment.addresses.iter().find_map(|cidr| parse(cidr))?;
+        Some(Place { network, address: address.into(), prefix_len, aliases: &attachment.aliases })
+    })
+}
+
+/// The state of the task's endpoints; `None` if it has none.
+pub fn endpoint_state(task: &Task, is_node_serving: bool) -> Option<State> {
+    let unfinished = TaskState::Assigned..=TaskState::Running;
+    let is_withdrawn = task.is_withdrawn();
+    let is_unready = task.status.as_ref().is_some_and(|status| status.is_unready);
+    if !unfinished.contains(&task.state()) || places(task).next().is_none() {
+        None
+    } else if is_stopping(task) || is_withdrawn || !is_node_serving {
+        Some(State::Draining)
+    } else if task.is_running() && !is_unready {
+        Some(State::Serving)
+    } else {
+        Some(State::Starting)
+    }
+}
+
+/// The record of a task's endpoint, without the number of its node.
+pub fn endpoint(task: &Task, place: &Place<'_>, state: State) -> EndpointRecord {
+    let mut record = EndpointRecord {
+        address: place.address,
+        service_id: task.service_id.clone(),
+        recipient: recipient(owner(task)),
+        state: state.into(),
+        ..EndpointRecord::default()
+    };
+    if place.network.is_ingress() {
+        record.ports = ingress_ports(task.endpoint.as_ref()).cloned().collect();
+        return record;
+    }
+    record.has_started = state == State::Starting && task.state() >= TaskState::Starting;
+    record.names = task.status.as_ref().map(|status| status.dns_names.clone()).unwrap_or_default();
+    // The aliases of a service's task belong to the service.
+    for alias in place.aliases.iter().filter(|_| task.service_id.is_empty()) {
+        if !record.names.contains(alias) {
+            record.names.push(alias.clone());
+        }
+    }
+    record
+}
+
+/// The ID of the task's service, or of the container that it attaches.
+fn owner(task: &Task) -> &str {
+    match task.runtime() {
+        Some(Runtime::Attachment(attachment)) => &attachment.container_id,
+        _ => &task.service_id,
+    }
+}
+
+/// The virtual IP of a service on a network.
+pub fn virtual_ip(endpoint: Option<&Endpoint>, network: &Network) -> Option<Ipv4Addr> {
+    let found = endpoint?.virtual_ips.iter().find(|ip| ip.network_id == network.id)?;
+    parse(&found.addr).map(|(address, _)| address)
+}
+
+/// The ports that a service publishes in ingress mode.
+pub fn ingress_ports(endpoint: Option<&Endpoint>) -> impl Iterator<Item = &PortConfig> {
+    let ports = endpoint.into_iter().flat_map(|endpoint| &endpoint.ports);
+    ports.filter(|port| port.publish_mode() == PublishMode::Ingress && port.published_port != 0)
+}
+
+/// An IPv4 address such as `10.0.0.2/24`, and the length of its prefix.
+fn parse(cidr: &str) -> Option<(Ipv4Addr, u8)> {
+    let (address, prefix_len) = cidr.split_once('/').unwrap_or((cidr, "32"));
+    Some((address.parse().ok()?, prefix_len.parse().ok().filter(|length| *length <= 32)?))
+}

@@ -1,0 +1,248 @@
+//! Overlay networks that our nodes share with stock Docker Engines.
+
+mod faults;
+mod leaders;
+mod site;
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream, UdpSocket};
+
+use swarm_e2e::{PATIENCE, await_nodes, await_output, await_task_error, check_networks};
+use swarm_testkit::{Daemon, Engine, Lab, wait_until};
+
+use crate::support::probe::{IMAGE, Place};
+use site::{
+    PORT, Traffic, await_gone, await_reach, can_mix, create_network, create_server,
+    has_gossip_port, init, join, ours, server, stock,
+};
+
+#[test]
+fn tasks_of_both_kinds_share_a_network_under_our_leader() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = ours(&lab, "manager");
+    let mut worker = ours(&lab, "worker");
+    init(&manager);
+    join(&worker, &manager, "worker");
+    create_network(&manager, "net", "");
+    let early = server(&manager, &manager, "early", "--network net");
+    assert!(!has_gossip_port(&manager) && !has_gossip_port(&worker));
+
+    let engine = stock(&lab, "stock");
+    join(&engine, &manager, "worker");
+    let theirs = share_a_network(&manager, &mut worker, &engine);
+    await_reach(&theirs, "early");
+    await_reach(&early, "theirs");
+    await_no_differences(&manager, "the node is a stock Docker Engine");
+
+    create_server(&manager, "stock", "published", "--publish 80:80 --endpoint-mode vip");
+    await_task_error(
+        &manager,
+        "published",
+        "ingress ports not available on 1 node: stock Docker Engine",
+    );
+
+    engine.docker_line("swarm leave").ok();
+    await_gone(&early, "theirs");
+    manager.docker_line("node rm --force stock").ok();
+    wait_until(PATIENCE, "the ports to close", || {
+        (!has_gossip_port(&manager) && !has_gossip_port(&worker)).then_some(())
+    });
+    await_reach(&early, "mine");
+    wait_until(PATIENCE, "the nodes to agree", || {
+        check_networks(&manager, &[]).success().then_some(())
+    });
+}
+
+#[test]
+fn tasks_of_both_kinds_share_a_network_under_a_stock_leader() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = stock(&lab, "stock");
+    let mut worker = ours(&lab, "worker");
+    init(&manager);
+    join(&worker, &manager, "worker");
+    create_network(&manager, "net", "");
+    let theirs = share_a_network(&manager, &mut worker, &manager);
+
+    create_server(
+        &manager,
+        "worker",
+        "published",
+        "--publish 80:80 --endpoint-mode vip --restart-condition none",
+    );
+    await_output(&manager, &["service", "ps", "--no-trunc", "published"], |tasks| {
+        tasks.contains(
+            "ingress ports not available on this node: the leader is a stock Docker Engine",
+        )
+    });
+
+    worker.docker_line("swarm leave").ok();
+    await_gone(&theirs, "mine");
+    wait_until(PATIENCE, "the port to close", || (!has_gossip_port(&worker)).then_some(()));
+}
+
+/// Runs the services `mine` and `theirs`, which stay, and others. Returns the place of `theirs`.
+fn share_a_network(manager: &impl Engine, own: &mut Daemon, engine: &impl Engine) -> Place {
+    let theirs = server(manager, engine, "theirs", "--network name=net,alias=their-alias");
+    let mine = server(manager, own, "mine", "--network name=net,alias=my-alias");
+    assert_eq!(mine.resolve("theirs").expect("a new task finds the names").len(), 1);
+    let task_name = |engine: &dyn Engine, name: &str| {
+        engine.docker_line(&format!("ps --filter name={name}. --format {{{{.Names}}}}")).ok()
+    };
+    for (from, name, alias, task) in [
+        (&mine, "theirs", "their-alias", task_name(engine, "theirs")),
+        (&theirs, "mine", "my-alias", task_name(own, "mine")),
+    ] {
+        let address = await_reach(from, name);
+        for other in [&format!("tasks.{name}"), alias, &task] {
+            assert_eq!(from.resolve(other).ok(), Some(vec![address]), "{other}");
+        }
+        let datagrams = from.udp((address, PORT)).expect("a socket");
+        assert_eq!(datagrams.ask(3000).expect("an answer over UDP").host, name);
+        from.connect((address, PORT)).and_then(|it| it.download(1 << 20)).expect("full packets");
+    }
+
+    // Our nodes need no IPVS for a virtual IP.
+    server(manager, engine, "balanced", "--network net --endpoint-mode vip");
+    let virtual_ip = await_reach(&mine, "balanced");
+    assert_ne!(mine.resolve("tasks.balanced").expect("a name"), [virtual_ip]);
+
+    let run = format!(
+        "run --detach --network net --stop-signal KILL --name NAME --hostname NAME {IMAGE} probe --tcp {PORT}"
+    );
+    own.docker_line(&run.replace("NAME", "my-box")).ok();
+    engine.docker_line(&run.replace("NAME", "their-box")).ok();
+    await_reach(&Place::container(own, "my-box"), "their-box");
+    await_reach(&Place::container(engine, "their-box"), "my-box");
+    own.docker_line("rm --force my-box").ok();
+    engine.docker_line("rm --force their-box").ok();
+    await_gone(&theirs, "my-box");
+    await_gone(&mine, "their-box");
+
+    let to_mine = Traffic::to_probe(&theirs, "mine");
+    let to_theirs = Traffic::to_probe(&mine, "theirs");
+    own.stop();
+    own.restart();
+    to_theirs.await_more(20);
+    to_theirs.end();
+    manager
+        .docker_line("service update --force --update-order start-first --update-monitor 1s mine")
+        .ok();
+    to_mine.end();
+    theirs
+}
+
+/// Waits until `swarm network check` says nothing but this about any node.
+fn await_no_differences(manager: &impl Engine, except: &str) {
+    wait_until(PATIENCE, "our nodes to agree", || {
+        let said = check_networks(manager, &[]).to_string();
+        (said.contains(except) && !said.contains("network net")).then_some(())
+    });
+}
+
+/// Stock engines give each subnet a VXLAN identifier of its own.
+#[test]
+#[ignore = "long: a variant with several subnets"]
+fn a_shared_network_can_have_several_subnets() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = ours(&lab, "manager");
+    let engine = stock(&lab, "stock");
+    init(&manager);
+    join(&engine, &manager, "worker");
+    create_network(
+        &manager,
+        "net",
+        "--subnet 10.8.1.0/24 --subnet 10.8.2.0/24 --subnet 10.8.3.0/24",
+    );
+    let mut places = Vec::new();
+    for (engine, last) in [(&manager as &dyn Engine, 50), (&engine, 60)] {
+        for subnet in 1..=3 {
+            let name = format!("box{subnet}-{last}");
+            let flags =
+                format!("--network net --ip 10.8.{subnet}.{last} --name {name} --hostname {name}");
+            engine.docker_line(&format!("run --detach {flags} {IMAGE} probe --tcp {PORT}")).ok();
+            places.push((Place::container(engine, &name), name));
+        }
+    }
+    for ((from, _), (_, name)) in
+        places.iter().flat_map(|from| places.iter().map(move |to| (from, to)))
+    {
+        await_reach(from, name);
+    }
+    await_no_differences(&manager, "the node is a stock Docker Engine");
+}
+
+/// Stock workers join the gossip through the managers.
+#[test]
+#[ignore = "long: two stock engines"]
+fn stock_workers_find_each_other_through_our_manager() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = ours(&lab, "manager");
+    let engines = [stock(&lab, "stock1"), stock(&lab, "stock2")];
+    init(&manager);
+    engines.iter().for_each(|engine| join(engine, &manager, "worker"));
+    for (engine, other) in engines.iter().zip(engines.iter().rev()) {
+        let peers =
+            ["network", "inspect", "ingress", "--format", "{{range .Peers}}{{.IP}} {{end}}"];
+        await_output(engine, &peers, |peers| peers.contains(&other.host().address().to_string()));
+    }
+}
+
+#[test]
+#[ignore = "long: waits for the time limit of connections"]
+fn the_port_of_the_gossip_withstands_strangers_and_reports_a_rival() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = ours(&lab, "manager");
+    let engine = stock(&lab, "stock");
+    let stranger = lab.host("stranger");
+    let rival =
+        manager.host().in_network(|| TcpListener::bind("0.0.0.0:7946")).expect("a free port");
+    init(&manager);
+    join(&engine, &manager, "worker");
+    await_nodes(&manager, &["manager: Ready Leader", "stock: Ready"]);
+    await_no_differences(&manager, "can't open port 7946");
+    drop(rival);
+    wait_until(PATIENCE, "the port to open", || has_gossip_port(&manager).then_some(()));
+
+    let to = (manager.host().address(), 7946);
+    let idle = stranger.in_network(|| {
+        let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
+        // A ping without encryption, and bytes that claim to be encrypted.
+        for packet in [&b"\0\x81\xa5SeqNo\x01"[..], &[1; 100], &[]] {
+            socket.send_to(packet, to).expect("sent");
+        }
+        for request in
+            [&b"GET / HTTP/1.0\r\n\r\n"[..], &[10, 255, 255, 255, 255], &[10, 0, 0, 0, 1, 1]]
+        {
+            let mut stream = TcpStream::connect(to).expect("connected");
+            stream.write_all(request).expect("sent");
+            assert_eq!(stream.read(&mut [0]).unwrap_or(0), 0, "no answer");
+        }
+        socket.set_nonblocking(true).expect("set");
+        assert!(socket.recv(&mut [0; 100]).is_err(), "no answer");
+        (0..300).map(|_| TcpStream::connect(to).expect("connected")).collect::<Vec<_>>()
+    });
+    create_network(&manager, "net", "");
+    let theirs = server(&manager, &engine, "theirs", "--network net");
+    let mine = server(&manager, &manager, "mine", "--network net");
+    await_reach(&mine, "theirs");
+    await_reach(&theirs, "mine");
+    for mut stream in idle {
+        stream.set_read_timeout(Some(PATIENCE)).expect("set");
+        assert_eq!(stream.read(&mut [0]).ok(), Some(0), "the connection is closed");
+    }
+}

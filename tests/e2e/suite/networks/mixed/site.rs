@@ -1,0 +1,166 @@
+//! Hosts of both kinds, servers on them, and steady traffic between those.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use swarm_e2e::{PATIENCE, await_output, can_run};
+use swarm_testkit::{Daemon, Engine, Lab, StockEngine, require_command, wait_until};
+
+use crate::support::probe::{self, IMAGE, Place};
+
+/// Where the servers listen, for TCP and UDP.
+pub(super) const PORT: u16 = 80;
+/// Clients make ten requests a second.
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) fn can_mix() -> bool {
+    can_run() && require_command("dockerd")
+}
+
+pub(super) fn ours(lab: &Lab, name: &str) -> Daemon {
+    with_image(Daemon::start(lab.host(name), &[]))
+}
+
+pub(super) fn stock(lab: &Lab, name: &str) -> StockEngine {
+    with_image(StockEngine::start(lab.host(name), &[]))
+}
+
+fn with_image<E: Engine>(engine: E) -> E {
+    let path = engine.host().directory().join("probe.tar");
+    std::fs::write(&path, probe::image_tar()).expect("write the image");
+    engine.docker(&["load", "--input", &path.to_string_lossy()]).ok();
+    engine
+}
+
+pub(super) fn init(manager: &impl Engine) {
+    manager.docker_line(&format!("swarm init --advertise-addr {}", manager.host().address())).ok();
+}
+
+pub(super) fn join(node: &impl Engine, manager: &impl Engine, role: &str) {
+    let token = manager.docker_line(&format!("swarm join-token --quiet {role}")).ok();
+    node.docker_line(&format!("swarm join --token {token} {}:2377", manager.host().address())).ok();
+}
+
+pub(super) fn create_network(manager: &impl Engine, name: &str, flags: &str) {
+    manager
+        .docker_line(&format!("network create --driver overlay --attachable {flags} {name}"))
+        .ok();
+}
+
+/// Creates a service with one task that answers with the service's name. Without virtual IPs, stock engines need no IPVS.
+pub(super) fn create_server(manager: &impl Engine, host: &str, name: &str, flags: &str) {
+    let create =
+        format!("service create --detach --no-resolve-image --name {name} --hostname {name}");
+    let flags = format!("--constraint node.hostname=={host} --endpoint-mode dnsrr {flags}");
+    manager
+        .docker_line(&format!("{create} {flags} {IMAGE} probe --ipv4 --tcp {PORT} --udp {PORT}"))
+        .ok();
+}
+
+/// Like [`create_server`], but returns the place of the task when it runs.
+pub(super) fn server(manager: &impl Engine, node: &impl Engine, name: &str, flags: &str) -> Place {
+    create_server(manager, node.host().name(), name, flags);
+    task_of(node, name)
+}
+
+pub(super) fn task_of(node: &impl Engine, service: &str) -> Place {
+    let filter = format!("label=com.docker.swarm.service.name={service}");
+    let list = ["ps", "--quiet", "--filter", &filter];
+    await_output(node, &list, |ids| ids.lines().count() == 1);
+    Place::container(node, &node.docker(&list).ok())
+}
+
+pub(super) fn has_gossip_port(node: &impl Engine) -> bool {
+    node.host().run("ss", &["--listening", "--numeric", "--tcp", "--udp"]).ok().contains(":7946")
+}
+
+/// Resolves a name, and asks each of its addresses. Returns the first.
+pub(super) fn reach(from: &Place, name: &str) -> io::Result<Ipv4Addr> {
+    let addresses = from.resolve(name)?;
+    for address in &addresses {
+        let answer = from.ask((*address, PORT))?;
+        if answer.host != name {
+            return Err(io::Error::other(format!("{} answers for {name}", answer.host)));
+        }
+    }
+    addresses.first().copied().ok_or_else(|| io::Error::other(format!("{name} has no address")))
+}
+
+#[track_caller]
+pub(super) fn await_reach(from: &Place, name: &str) -> Ipv4Addr {
+    let hasty = from.with_timeout(Duration::from_secs(1));
+    wait_until(PATIENCE, &format!("an answer from {name}"), || reach(&hasty, name).ok())
+}
+
+/// Waits until a name has no address. A stock engine's resolver fails, since it has nobody else to ask.
+#[track_caller]
+pub(super) fn await_gone(from: &Place, name: &str) {
+    let hasty = from.with_timeout(Duration::from_secs(1));
+    wait_until(PATIENCE, &format!("the name {name} to go"), || {
+        hasty.resolve(name).ok().is_none_or(|addresses| addresses.is_empty()).then_some(())
+    });
+}
+
+/// A client that makes requests until it is ended.
+pub(super) struct Traffic {
+    count: Arc<AtomicUsize>,
+    is_ended: Arc<AtomicBool>,
+    thread: Option<JoinHandle<Vec<String>>>,
+}
+
+impl Traffic {
+    pub(super) fn start(request: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
+        let count = Arc::new(AtomicUsize::new(0));
+        let is_ended = Arc::new(AtomicBool::new(false));
+        let (counted, ended) = (count.clone(), is_ended.clone());
+        let thread = thread::spawn(move || {
+            let start = Instant::now();
+            let mut failures = Vec::new();
+            while !ended.load(Ordering::Relaxed) {
+                let next = Instant::now() + PAUSE;
+                failures.extend(
+                    request().err().map(|error| format!("after {:.1?}: {error}", start.elapsed())),
+                );
+                counted.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(next.saturating_duration_since(Instant::now()));
+            }
+            failures
+        });
+        Self { count, is_ended, thread: Some(thread) }
+    }
+
+    pub(super) fn to_probe(from: &Place, name: &'static str) -> Self {
+        let from = from.clone();
+        Self::start(move || reach(&from, name).map(drop))
+    }
+
+    pub(super) fn await_more(&self, requests: usize) {
+        let goal = self.count.load(Ordering::Relaxed) + requests;
+        wait_until(PATIENCE * 2, "more requests", || {
+            (self.count.load(Ordering::Relaxed) >= goal).then_some(())
+        });
+    }
+
+    /// Asserts that no request has failed, and returns their number.
+    #[track_caller]
+    pub(super) fn end(mut self) -> usize {
+        self.is_ended.store(true, Ordering::Relaxed);
+        let failures = self.thread.take().expect("ended once").join().expect("the client");
+        let count = self.count.load(Ordering::Relaxed);
+        assert!(
+            failures.is_empty() && count > 0,
+            "of {count} requests, these failed: {failures:#?}"
+        );
+        count
+    }
+}
+
+impl Drop for Traffic {
+    fn drop(&mut self) {
+        self.is_ended.store(true, Ordering::Relaxed);
+    }
+}
