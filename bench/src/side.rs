@@ -43,6 +43,13 @@ impl Side {
         Self::start("stock", layout, Machine::stock)
     }
 
+    /// Starts a swarm whose first machine is ours, and whose others are Docker's.
+    pub(crate) fn mixed(layout: Layout) -> Result<Self> {
+        Self::start("mixed", layout, |host| {
+            if host.name() == "mixed1" { Machine::ours(host) } else { Machine::stock(host) }
+        })
+    }
+
     fn start(name: &str, layout: Layout, start: impl Fn(Host) -> Machine) -> Result<Self> {
         let lab = Lab::new();
         let host = |number| with_runtime_directory(lab.host(&format!("{name}{number}")));

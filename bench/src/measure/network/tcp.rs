@@ -1,4 +1,5 @@
-//! The throughput of one TCP connection between two hosts: over our overlays, a bare VXLAN, and Docker's overlay.
+//! The throughput of one TCP connection between two hosts: over our overlays, a bare VXLAN, Docker's overlay, and one
+//! that spans both.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -29,19 +30,26 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A sender and a receiver.
 type Path = [Place; 2];
 
-/// Measures all paths. Both swarms run at once, so that their rounds can alternate.
+/// Measures all paths. All swarms run at once, so that their rounds can alternate.
 pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
     let start = |side: Result<Side>| {
         let side = side?;
-        Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
+        anyhow::Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
     };
-    let stock = with_docker.then(|| catch_panic(|| start(Side::stock(LAYOUT))));
+    let stock = with_docker
+        .then(|| catch_panic(|| Ok([start(Side::stock(LAYOUT))?, start(Side::mixed(LAYOUT))?])));
     let rates = catch_panic(|| {
         let (path, ours) = start(Side::ours(LAYOUT))?;
         let encrypted =
             Overlay::create_with(&ours, "encrypted", json!({ "Options": { "encrypted": "" } }))?;
         let mut paths = vec![path, bare_vxlan(&ours), between_tasks(&encrypted)?];
-        paths.extend(stock.iter().flatten().map(|(path, _)| path.clone()));
+        if let Some(Ok([(stock, _), ([ours, theirs], _)])) = &stock {
+            paths.extend([
+                stock.clone(),
+                [ours.clone(), theirs.clone()],
+                [theirs.clone(), ours.clone()],
+            ]);
+        }
         interleave(&paths, ROUNDS, megabits_per_second)
     });
     let rates = match rates {
@@ -53,10 +61,26 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
         vec![Samples::new(figure, Goal::TimesDocker(0.95), rates[path].clone())]
     };
     let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(3))));
-    let shares = vec![
+    let mut shares = vec![
         share("TCP between tasks on two hosts / bare VXLAN", 0.9, &rates[0], &rates[1], "Mbit/s"),
         share(ENCRYPTED, 0.25, &rates[2], &rates[0], "Mbit/s"),
     ];
+    if let [stock, to_stock, from_stock] = &rates[3..] {
+        shares.push(share(
+            "TCP from our task to Docker's / between Docker's",
+            0.95,
+            to_stock,
+            stock,
+            "Mbit/s",
+        ));
+        shares.push(share(
+            "TCP from Docker's task to ours / between Docker's",
+            0.95,
+            from_stock,
+            stock,
+            "Mbit/s",
+        ));
+    }
     rows.extend(Row::merge(NAME, Ok(shares), None));
     rows
 }

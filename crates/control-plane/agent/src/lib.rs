@@ -12,7 +12,7 @@
 //!
 //! | modules | what they do |
 //! |---|---|
-//! | `search`, `search_order` | ask all managers concurrently for one that reaches the leader |
+//! | `search`, `search_order`, `detour` | ask all managers concurrently for one that reaches the leader, if possible without a stock manager |
 //! | `session`, `failure_detector`, `last_error` | keep the session, interpret a manager's silence, and tell `docker info` why there is no session |
 //! | `announcer` | tells the managers of a restart or a shutdown |
 //! | `worker`, `task_manager`, `reporter` | take each task through the steps of `task_rules::lifecycle`, and report its status |
@@ -29,6 +29,7 @@ mod container;
 mod controller;
 mod database;
 mod dependencies;
+mod detour;
 mod failure_detector;
 mod last_error;
 mod leader_query;

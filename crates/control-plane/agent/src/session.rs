@@ -24,6 +24,7 @@ use tracing::{debug, info};
 
 use crate::announcer::Announcer;
 use crate::config::AgentConfig;
+use crate::detour;
 use crate::failure_detector::{Failure, FailureDetector, Heartbeats};
 use crate::last_error::LastError;
 use crate::logs::Subscriptions;
@@ -111,18 +112,25 @@ impl Session<'_> {
         );
         self.last_error.clear();
         let id = first.session_id.clone();
+        let has_passed_stock = detour::has_passed_stock(&first);
         self.deliver(first).await;
+
         let heartbeats = Heartbeats::new(self.heartbeat_sender.map(Sender::pulse));
+        let connector = &*self.config.connector;
         let detector = FailureDetector {
             session_id: &id,
             address: self.address,
-            connector: &*self.config.connector,
+            connector,
             heartbeats: &heartbeats,
         };
         let ended = tokio::select! {
             failure = detector.run() => {
                 let Failure { status, next_manager } = failure;
                 return End { period: Some(heartbeats.period()), status, next_manager };
+            }
+            Some(better) = Box::pin(detour::find(connector, self.address, &id)), if has_passed_stock => {
+                let status = Status::ok("another manager reaches our leader without a stock engine");
+                return End { period: Some(heartbeats.period()), status, next_manager: Some(better) };
             }
             ended = self.watch(messages) => ended,
             ended = self.heartbeat(&id, &heartbeats) => ended,

@@ -18,6 +18,7 @@ mod network;
 mod pace;
 mod peers;
 mod records;
+mod stock;
 mod touched;
 mod waits;
 

@@ -64,7 +64,8 @@ impl<'a> Gossiper<'a> {
         info!(member = %config.name, address = %config.address, "joining the gossip of stock engines");
         let now = Instant::now();
         let mut member = Member::new(now, config);
-        member.set_seeds(saved.settings.managers.iter().chain(&saved.others).copied());
+        let stock_engines = links.situation.borrow().stock_engines.clone();
+        member.set_seeds([&saved.settings.managers[..], &saved.others, &stock_engines].concat());
         let (streams, networks, reported) = Default::default();
         Ok(Self { links, member, udp, tcp, streams, saved, networks, reported, next_report: now })
     }
@@ -129,12 +130,13 @@ impl<'a> Gossiper<'a> {
 
     /// Returns false if this member must end.
     fn follow_settings(&mut self) -> bool {
-        let settings = self.links.situation.borrow_and_update().gossip().cloned();
+        let situation = self.links.situation.borrow_and_update().clone();
+        let settings = situation.gossip().cloned();
         let Some(settings) = settings.filter(|it| it.has_addresses_of(&self.saved.settings)) else {
             return false;
         };
         self.member.set_keys(settings.keys.clone());
-        self.member.set_seeds(settings.managers.iter().copied());
+        self.member.set_seeds([&settings.managers[..], &situation.stock_engines].concat());
         self.saved.settings = settings;
         self.saved.save(self.links.path);
         self.publish();

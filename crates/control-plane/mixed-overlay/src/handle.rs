@@ -1,6 +1,7 @@
 //! Takes what the agent learns, and keeps the node's overlay networks equal to the merged result.
 
 use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -56,6 +57,8 @@ pub(crate) struct Situation {
     /// Only our leaders record that the node is one of ours.
     is_recognised: bool,
     has_stock_leader: bool,
+    /// Where our leader has last seen new stock engines.
+    pub(crate) stock_engines: Vec<SocketAddr>,
 }
 
 struct Merger {
@@ -144,6 +147,12 @@ impl MixedOverlays {
 
     /// Applies a frame of our leader to the kernel and to the DNS server.
     pub async fn apply(&self, frame: Frame) -> Result<()> {
+        if frame.is_snapshot || !frame.stock_addresses.is_empty() {
+            let addresses = frame.stock_addresses.iter().filter_map(|it| it.parse().ok());
+            self.change(|it| {
+                it.stock_engines = addresses.map(|ip: IpAddr| (ip, PORT).into()).collect()
+            });
+        }
         let mut guard = self.lock().await;
         if frame.is_snapshot {
             self.change(|situation| situation.has_stock_leader = false);

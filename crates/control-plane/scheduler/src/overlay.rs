@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use swarm_proto::network::Feature;
+use swarm_proto::network::{Feature, OVERLAY};
 use swarm_proto::v1::{Node, Task};
 use swarm_store::Tables;
 
@@ -75,6 +75,10 @@ impl OverlayNeeds {
                 return Err(unshared(cause, "stock Docker Engine"));
             }
             (Self::DataPath { ipv6, encryption, .. }, false) => (ipv6, encryption),
+            // A stock manager that forwards a node's session drops its data path. The gossip alone serves that node.
+            (Self::Shared, false) if node.data_path().is_none() && has_driver(node) => {
+                return Ok(());
+            }
             (Self::Shared, false) => (false, false),
         };
         let path = node
@@ -90,6 +94,11 @@ impl OverlayNeeds {
             None => Ok(()),
         }
     }
+}
+
+fn has_driver(node: &Node) -> bool {
+    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
+    engine.is_some_and(|engine| engine.plugins.iter().any(|plugin| plugin.name == OVERLAY))
 }
 
 fn unshared(cause: Option<Feature>, reason: &str) -> Refusal {

@@ -7,12 +7,12 @@ mod site;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
-use swarm_e2e::{PATIENCE, await_nodes, await_output, await_task_error, check_networks};
+use swarm_e2e::{PATIENCE, await_nodes, await_output, await_task_error};
 use swarm_testkit::{Daemon, Engine, Lab, wait_until};
 
 use crate::support::probe::{IMAGE, Place};
 use site::{
-    PORT, Traffic, await_gone, await_reach, can_mix, create_network, create_server,
+    PORT, Traffic, await_check, await_gone, await_reach, can_mix, create_network, create_server,
     has_gossip_port, init, join, ours, server, stock,
 };
 
@@ -35,7 +35,7 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     let theirs = share_a_network(&manager, &mut worker, &engine);
     await_reach(&theirs, "early");
     await_reach(&early, "theirs");
-    await_no_differences(&manager, "the node is a stock Docker Engine");
+    await_check(&manager, "2 of 3, 1 not checked");
 
     create_server(&manager, "stock", "published", "--publish 80:80 --endpoint-mode vip");
     await_task_error(
@@ -51,9 +51,7 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
         (!has_gossip_port(&manager) && !has_gossip_port(&worker)).then_some(())
     });
     await_reach(&early, "mine");
-    wait_until(PATIENCE, "the nodes to agree", || {
-        check_networks(&manager, &[]).success().then_some(())
-    });
+    await_check(&manager, "2 of 2.");
 }
 
 #[test]
@@ -137,14 +135,6 @@ fn share_a_network(manager: &impl Engine, own: &mut Daemon, engine: &impl Engine
     theirs
 }
 
-/// Waits until `swarm network check` says nothing but this about any node.
-fn await_no_differences(manager: &impl Engine, except: &str) {
-    wait_until(PATIENCE, "our nodes to agree", || {
-        let said = check_networks(manager, &[]).to_string();
-        (said.contains(except) && !said.contains("network net")).then_some(())
-    });
-}
-
 /// Stock engines give each subnet a VXLAN identifier of its own.
 #[test]
 #[ignore = "long: a variant with several subnets"]
@@ -172,12 +162,21 @@ fn a_shared_network_can_have_several_subnets() {
             places.push((Place::container(engine, &name), name));
         }
     }
+    // The engine's router inherits this setting from the real machine, where dockerd would have turned it on.
+    let router = engine.host().directory().join("exec/netns/1-*");
+    engine
+        .host()
+        .strict_shell(&format!(
+            "for router in {}; do nsenter --net=$router sysctl -w net.ipv4.ip_forward=1; done",
+            router.display()
+        ))
+        .ok();
     for ((from, _), (_, name)) in
         places.iter().flat_map(|from| places.iter().map(move |to| (from, to)))
     {
         await_reach(from, name);
     }
-    await_no_differences(&manager, "the node is a stock Docker Engine");
+    await_check(&manager, "1 of 2, 1 not checked");
 }
 
 /// Stock workers join the gossip through the managers.
@@ -214,7 +213,7 @@ fn the_port_of_the_gossip_withstands_strangers_and_reports_a_rival() {
     init(&manager);
     join(&engine, &manager, "worker");
     await_nodes(&manager, &["manager: Ready Leader", "stock: Ready"]);
-    await_no_differences(&manager, "can't open port 7946");
+    await_check(&manager, "can't open port 7946");
     drop(rival);
     wait_until(PATIENCE, "the port to open", || has_gossip_port(&manager).then_some(()));
 

@@ -13,6 +13,7 @@ use swarm_task_rules::endpoints::{endpoint_state, places};
 use super::network::NetworkTable;
 use super::peers::Peers;
 use super::records;
+use super::stock::StockEngines;
 use super::touched::Touched;
 
 /// The records that followers get.
@@ -22,8 +23,7 @@ pub(super) struct Directory {
     pub(super) sequence: u64,
     pub(super) vxlan_port: u32,
     pub(super) peers: Peers,
-    /// The nodes that are stock engines.
-    pub(super) stock_engines: BTreeSet<NodeId>,
+    pub(super) stock_engines: StockEngines,
     /// The networks that have records.
     pub(super) networks: BTreeMap<NetworkId, NetworkTable>,
     /// The nodes that have endpoints.
@@ -120,7 +120,7 @@ impl Directory {
     }
 
     fn touch_everything(&self, tables: &Tables, touched: &mut Touched) {
-        touched.nodes.extend(self.peers.node_ids().chain(&self.stock_engines).cloned());
+        touched.nodes.extend(self.peers.node_ids().chain(self.stock_engines.node_ids()).cloned());
         touched.nodes.extend(tables.iter::<Node>().map(|node| node.id.as_str().into()));
         touched.networks.extend(self.ingress.clone());
         touched.networks.extend(tables.iter::<Network>().map(|network| network.network_id()));
@@ -133,15 +133,11 @@ impl Directory {
     fn update_nodes(&mut self, tables: &Tables, touched: &mut Touched, round: &mut Round) {
         let port = tables.cluster().map_or(VXLAN_PORT, |cluster| cluster.vxlan_port());
         let mut concerns_all = std::mem::replace(&mut self.vxlan_port, port) != port;
-        let was_mixed = !self.stock_engines.is_empty();
+        let stock_version = self.stock_engines.version;
         for node_id in std::mem::take(&mut touched.nodes) {
             let before = self.peers.standing(&node_id);
             let node = tables.get::<Node>(&node_id).map(Arc::as_ref);
-            if node.is_some_and(Node::is_stock_engine) {
-                self.stock_engines.insert(node_id.clone());
-            } else {
-                self.stock_engines.remove(&node_id);
-            }
+            self.stock_engines.set(&node_id, node);
             concerns_all |= self.peers.set(self.sequence, &node_id, node);
             if self.peers.standing(&node_id) == before {
                 continue;
@@ -152,7 +148,7 @@ impl Directory {
             }
             round.woken.insert(node_id);
         }
-        if was_mixed == self.stock_engines.is_empty() {
+        if stock_version != self.stock_engines.version {
             round.woken.extend(self.peers.node_ids().cloned());
         }
         if concerns_all {

@@ -29,6 +29,7 @@ pub struct Cursor {
     own_number: u32,
     vxlan_port: u32,
     has_stock_engines: bool,
+    stock_version: u64,
 }
 
 impl Cursor {
@@ -41,6 +42,7 @@ impl Cursor {
             own_number: 0,
             vxlan_port: 0,
             has_stock_engines: false,
+            stock_version: 0,
         }
     }
 
@@ -76,6 +78,11 @@ impl Cursor {
             vxlan_port: changed(self.vxlan_port, directory.vxlan_port),
             ..Frame::default()
         };
+        let stock_version =
+            std::mem::replace(&mut self.stock_version, directory.stock_engines.version);
+        if known.is_none() || stock_version != self.stock_version {
+            header.stock_addresses = directory.stock_engines.newest_addresses();
+        }
         if known.is_some() {
             header.removed_networks =
                 self.networks.difference(&networks).map(ToString::to_string).collect();

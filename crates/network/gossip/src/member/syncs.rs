@@ -19,6 +19,8 @@ use crate::networkdb::{self, BulkSync};
 const PERIOD: Duration = Duration::from_secs(5);
 /// How often a missing member is tried, or a seed while nobody else is known.
 const SEARCH_PERIOD: Duration = Duration::from_secs(1);
+/// New seeds are tried in so many searches in a row, since a new engine opens its port a little later.
+const EAGER_SEARCHES: u32 = 3;
 /// A stock engine answers a push/pull before it has merged it.
 const MERGE_TIME: Duration = Duration::from_millis(20);
 /// The pause before a sync is repeated, and how often it is tried.
@@ -30,6 +32,7 @@ const OPEN_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Syncs {
     seeds: Vec<SocketAddr>,
+    eager_searches: u32,
     waiting: BTreeSet<MemberName>,
     open: BTreeMap<MemberName, Sync>,
     /// The other members on each network of this one, and the version of the tables that says so.
@@ -65,6 +68,7 @@ impl Syncs {
     pub(super) fn new(now: Instant, own: MemberName) -> Self {
         Self {
             seeds: Vec::new(),
+            eager_searches: 0,
             waiting: BTreeSet::new(),
             open: BTreeMap::new(),
             partners: BTreeSet::new(),
@@ -114,7 +118,11 @@ impl Syncs {
 impl Member {
     /// Says where other members are likely to be, such as on the managers.
     pub fn set_seeds(&mut self, seeds: impl IntoIterator<Item = SocketAddr>) {
-        self.syncs.seeds = seeds.into_iter().filter(|seed| *seed != self.address).collect();
+        let seeds: Vec<SocketAddr> = seeds.into_iter().collect();
+        if seeds.iter().any(|seed| !self.syncs.seeds.contains(seed)) {
+            self.syncs.eager_searches = EAGER_SEARCHES;
+        }
+        self.syncs.seeds = seeds;
     }
 
     /// Whether this member has asked all others on a network for their records, and so lacks none but the newest.
@@ -134,7 +142,8 @@ impl Member {
         }
         if is_visit || now >= self.syncs.next_search {
             self.syncs.next_search = now + SEARCH_PERIOD;
-            self.search(is_visit);
+            self.search(is_visit || self.syncs.eager_searches > 0);
+            self.syncs.eager_searches = self.syncs.eager_searches.saturating_sub(1);
         }
         while self.syncs.open.len() < OPEN_MAX
             && let Some(name) = self.syncs.waiting.pop_first()

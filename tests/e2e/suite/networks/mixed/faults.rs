@@ -1,6 +1,6 @@
 //! Lost packets, absences and restarts in the gossip with stock engines.
 
-#![expect(clippy::print_stderr, reason = "`--nocapture` shows the figures")]
+#![expect(clippy::print_stdout, reason = "figures for runs with --nocapture")]
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ impl Site {
 fn report(what: &str, wait: impl FnOnce()) {
     let start = Instant::now();
     wait();
-    eprintln!("{what}: {:.1?}", start.elapsed());
+    println!("{what}: {:.1?}", start.elapsed());
 }
 
 #[test]

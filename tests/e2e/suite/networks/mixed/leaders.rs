@@ -1,19 +1,20 @@
 //! Requests between the two kinds of nodes while the leader changes from one kind to the other.
 
-#![expect(clippy::print_stderr, reason = "`--nocapture` shows the figures")]
+#![expect(clippy::print_stdout, reason = "figures for runs with --nocapture")]
 
 use std::io::{self, Read as _, Write as _};
 
-use swarm_e2e::{PATIENCE, await_running};
-use swarm_testkit::{Engine, Lab, Software, wait_until};
+use swarm_e2e::{PATIENCE, await_nodes_as, await_running};
+use swarm_testkit::{Daemon, Engine, Lab, Software, wait_until};
 
 use super::site::{
-    PORT, Traffic, await_reach, can_mix, create_network, init, join, ours, server, stock, task_of,
+    PORT, Traffic, await_check, await_reach, can_mix, create_network, init, join, ours, server,
+    stock, task_of,
 };
 use crate::support::probe::Place;
 
 const SERVICES: [&str; 2] = ["front", "back"];
-/// One of each kind of worker, and our manager that stays.
+/// The two workers and our manager.
 const HOSTS: usize = 3;
 
 /// Fetches the page of every task of a service, whose number must not change.
@@ -31,13 +32,11 @@ fn fetch_all(from: &Place, service: &str) -> io::Result<()> {
     })
 }
 
-fn await_leader(manager: &impl Engine, is_wanted: fn(&str) -> bool) {
-    wait_until(PATIENCE * 4, "the next leader", || {
-        let listed =
-            manager.docker(&["node", "ls", "--format", "{{.ManagerStatus}} {{.Hostname}}"]);
-        let listed = listed.success().then(|| listed.ok())?;
-        listed.lines().filter_map(|line| line.strip_prefix("Leader ")).any(is_wanted).then_some(())
-    });
+/// The leader's host name; empty if there is none.
+fn leader(manager: &impl Engine) -> String {
+    let listed = manager.docker(&["node", "ls", "--format", "{{.ManagerStatus}} {{.Hostname}}"]);
+    let listed = if listed.success() { listed.ok() } else { String::new() };
+    listed.lines().find_map(|line| line.strip_prefix("Leader ")).unwrap_or_default().to_owned()
 }
 
 #[test]
@@ -47,23 +46,24 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
         return;
     }
     let lab = Lab::new();
-    let mut stock_manager = stock(&lab, "stock-manager");
+    // Two managers of ours would take the lead at once, since they expect heartbeats sooner than stock engines send them.
+    let mut founder = stock(&lab, "stock-founder");
+    let mut second = stock(&lab, "stock-second");
     let stock_worker = stock(&lab, "stock-worker");
-    let first = ours(&lab, "our-first");
-    let second = ours(&lab, "our-second");
+    let mut first = ours(&lab, "our-manager");
     let worker = ours(&lab, "our-worker");
-    init(&stock_manager);
-    join(&first, &stock_manager, "manager");
-    join(&second, &stock_manager, "manager");
-    join(&stock_worker, &stock_manager, "worker");
-    join(&worker, &stock_manager, "worker");
+    init(&founder);
+    join(&second, &founder, "manager");
+    join(&first, &founder, "manager");
+    join(&stock_worker, &founder, "worker");
+    join(&worker, &founder, "worker");
     Software::Nginx.load_into(&stock_worker);
     [&first, &worker].into_iter().for_each(|node| Software::Nginx.load_into(node));
     for name in SERVICES {
         create_network(&first, name, "");
         let create =
             format!("service create --detach --no-resolve-image --name {name} --network {name}");
-        let place = "--mode global --constraint node.hostname!=stock-manager --constraint node.hostname!=our-second";
+        let place = "--mode global --constraint node.hostname!=stock-founder --constraint node.hostname!=stock-second";
         first
             .docker_line(&format!(
                 "{create} {place} --endpoint-mode dnsrr {}",
@@ -87,9 +87,9 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
     }
     // Under each leader, a new task on each kind of node is found from everywhere, as are the old containers.
     let old_name = worker.docker_line("ps --filter name=client2. --format {{.Names}}").ok();
-    let grow = |round: &str| {
-        server(&first, &stock_worker, &format!("theirs-{round}"), "--network front");
-        server(&first, &worker, &format!("mine-{round}"), "--network front");
+    let grow = |first: &Daemon, round: &str| {
+        server(first, &stock_worker, &format!("theirs-{round}"), "--network front");
+        server(first, &worker, &format!("mine-{round}"), "--network front");
         for client in &clients {
             await_reach(client, &format!("theirs-{round}"));
             await_reach(client, &format!("mine-{round}"));
@@ -97,29 +97,42 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
         }
         await_reach(&task_of(&worker, &format!("mine-{round}")), "client1");
     };
-    grow("one");
+    assert_eq!(leader(&first), "stock-founder");
+    grow(&first, "one");
 
-    stock_manager.stop();
-    await_leader(&first, |name| name.starts_with("our-"));
-    stock_manager.restart();
-    grow("two");
+    // Our manager nearly always wins, since it campaigns more often.
+    wait_until(PATIENCE * 6, "our manager to lead", || {
+        let name = leader(&first);
+        if let Some(engine) =
+            [&mut founder, &mut second].into_iter().find(|it| it.host().name() == name)
+        {
+            engine.stop();
+            wait_until(PATIENCE * 2, "an election", || {
+                (![name.as_str(), ""].contains(&leader(&first).as_str())).then_some(())
+            });
+            engine.restart();
+            await_nodes_as(&first, &["ready"; 5], |line| {
+                if line.contains("Ready") && !line.contains("Unreachable") {
+                    "ready".into()
+                } else {
+                    line.into()
+                }
+            });
+        }
+        (name == "our-manager").then_some(())
+    });
+    grow(&first, "two");
+    // Our worker does not stay behind a stock manager, where the leader could not ask it.
+    await_check(&first, "2 of 5, 3 not checked");
 
-    // A stock manager wins an election only if no other manager can.
-    first.docker_line("node demote our-second").ok();
-    await_leader(&stock_manager, |name| name != "our-second");
-    stock_manager.docker_line("node demote our-first").ok();
-    await_leader(&stock_manager, |name| name == "stock-manager");
-    wait_until(PATIENCE, "our node to be a worker", || {
-        (!first.docker_line("node ls").success()).then_some(())
+    first.stop();
+    first.restart();
+    wait_until(PATIENCE * 2, "a stock manager to lead", || {
+        leader(&first).starts_with("stock").then_some(())
     });
-    stock_manager.docker_line("node promote our-first our-second").ok();
-    wait_until(PATIENCE * 2, "our node to be a manager", || {
-        first.docker_line("node ls").success().then_some(())
-    });
-    grow("three");
-    await_leader(&first, |name| name == "stock-manager");
+    grow(&first, "three");
 
     traffic.iter().for_each(|client| client.await_more(20));
     let rounds: usize = traffic.into_iter().map(Traffic::end).sum();
-    eprintln!("{} requests, none failed", rounds * HOSTS);
+    println!("{} requests, none failed", rounds * HOSTS);
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use swarm_e2e::{PATIENCE, await_output, can_run};
+use swarm_e2e::{PATIENCE, await_output, can_run, check_networks};
 use swarm_testkit::{Daemon, Engine, Lab, StockEngine, require_command, wait_until};
 
 use crate::support::probe::{self, IMAGE, Place};
@@ -102,6 +102,17 @@ pub(super) fn await_gone(from: &Place, name: &str) {
     let hasty = from.with_timeout(Duration::from_secs(1));
     wait_until(PATIENCE, &format!("the name {name} to go"), || {
         hasty.resolve(name).ok().is_none_or(|addresses| addresses.is_empty()).then_some(())
+    });
+}
+
+/// Waits until `swarm network check` says this.
+#[track_caller]
+pub(super) fn await_check(manager: &impl Engine, text: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    wait_until(PATIENCE * 2, "the check of the networks", || {
+        let said = check_networks(manager, &[]).to_string();
+        assert!(Instant::now() < deadline, "{said}");
+        said.contains(text).then_some(())
     });
 }
 

@@ -104,20 +104,24 @@ fn the_first_and_the_last_stock_engine_cause_a_snapshot() {
     let mut next = |world: &mut World| {
         let is_woken = world.publish().followers.contains("n1");
         let frame = follower.pull(&mut world.publisher).filter(|_| is_woken)?;
-        Some((frame.is_snapshot, frame.has_stock_engines))
+        Some((frame.is_snapshot, frame.has_stock_engines, frame.stock_addresses.concat()))
     };
     let stock = |id: &str| Node {
         id: id.into(),
         description: Some(Default::default()),
+        status: Some(swarm_proto::v1::NodeStatus {
+            addr: format!("address of {id}"),
+            ..Default::default()
+        }),
         ..Default::default()
     };
     world.put(stock("a"));
-    assert_eq!(next(&mut world), Some((true, true)));
+    assert_eq!(next(&mut world), Some((true, true, "address of a".into())));
     world.put(stock("b"));
     world.delete::<Node>("a");
-    assert_eq!(next(&mut world), None);
+    assert_eq!(next(&mut world), Some((false, false, "address of b".into())));
     world.delete::<Node>("b");
-    assert_eq!(next(&mut world), Some((true, false)));
+    assert_eq!(next(&mut world), Some((true, false, String::new())));
 }
 
 #[test]
