@@ -15,7 +15,7 @@ use crate::announcer::Announcer;
 use crate::config::AgentConfig;
 use crate::connector::Connection;
 use crate::failure_detector::{PERIOD_MAX, PERIOD_USUAL};
-use crate::last_error::LastError;
+use crate::last_error::{LastError, NODE_REMOVED};
 use crate::leader_query::is_from_leader;
 use crate::patience::Patience;
 use crate::reporter::Reporter;
@@ -83,6 +83,24 @@ impl Agent {
 
     /// Runs sessions until the node has announced its end. Dropping the future ends the session but leaves the containers running.
     pub async fn run(&self) {
+        tokio::select! {
+            () = self.run_sessions() => {}
+            () = self.watch_removal() => {}
+        }
+    }
+
+    /// A removed node keeps its containers, but must not tell the other nodes of them any more.
+    async fn watch_removal(&self) {
+        let mut errors = self.last_error();
+        while errors.changed().await.is_ok() {
+            let is_removed = *errors.borrow_and_update() == NODE_REMOVED;
+            if let Some(overlays) = self.config.executor.mixed_overlays().filter(|_| is_removed) {
+                overlays.leave_gossip().await;
+            }
+        }
+    }
+
+    async fn run_sessions(&self) {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         // The ID outlives its session. With the ID, the node can resume the session, and shows that it is not a clone.
         let mut session_id = String::new();

@@ -11,6 +11,10 @@ use tonic::{Code, Status};
 /// Part of the error that SwarmKit's managers and ours return to a removed node (`ca.certificateUser`'s check).
 const REMOVED: &str = "was removed from swarm";
 
+/// What users are told then.
+pub(crate) const NODE_REMOVED: &str =
+    "this node was removed from the swarm: run \"docker swarm leave\", and join again";
+
 /// The last error. A new session clears it.
 pub(crate) struct LastError {
     message: watch::Sender<String>,
@@ -21,9 +25,7 @@ pub(crate) struct LastError {
 /// The error message, if only this node's operator can fix the problem.
 fn own_error(status: &Status) -> Option<&str> {
     match status.code() {
-        _ if status.message().contains(REMOVED) => {
-            Some("this node was removed from the swarm: run \"docker swarm leave\", and join again")
-        }
+        _ if status.message().contains(REMOVED) => Some(NODE_REMOVED),
         // The certificate expired too long ago, or another machine uses the same one.
         Code::Unauthenticated | Code::AlreadyExists => Some(status.message()),
         _ => None,

@@ -17,7 +17,7 @@ use crate::task::shared;
 use crate::waiting::Waiter;
 
 const CUT_OFF: &str = "other nodes may not reach this task, because it runs on a stock Docker Engine \
-                       and no manager is one: move it with docker service update --force";
+                       while all managers are ours: move it with docker service update --force";
 
 /// The IDs of the stock engines.
 #[derive(Debug, Default)]

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use swarm_gossip::{Config, Member, Output};
+use parking_lot::Mutex;
+use swarm_gossip::{Config, Member, Output, PORT};
 use swarm_proto::id::NetworkId;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use crate::handle::Situation;
 use crate::merge::{Heard, HeardNetwork};
@@ -22,6 +23,8 @@ use crate::streams::{Arrival, Streams};
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// After a failed `accept`, such as for lack of descriptors, the next one would fail at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A stock engine that runs is found sooner than this.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How many other members the next daemon is told of.
 const SAVED_MEMBERS: usize = 8;
 const DATAGRAM_BYTES_MAX: usize = 1 << 16;
@@ -32,6 +35,8 @@ pub(crate) struct Links<'a> {
     pub(crate) situation: watch::Receiver<Situation>,
     pub(crate) tasks: watch::Receiver<OwnTasks>,
     pub(crate) heard: &'a watch::Sender<Heard>,
+    /// The stock engines that answer.
+    pub(crate) reached: &'a Mutex<Vec<SocketAddr>>,
 }
 
 pub(crate) struct Gossiper<'a> {
@@ -45,6 +50,8 @@ pub(crate) struct Gossiper<'a> {
     /// The member's version in the last report.
     reported: Option<u64>,
     next_report: Instant,
+    /// When to warn if no stock engine has answered by then; `None` after the warning.
+    warning_due: Option<Instant>,
 }
 
 impl<'a> Gossiper<'a> {
@@ -67,7 +74,18 @@ impl<'a> Gossiper<'a> {
         let stock_engines = links.situation.borrow().stock_engines.clone();
         member.set_seeds([&saved.settings.managers[..], &saved.others, &stock_engines].concat());
         let (streams, networks, reported) = Default::default();
-        Ok(Self { links, member, udp, tcp, streams, saved, networks, reported, next_report: now })
+        Ok(Self {
+            links,
+            member,
+            udp,
+            tcp,
+            streams,
+            saved,
+            networks,
+            reported,
+            next_report: now,
+            warning_due: Some(now + SILENCE_MAX),
+        })
     }
 
     /// Takes part until the swarm is no longer mixed, or the node has another address. Then it leaves the gossip.
@@ -79,6 +97,7 @@ impl<'a> Gossiper<'a> {
             for output in self.member.take_output() {
                 send(&self.udp, &mut self.streams, output).await;
             }
+            self.warn_of_silence();
             let wakeup = self.report();
             tokio::select! {
                 Ok((length, from)) = self.udp.recv_from(&mut buffer) => {
@@ -143,6 +162,17 @@ impl<'a> Gossiper<'a> {
         true
     }
 
+    fn warn_of_silence(&mut self) {
+        let now = Instant::now();
+        if self.member.stock_engines().next().is_some() {
+            self.warning_due = Some(now + SILENCE_MAX);
+        } else if self.warning_due.take_if(|due| *due <= now).is_some() {
+            warn!(
+                "no stock engine answers in the gossip: they are down, or a firewall blocks port {PORT}"
+            );
+        }
+    }
+
     /// Passes news on, if the last report is old enough. Returns when the loop must run again.
     fn report(&mut self) -> Instant {
         let now = Instant::now();
@@ -162,6 +192,7 @@ impl<'a> Gossiper<'a> {
         self.links
             .heard
             .send_replace(self.networks.iter().map(|id| (id.clone(), network(id))).collect());
+        *self.links.reached.lock() = self.member.stock_engines().collect();
         let others: Vec<SocketAddr> = self.member.others().take(SAVED_MEMBERS).collect();
         if !others.is_empty() && others != self.saved.others {
             self.saved.others = others;

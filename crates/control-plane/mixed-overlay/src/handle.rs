@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use swarm_gossip::PORT;
 use swarm_overlay::{Error, Overlays, Result};
 use swarm_proto::endpoints::Frame;
-use swarm_proto::network::Feature;
 use swarm_proto::v1::{SessionMessage, Task, TaskStatus};
 use swarm_task_rules::endpoints::places;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -42,6 +41,8 @@ struct Inner {
     situation: watch::Sender<Situation>,
     tasks: watch::Sender<OwnTasks>,
     heard: watch::Sender<Heard>,
+    /// The stock engines that answer in the gossip.
+    reached: Mutex<Vec<SocketAddr>>,
     /// Why the node can't take part in the gossip.
     fault: Mutex<Option<String>>,
     /// Exists while the swarm is mixed. It is locked until the kernel has a change.
@@ -79,7 +80,7 @@ impl Situation {
 impl MixedOverlays {
     /// The file at `path` must last until the next boot, in a directory that is closed to other users.
     pub fn new(overlays: Overlays, path: PathBuf) -> Self {
-        let (addresses, situation, tasks, heard, fault, merger) = Default::default();
+        let (addresses, situation, tasks, heard, reached, fault, merger) = Default::default();
         let started = Once::new();
         Self(Arc::new(Inner {
             overlays,
@@ -88,6 +89,7 @@ impl MixedOverlays {
             situation,
             tasks,
             heard,
+            reached,
             fault,
             merger,
             started,
@@ -106,11 +108,15 @@ impl MixedOverlays {
 
     /// Leaves the gossip. Then it removes each network as soon as no container uses it.
     pub async fn leave(&self) -> Result<()> {
-        let mut merger = self.lock().await;
-        self.set_mixed(&mut merger, false).await;
+        self.leave_gossip().await;
         self.0.situation.send_replace(Situation::default());
         self.0.tasks.send_replace(OwnTasks::default());
         self.0.overlays.clear().await
+    }
+
+    /// Leaves the gossip until the next session, and keeps the networks as they are.
+    pub async fn leave_gossip(&self) {
+        self.set_mixed(&mut self.lock().await, false).await;
     }
 
     /// Takes the keys and the managers' addresses from a message of the session.
@@ -196,14 +202,16 @@ impl MixedOverlays {
             self.0.overlays.apply(snapshot.clone()).await?;
         }
         let mut differences = self.0.overlays.check(snapshot).await?;
-        differences.extend(self.0.fault.lock().clone());
+        let fault = self.0.fault.lock().clone();
+        differences.extend(fault.map_or_else(|| self.unreached(), |fault| vec![fault]));
         Ok(differences)
     }
 
-    /// The feature of a task's networks that this node lacks because a stock engine leads.
-    pub fn lacking_feature(&self, task: &Task) -> Option<Feature> {
+    /// Why this node can't have the networks of a task that a stock leader has given it.
+    pub fn refusal(&self, task: &Task) -> Option<String> {
         let feature = places(task).find_map(|place| place.network.unshared_feature());
-        feature.filter(|_| self.0.situation.borrow().has_stock_leader)
+        let name = feature.filter(|_| self.0.situation.borrow().has_stock_leader)?.name();
+        Some(format!("{name} not available on this node: the leader is a stock Docker Engine"))
     }
 
     /// Waits for a moment until the node knows the names that stock engines have on one of its networks.
@@ -232,6 +240,22 @@ impl MixedOverlays {
         if has_listeners {
             sleep(WITHDRAWAL).await;
         }
+    }
+
+    /// A sentence for each engine that the leader has named, and that is not in the gossip.
+    fn unreached(&self) -> Vec<String> {
+        let named = self.0.situation.borrow().stock_engines.clone();
+        let reached = self.0.reached.lock();
+        // An engine may gossip at another address than the one that the leader sees.
+        let missing =
+            named.iter().filter(|at| reached.len() < named.len() && !reached.contains(at));
+        let sentence = |at: &SocketAddr| {
+            format!(
+                "no answer from the stock engine at {}, port {PORT}: a firewall probably drops the packets",
+                at.ip()
+            )
+        };
+        missing.map(sentence).collect()
     }
 
     async fn lock(&self) -> Guard {
@@ -303,9 +327,14 @@ impl MixedOverlays {
     async fn gossip(&self, mut situation: watch::Receiver<Situation>) {
         loop {
             let Some(settings) = situation.borrow_and_update().gossip().cloned() else { return };
-            let Inner { path, tasks, heard, .. } = &*self.0;
-            let links =
-                Links { path, situation: situation.clone(), tasks: tasks.subscribe(), heard };
+            let Inner { path, tasks, heard, reached, .. } = &*self.0;
+            let links = Links {
+                path,
+                situation: situation.clone(),
+                tasks: tasks.subscribe(),
+                heard,
+                reached,
+            };
             let error = match Gossiper::open(settings, links).await {
                 Ok(gossiper) => {
                     *self.0.fault.lock() = None;

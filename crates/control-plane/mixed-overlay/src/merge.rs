@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 use swarm_gossip::{Endpoint, MemberName};
-use swarm_overlay::recipient_mac;
+use swarm_overlay::published_mac;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
 use swarm_proto::id::NetworkId;
@@ -107,10 +107,10 @@ fn kept<'a>(
 ) -> impl Iterator<Item = Remote> {
     table.endpoints.values().filter_map(move |record| {
         let mac = match record.mac {
-            0 if has_leader || record.node == before.own_number || record.recipient == 0 => {
+            0 if has_leader || record.node == before.own_number => {
                 return None;
             }
-            0 => number_of(recipient_mac(record.recipient, record.address.into()).0),
+            0 => number_of(published_mac(record.address.into()).0),
             mac => mac,
         };
         Some(Remote {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 use swarm_gossip::{Endpoint, Listing, Service};
-use swarm_overlay::recipient_mac;
+use swarm_overlay::published_mac;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
 use swarm_proto::id::{NetworkId, TaskId};
@@ -102,7 +102,7 @@ impl OwnTasks {
             all.entry(place.network.network_id()).or_default().push(Endpoint {
                 id: task.id.clone(),
                 address: Ipv4Net::new_assert(place.address.into(), place.prefix_len),
-                mac: recipient_mac(record.recipient, place.address.into()).0,
+                mac: published_mac(place.address.into()).0,
                 tunnel_end,
                 listing,
             });

@@ -126,6 +126,10 @@ impl Difference {
             difference.in_credentials = rest.pull_options != old.pull_options;
             rest.pull_options.clone_from(&old.pull_options);
             keep_if_empty(&mut rest.dns_config, old.dns_config.as_ref());
+            // Docker 20.10 does not have this field, so its managers store no zero there.
+            if let Some((health, old)) = rest.healthcheck.as_mut().zip(old.healthcheck.as_ref()) {
+                keep_if_empty(&mut health.start_interval, old.start_interval.as_ref());
+            }
             if is_respelled(&old.image, &rest.image) {
                 rest.image.clone_from(&old.image);
             }

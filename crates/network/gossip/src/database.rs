@@ -105,8 +105,11 @@ impl Database {
             .collect();
         peers.sort_by_key(|(_, record)| record.time);
         let endpoints = peers.into_iter().filter_map(|(RecordKey { key, .. }, peer)| {
-            let listing = network.records.get(&RecordKey::new(LISTING_TABLE, key));
-            let listing = listing.filter(|it| counts(it)).map(|it| &it.value[..]);
+            let later = network.records.range(RecordKey::new(LISTING_TABLE, key)..);
+            let listings =
+                later.take_while(|(it, _)| it.table == LISTING_TABLE && it.key.starts_with(key));
+            let listings = listings.map(|(_, record)| record).filter(|record| counts(record));
+            let listing = listings.max_by_key(|record| record.time).map(|record| &record.value[..]);
             Some((peer.owner.clone(), Endpoint::of_records(key, &peer.value, listing)?))
         });
         let by_address: BTreeMap<_, _> = endpoints.map(|it| (it.1.address.addr(), it)).collect();
@@ -298,7 +301,7 @@ impl Database {
             let Some(listing) = listing.filter(|it| !it.is_disabled || it.service.is_some()) else {
                 continue;
             };
-            let key = RecordKey::new(LISTING_TABLE, &key);
+            let key = RecordKey::new(LISTING_TABLE, &listing.key(&key));
             match (unwanted.remove(&key).map(|it| (it.operation, &it.value)), listing.is_disabled) {
                 (Some((Operation::Create, value)), true) => {
                     changes.push((key, Operation::Update, disabled(value)));

@@ -1,4 +1,5 @@
-//! An endpoint, and its two records: one for its route and, while it serves, one for its names. Both have the same key.
+//! An endpoint, and its two records: one for its route and, while it serves, one for its names. The key of
+//! the first is also the key of the second, or its beginning.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -133,6 +134,16 @@ impl Listing {
             service,
             is_disabled: record.is_disabled,
         }
+    }
+
+    /// The key of the record, given that of the route. A container that is no task can be renamed, and a new value
+    /// needs a new key.
+    pub(crate) fn key(&self, route_key: &str) -> String {
+        if self.service.is_some() {
+            return route_key.to_owned();
+        }
+        let names = digest(&SHA256, &self.value(Ipv4Addr::UNSPECIFIED));
+        format!("{route_key}-{:.12}", hex::encode(names))
     }
 
     /// The value of the record while the endpoint is not disabled.

@@ -122,6 +122,11 @@ impl Member {
         self.roster.living().map(|(_, address)| address)
     }
 
+    /// The addresses of the living stock engines.
+    pub fn stock_engines(&self) -> impl Iterator<Item = SocketAddr> {
+        self.roster.living().filter(|(name, _)| !name.is_ours()).map(|(_, address)| address)
+    }
+
     /// Handles a datagram.
     pub fn receive_packet(&mut self, now: Instant, from: SocketAddr, packet: &[u8]) -> Result<()> {
         for message in Message::decode(&self.keys.open_packet(packet)?, Transport::Packet)? {

@@ -44,7 +44,7 @@ pub use error::Error;
 pub use kernel::support::Support;
 pub use overlays::Overlays;
 pub use path_check::PathReport;
-pub use plan::recipient_mac;
+pub use plan::published_mac;
 pub use summary::{ServiceSummary, Summary, TaskSummary};
 
 /// The result of every operation in this crate.

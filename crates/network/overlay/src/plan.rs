@@ -27,7 +27,7 @@ pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Key, PlanEntry, Value};
 pub(crate) use holders::Holders;
 pub(crate) use ingress::{HostLink, Port, answering_ports};
-pub use recipients::mac as recipient_mac;
+pub use recipients::published_mac;
 use sets::{Field, HAIRPINS};
 
 /// The name of a router's VXLAN device. The devices for further subnets add a number.
@@ -111,7 +111,7 @@ impl<'a> Plan<'a> {
             (_, Some(local)) => {
                 let addresses = self.definition.addresses(address);
                 let entries = addresses.flat_map(|ip| self.local_entries(ip, local, record));
-                entries.chain([recipients::acceptance(local, record)]).collect()
+                entries.chain(self.acceptances(local, record)).collect()
             }
             (Some(_), None) => Vec::new(),
             (None, None) => {

@@ -44,14 +44,18 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
         "ingress ports not available on 1 node: stock Docker Engine",
     );
 
+    manager.docker_line("node rm --force worker").ok();
+    await_gone(&theirs, "mine");
+    await_gone(&early, "mine");
+
     engine.docker_line("swarm leave").ok();
     await_gone(&early, "theirs");
     manager.docker_line("node rm --force stock").ok();
     wait_until(PATIENCE, "the ports to close", || {
         (!has_gossip_port(&manager) && !has_gossip_port(&worker)).then_some(())
     });
-    await_reach(&early, "mine");
-    await_check(&manager, "2 of 2.");
+    await_reach(&early, "early");
+    await_check(&manager, "1 of 1.");
 }
 
 #[test]
@@ -78,6 +82,10 @@ fn tasks_of_both_kinds_share_a_network_under_a_stock_leader() {
             "ingress ports not available on this node: the leader is a stock Docker Engine",
         )
     });
+
+    create_network(&manager, "secret", "--opt encrypted");
+    let said = worker.docker_line(&format!("run --rm --network secret {IMAGE} true")).refused();
+    assert!(said.contains("encrypted networks not available on this node"), "{said}");
 
     worker.docker_line("swarm leave").ok();
     await_gone(&theirs, "mine");
@@ -116,10 +124,27 @@ fn share_a_network(manager: &impl Engine, own: &mut Daemon, engine: &impl Engine
     own.docker_line(&run.replace("NAME", "my-box")).ok();
     engine.docker_line(&run.replace("NAME", "their-box")).ok();
     await_reach(&Place::container(own, "my-box"), "their-box");
-    await_reach(&Place::container(engine, "their-box"), "my-box");
+    let address = await_reach(&theirs, "my-box");
     own.docker_line("rm --force my-box").ok();
-    engine.docker_line("rm --force their-box").ok();
     await_gone(&theirs, "my-box");
+
+    // The stock task still has the address in its ARP cache.
+    let heir = run
+        .replace("--name NAME", &format!("--ip {address} --name unnamed"))
+        .replace("NAME", "heir");
+    wait_until(PATIENCE * 2, "the address to be free", || {
+        own.docker_line("rm --force unnamed");
+        own.docker_line(&heir).success().then_some(())
+    });
+    theirs.await_answer((address, PORT));
+    own.docker_line("rename unnamed renamed").ok();
+    wait_until(PATIENCE, "the new name", || {
+        theirs.resolve("renamed").ok().filter(|it| *it == [address])
+    });
+    await_gone(&theirs, "unnamed");
+    assert_eq!(theirs.resolve("heir").ok(), Some(vec![address]));
+    own.docker_line("rm --force renamed").ok();
+    engine.docker_line("rm --force their-box").ok();
     await_gone(&mine, "their-box");
 
     let to_mine = Traffic::to_probe(&theirs, "mine");
@@ -200,7 +225,7 @@ fn stock_workers_find_each_other_through_our_manager() {
 
 #[test]
 #[ignore = "long: waits for the time limit of connections"]
-fn the_port_of_the_gossip_withstands_strangers_and_reports_a_rival() {
+fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
     if !can_mix() {
         return;
     }
@@ -216,6 +241,14 @@ fn the_port_of_the_gossip_withstands_strangers_and_reports_a_rival() {
     await_check(&manager, "can't open port 7946");
     drop(rival);
     wait_until(PATIENCE, "the port to open", || has_gossip_port(&manager).then_some(()));
+
+    await_check(&manager, "1 of 2, 1 not checked");
+    engine.host().drop_packets("th dport 7946 drop; th sport 7946 drop");
+    await_check(&manager, "no answer from the stock engine at 10.77.0.2, port 7946");
+    wait_until(PATIENCE, "a warning", || {
+        manager.log().contains("no stock engine answers").then_some(())
+    });
+    engine.host().drop_packets("");
 
     let to = (manager.host().address(), 7946);
     let idle = stranger.in_network(|| {

@@ -5,7 +5,9 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Lab, StockEngine, busybox_image_tar, require_command, wait_until,
 };
 
-use swarm_e2e::{IMAGE, PATIENCE, await_output, await_running, await_spread, can_run, spread};
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_nodes, await_output, await_running, await_spread, can_run, spread,
+};
 
 const EXIT_ON_SIGTERM: &str = "trap exit TERM; echo hello; while :; do sleep 0.1; done";
 
@@ -35,6 +37,59 @@ fn we_can_be_a_stock_managers_worker() {
         engine.load(&image(&lab));
     }
     share_work(&stock, &ours, "ours", &["stock"]);
+}
+
+#[test]
+#[ignore = "long: a stock manager hands the swarm over"]
+fn a_label_replaces_no_task_that_a_stock_manager_has_created() {
+    if !(can_run() && require_command("dockerd")) {
+        return;
+    }
+    let lab = Lab::new();
+    let stock = StockEngine::start(lab.host("stock"), &[]);
+    stock.load(&image(&lab));
+    stock.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
+    stock.docker_line("network create --driver overlay net").ok();
+    stock.docker_given(&["secret", "create", "key", "-"], "text").ok();
+    stock.docker_given(&["config", "create", "file", "-"], "text").ok();
+    let services = [
+        ("plain", ""),
+        ("healthy", "--health-cmd true --health-interval 1s"),
+        (
+            "mounts",
+            "--mount source=data,target=/data --mount type=tmpfs,target=/t --mount type=bind,source=/etc,target=/e,ro",
+        ),
+        ("files", "--secret key --config file --env A=b --user 1 --init --read-only"),
+        ("limits", "--limit-memory 64M --reserve-cpu 0.01 --ulimit nofile=99 --cap-add NET_ADMIN"),
+        (
+            "network",
+            "--network name=net,alias=a --endpoint-mode dnsrr --dns 127.0.0.1 --host a:10.0.0.1",
+        ),
+        (
+            "policies",
+            "--restart-max-attempts 3 --placement-pref spread=node.labels.a --log-opt max-size=1m",
+        ),
+    ];
+    for (name, flags) in services {
+        let create = format!("service create --detach --no-resolve-image --name {name} {flags}");
+        stock.docker_line(&format!("{create} {IMAGE} sleep 999")).ok();
+    }
+    services.iter().for_each(|(name, _)| await_running(&stock, name, 1));
+    let ours = Daemon::start(lab.host("ours"), &[]);
+    let token = stock.docker_line("swarm join-token --quiet manager").ok();
+    ours.docker_line(&format!("swarm join --token {token} 10.77.0.1:2377")).ok();
+    await_nodes(&ours, &["ours: Ready Reachable", "stock: Ready Leader"]);
+    stock.docker_line("node demote stock").ok();
+    await_nodes(&ours, &["ours: Ready Leader", "stock: Ready"]);
+    for (name, _) in services {
+        let tasks = || ours.docker_line(&format!("service ps --quiet {name}")).ok();
+        let before = tasks();
+        ours.docker_line(&format!(
+            "service update --detach --no-resolve-image --label-add a=b {name}"
+        ))
+        .ok();
+        assert_eq!(tasks(), before, "{name}");
+    }
 }
 
 /// A worker joins, gets secrets, runs its share of the tasks, shows their logs, is drained, is used again,

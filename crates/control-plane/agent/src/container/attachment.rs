@@ -49,6 +49,8 @@ pub(super) struct Attachments {
     pub(super) channel: watch::Sender<Option<Channel>>,
     /// By the IDs of their tasks. An attachment that has ended has no lease.
     leases: watch::Sender<HashMap<TaskId, Option<Lease>>>,
+    /// Why this node can't have some of the networks that it has asked for, by ID.
+    refusals: Mutex<HashMap<NetworkId, String>>,
     /// The networks among them that each node creates for itself, by ID.
     own_networks: Mutex<HashMap<NetworkId, NetworkCreateRequest>>,
 }
@@ -64,6 +66,9 @@ impl Lessor for Attachments {
                 loop {
                     match self.attach(&request).await {
                         Ok(Some(lease)) => {
+                            if let Some(refusal) = self.refusals.lock().get(&lease.network_id) {
+                                return Err(Status::failed_precondition(refusal));
+                            }
                             if !lease.address.is_unspecified() {
                                 self.overlays.await_names(&lease.network_id).await;
                             }
@@ -90,8 +95,8 @@ impl Lessor for Attachments {
 
 impl Attachments {
     pub(super) fn new(overlays: MixedOverlays) -> Self {
-        let (channel, leases, own_networks) = Default::default();
-        Self { overlays, channel, leases, own_networks }
+        let (channel, leases, refusals, own_networks) = Default::default();
+        Self { overlays, channel, leases, refusals, own_networks }
     }
 
     /// Returns none if the managers answered with the container's previous attachment, not knowing that it has ended.
@@ -206,6 +211,13 @@ impl AttachmentController {
             let mut known = attachments.own_networks.lock();
             known.insert(network_id.clone().into(), request);
             lease = Some(Lease { network_id, address: std::net::Ipv4Addr::UNSPECIFIED });
+        }
+        if let Some(lease) = &lease {
+            let mut refusals = attachments.refusals.lock();
+            refusals.remove(&lease.network_id);
+            refusals.extend(
+                attachments.overlays.refusal(task).map(|it| (lease.network_id.clone().into(), it)),
+            );
         }
         let has_ended = task.has_ended();
         attachments.set(&task.id, lease.clone().filter(|_| !has_ended));

@@ -2,27 +2,23 @@
 //!
 //! Mirrors moby's `daemon/cluster/executor/container/controller.go`.
 
+mod logs;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use bollard_stubs::models::{
-    ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerStateStatusEnum,
-};
-use futures::StreamExt as _;
+use bollard_stubs::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState};
 use swarm_base::ErrorClass;
 use swarm_csi::NodeVolumes;
-use swarm_engine::{
-    Engine, LogOptions, LogSource, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition,
-};
+use swarm_engine::{Engine, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition};
 use swarm_mixed_overlay::MixedOverlays;
 use swarm_proto::id::TaskId;
-use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::{
-    ContainerStatus, ImageRequest, LogAttr, LogMessage, LogStream, LogSubscriptionOptions,
-    PortConfig, PortStatus, Task, TaskPolicy, VolumeReport,
+    ContainerStatus, ImageRequest, LogSubscriptionOptions, PortConfig, PortStatus, Task,
+    TaskPolicy, VolumeReport,
 };
 use swarm_task_rules::image::image_request;
 use swarm_task_rules::lifecycle::Interruption;
@@ -340,33 +336,7 @@ impl Controller for ContainerController {
         options: LogSubscriptionOptions,
         sink: LogSink,
     ) -> Result<(), ControllerError> {
-        self.wait_until_started(options.follow).await;
-        let attributes = self.engine.log_attributes(&self.name).unwrap_or_default();
-        let attrs: Vec<LogAttr> =
-            attributes.into_iter().map(|(key, value)| LogAttr { key, value }).collect();
-        let lines = self.engine.logs(&self.name, log_options(&options));
-        let mut lines = std::pin::pin!(lines.map_err(|error| fatal(&error))?);
-        while let Some(entry) = lines.next().await {
-            let entry = entry.map_err(|error| fatal(&error))?;
-            let stream = match entry.source {
-                LogSource::Stdout => LogStream::Stdout,
-                LogSource::Stderr => LogStream::Stderr,
-            };
-            let message = LogMessage {
-                timestamp: Some(from_system_time(
-                    UNIX_EPOCH + Duration::from_nanos(entry.time_nanos),
-                )),
-                stream: stream.into(),
-                data: entry.line.to_vec(),
-                attrs: attrs.clone(),
-                ..LogMessage::default()
-            };
-            if sink.send(message).await.is_err() {
-                info!(container.name = self.name, "the logs' reader disconnected");
-                break;
-            }
-        }
-        Ok(())
+        self.send_logs(options, sink).await
     }
 }
 
@@ -448,11 +418,9 @@ impl ContainerController {
 
     /// A stock leader does not know what our nodes lack. If they reject a task, it soon prefers other nodes.
     fn check_networks(&self) -> Result<(), ControllerError> {
-        let Some(feature) = self.overlays.lacking_feature(&self.task) else { return Ok(()) };
-        Err(ControllerError::Fatal(format!(
-            "{} not available on this node: the leader is a stock Docker Engine",
-            feature.name()
-        )))
+        self.overlays
+            .refusal(&self.task)
+            .map_or(Ok(()), |refusal| Err(ControllerError::Fatal(refusal)))
     }
 
     /// Waits until the node can connect the task to its overlay networks. A container that runs is connected already.
@@ -573,18 +541,6 @@ impl ContainerController {
         self.shutdown().await?;
         Err(ControllerError::Fatal(REASON.to_owned()))
     }
-
-    /// A subscription with `follow` may arrive before the container starts, when its log would end at once.
-    async fn wait_until_started(&self, follow: bool) {
-        while follow && !self.has_started().await {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
-    }
-
-    async fn has_started(&self) -> bool {
-        let status = self.state().await.and_then(|state| state.status);
-        status.is_some_and(|status| status != ContainerStateStatusEnum::CREATED)
-    }
 }
 
 /// Whether the managers replace the task if it fails, however often its service has failed before.
@@ -593,29 +549,6 @@ fn is_always_replaced(task: &Task) -> bool {
     policy.is_none_or(|policy| {
         policy.condition() != RestartCondition::None && policy.max_attempts == 0
     })
-}
-
-/// SwarmKit's tail counts down from -1, which means no lines; 0 means all lines.
-fn log_options(options: &LogSubscriptionOptions) -> LogOptions {
-    let wants = |stream: LogStream| {
-        options.streams.is_empty() || options.streams.contains(&i32::from(stream))
-    };
-    LogOptions {
-        stdout: wants(LogStream::Stdout),
-        stderr: wants(LogStream::Stderr),
-        follow: options.follow,
-        tail: match options.tail {
-            0 => None,
-            tail => Some(usize::try_from(-1 - tail).unwrap_or_default()),
-        },
-        since_nanos: options.since.as_ref().map(nanos),
-        ..LogOptions::default()
-    }
-}
-
-fn nanos(instant: &prost_types::Timestamp) -> u64 {
-    let since = to_system_time(instant).duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn gone_or_stopped(error: &swarm_base::error::Error) -> bool {

@@ -26,6 +26,8 @@ const MERGE_TIME: Duration = Duration::from_millis(20);
 /// The pause before a sync is repeated, and how often it is tried.
 const RETRY: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 8;
+/// How long a new member looks for others. It would give a silent member up after about the same time.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
 /// So many syncs are under way at most.
 const OPEN_MAX: usize = 32;
 
@@ -43,6 +45,8 @@ pub(super) struct Syncs {
     /// The networks that have had no such partner at some time since this member joined them.
     known: BTreeSet<NetworkId>,
     has_met_others: bool,
+    /// From then on, a member that has met nobody takes it that there is nobody.
+    alone_from: Instant,
     /// The last member that had its turn.
     visited: MemberName,
     next_visit: Instant,
@@ -76,6 +80,7 @@ impl Syncs {
             unheard: BTreeSet::new(),
             known: BTreeSet::new(),
             has_met_others: false,
+            alone_from: now + ALONE_AFTER,
             visited: own,
             next_visit: now + PERIOD,
             next_search: now,
@@ -152,7 +157,7 @@ impl Member {
         }
         let due: Vec<_> = self.syncs.open.extract_if(.., |_, sync| sync.due <= now).collect();
         due.into_iter().for_each(|(name, sync)| self.advance(now, name, &sync));
-        self.update_known();
+        self.update_known(now);
     }
 
     pub(super) fn hear_bulk_sync(&mut self, now: Instant, sync: &BulkSync) {
@@ -190,11 +195,12 @@ impl Member {
         self.syncs.unheard.retain(|pair| partners.contains(pair));
     }
 
-    fn update_known(&mut self) {
-        let Syncs { known, unheard, version, has_met_others, .. } = &mut self.syncs;
+    fn update_known(&mut self, now: Instant) {
+        let has_searched = self.syncs.has_met_others || now >= self.syncs.alone_from;
+        let Syncs { known, unheard, version, .. } = &mut self.syncs;
         let own: BTreeSet<&NetworkId> = self.database.networks().collect();
         known.retain(|id| own.contains(id));
-        for id in own.into_iter().filter(|_| *has_met_others) {
+        for id in own.into_iter().filter(|_| has_searched) {
             if !known.contains(id) && !unheard.iter().any(|(network, _)| network == id) {
                 known.insert(id.clone());
                 *version += 1;

@@ -204,6 +204,17 @@ fn a_machine_that_slept_for_an_hour_brings_no_deleted_record_back() {
 }
 
 #[test]
+fn a_member_that_finds_nobody_stops_waiting() {
+    let mut world = World::new(1);
+    world.cut_off = Some(0);
+    world.set(0, "front", 1, Some(Phase::Serving));
+    world.run(9);
+    assert!(!world.members[0].knows("front"));
+    world.run(2);
+    assert!(world.members[0].knows("front"));
+}
+
+#[test]
 fn a_restart_leaves_no_gap() {
     let mut world = World::settled();
     let before = world.seen_by(0, "front");

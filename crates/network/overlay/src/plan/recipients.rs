@@ -41,23 +41,35 @@ impl Plan<'_> {
         });
         entries.chain([(Key::TunnelEnd(link.clone(), mac), Value::Address(end))]).collect()
     }
+
+    /// The entries that let the packets for a container of this node in. They do not depend on the record's `recipient`,
+    /// which an older leader leaves out while other nodes still use it.
+    pub(super) fn acceptances(
+        &self,
+        local: &Local,
+        record: Option<&EndpointRecord>,
+    ) -> Vec<PlanEntry> {
+        let address = local.attachment.ipv4;
+        let recipient =
+            local.recipient.unwrap_or_else(|| recipient_of(record, &local.container_id));
+        let is_shared = self.network.definition.unshared_feature().is_none();
+        let [high, low] = NEXT_HOP_PREFIX.to_be_bytes();
+        let [a, b, c, d] = address.octets();
+        let next_hop = [Field::Mac(MacAddress([high, low, a, b, c, d]))];
+        let accepted =
+            [mac(recipient, address)].into_iter().chain(is_shared.then(|| published_mac(address)));
+        accepted.map(|mac| RECIPIENTS.element(&[Field::Mac(mac)], &next_hop)).collect()
+    }
 }
 
-/// The entry that lets the packets for a container of this node in. It does not depend on the record's `recipient`, which
-/// an older leader leaves out while other nodes still use it.
-pub(super) fn acceptance(local: &Local, record: Option<&EndpointRecord>) -> PlanEntry {
-    let address = local.attachment.ipv4;
-    let own =
-        mac(local.recipient.unwrap_or_else(|| recipient_of(record, &local.container_id)), address);
-    let [high, low] = NEXT_HOP_PREFIX.to_be_bytes();
-    let [a, b, c, d] = address.octets();
-    RECIPIENTS.element(&[Field::Mac(own)], &[Field::Mac(MacAddress([high, low, a, b, c, d]))])
+/// The Ethernet address that our nodes publish in Docker's gossip. It depends on the IP address alone, as with Docker
+/// 20.10, because a container on a stock engine keeps it in its ARP cache after the IP address has got another holder.
+pub fn published_mac(address: Ipv4Addr) -> MacAddress {
+    MacAddress::from_ipv4(address)
 }
 
-/// The Ethernet address of frames for an endpoint on one of our nodes.
-///
 /// The first byte ends in 0b110: a local unicast address, unlike that of any node. That leaves 45 bits.
-pub fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
+fn mac(recipient: u64, address: Ipv4Addr) -> MacAddress {
     let [_, _, first, b, c, d, e, f] = (recipient ^ u64::from(address.to_bits())).to_be_bytes();
     MacAddress([first & 0xf8 | 0b110, b, c, d, e, f])
 }
