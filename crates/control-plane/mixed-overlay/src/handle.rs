@@ -16,7 +16,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::gossiper::{Gossiper, Links};
-use crate::merge::{Heard, merge};
+use crate::merge::{Heard, merge, merge_outdated};
 use crate::own_tasks::OwnTasks;
 use crate::settings::{Addresses, Saved, Settings};
 use crate::tables::Tables;
@@ -58,6 +58,8 @@ pub(crate) struct Situation {
     /// Only our leaders record that the node is one of ours.
     is_recognised: bool,
     has_stock_leader: bool,
+    /// Whether our leader's frames arrive.
+    has_frames: bool,
     /// Where our leader has last seen new stock engines.
     pub(crate) stock_engines: Vec<SocketAddr>,
 }
@@ -161,12 +163,20 @@ impl MixedOverlays {
         }
         let mut guard = self.lock().await;
         if frame.is_snapshot {
-            self.change(|situation| situation.has_stock_leader = false);
+            self.change(|situation| {
+                situation.has_stock_leader = false;
+                situation.has_frames = true;
+            });
             self.set_mixed(&mut guard, frame.has_stock_engines).await;
         }
         let Some(merger) = &mut *guard else { return self.0.overlays.apply(frame).await };
         merger.stream.apply(frame);
         self.reconcile(guard).await
+    }
+
+    /// Records that the stream of frames has ended.
+    pub fn end_frames(&self) {
+        self.change(|situation| situation.has_frames = false);
     }
 
     /// Serves the networks while the leader sends no frames. That is a stock engine, or a version of ours without overlay
@@ -281,7 +291,11 @@ impl MixedOverlays {
     }
 
     fn merged(&self, stream: &Tables, heard: &Heard, before: &Tables) -> Tables {
-        let base = match &self.0.situation.borrow().settings {
+        let situation = self.0.situation.borrow().clone();
+        let base = match &situation.settings {
+            _ if stream.is_numbered() && !situation.has_frames => {
+                return merge_outdated(stream.clone(), heard, before);
+            }
             _ if stream.is_numbered() => stream.clone(),
             Some(settings) => {
                 self.0.tasks.borrow().tables(settings.tunnel_end, settings.vxlan_port)

@@ -21,7 +21,7 @@
 //! # Invariants
 //!
 //! - A node publishes only its own tasks, and the same records whichever manager leads.
-//! - Gossip adds addresses. It changes nothing that our leader, or the node's own tasks, say.
+//! - Gossip adds addresses. It changes nothing that the node's own tasks say, nor what our leader says while it leads.
 
 mod gossiper;
 mod handle;

@@ -34,10 +34,20 @@ struct Remote {
 }
 
 /// `before` is the previous result. Its nodes keep their numbers.
-pub(crate) fn merge(mut tables: Tables, heard: &Heard, before: &Tables) -> Tables {
+pub(crate) fn merge(tables: Tables, heard: &Heard, before: &Tables) -> Tables {
+    let known_ends = tables.peers.values().filter_map(tunnel_end).collect();
+    add_gossip(tables, heard, before, &known_ends)
+}
+
+/// Leaves out what our nodes at `known_ends` say.
+fn add_gossip(
+    mut tables: Tables,
+    heard: &Heard,
+    before: &Tables,
+    known_ends: &BTreeSet<IpAddr>,
+) -> Tables {
     let is_from_leader = tables.is_numbered();
     let own_end = tables.peers.get(&tables.own_number).and_then(tunnel_end);
-    let known_ends: BTreeSet<IpAddr> = tables.peers.values().filter_map(tunnel_end).collect();
     let mut numbers = Numbers::new(&tables, before);
     let nothing = HeardNetwork::default();
     for (id, table) in &mut tables.networks {
@@ -73,6 +83,24 @@ pub(crate) fn merge(mut tables: Tables, heard: &Heard, before: &Tables) -> Table
         (number, Peer { number, address: end.to_string(), is_from_gossip: true, ..Peer::default() })
     }));
     tables
+}
+
+/// Lets our other nodes speak for themselves, while the leader's frames are not current. If such a node has found a
+/// stock leader meanwhile, it no longer answers probes under its number, and its tasks would be suspended.
+///
+/// A node that publishes nothing keeps its records. It may run an older version.
+pub(crate) fn merge_outdated(mut tables: Tables, heard: &Heard, before: &Tables) -> Tables {
+    let peers = tables.peers.clone();
+    let own_number = tables.own_number;
+    for (id, table) in &mut tables.networks {
+        let heard = heard.get(id).into_iter().flat_map(|network| &network.endpoints);
+        let ends: BTreeSet<IpAddr> =
+            heard.filter(|(owner, _)| owner.is_ours()).map(|(_, it)| it.tunnel_end).collect();
+        let speaks =
+            |node| peers.get(&node).and_then(tunnel_end).is_some_and(|end| ends.contains(&end));
+        table.endpoints.retain(|_, record| record.node == own_number || !speaks(record.node));
+    }
+    add_gossip(tables, heard, before, &BTreeSet::new())
 }
 
 impl Remote {

@@ -14,7 +14,7 @@ use swarm_proto::v1::{
     TaskStatus,
 };
 
-use crate::merge::{Heard, HeardNetwork, merge};
+use crate::merge::{Heard, HeardNetwork, merge, merge_outdated};
 use crate::own_tasks::OwnTasks;
 use crate::tables::{Table, Tables};
 
@@ -154,6 +154,20 @@ fn under_a_stock_leader_gossip_adds_all_but_the_nodes_own_tasks() {
     assert_eq!(lines(&merged), expected);
     let services = merged.networks["net"].services.values();
     assert_eq!(services.map(|it| &it.name).collect::<Vec<_>>(), ["db", "web"]);
+}
+
+#[test]
+fn without_a_leader_our_other_nodes_speak_for_themselves_if_they_can() {
+    let outdated = |gossip: &[(u8, u8)]| {
+        lines(&merge_outdated(
+            stream(&[(5, OURS), (9, OWN)]),
+            &heard(gossip, true),
+            &Tables::default(),
+        ))
+    };
+    let own = "10.0.0.9 on 10.77.0.1 Draining";
+    assert_eq!(outdated(&[(6, OURS), (7, OWN)]), ["10.0.0.6 on 10.77.0.2 Serving", own]);
+    assert_eq!(outdated(&[]), ["10.0.0.5 on 10.77.0.2 Draining", own]);
 }
 
 #[test]

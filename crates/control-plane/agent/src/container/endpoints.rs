@@ -29,6 +29,7 @@ pub(super) async fn follow(
         }
         Err(status) => return Err(status),
     };
+    let _end = EndOnDrop(mixed);
     let (applied, mut to_acknowledge) = watch::channel(0);
     let (checked, mut to_report) = watch::channel(ReportRequest::default());
     let mut reporter = client.clone();
@@ -53,6 +54,15 @@ pub(super) async fn follow(
         ended = apply(overlays, mixed, frames, &applied, &checked) => ended,
         ended = report => ended,
         ended = acknowledge => ended,
+    }
+}
+
+/// The session may be dropped at any moment.
+struct EndOnDrop<'a>(&'a MixedOverlays);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.end_frames();
     }
 }
 

@@ -125,8 +125,12 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
     // Our worker does not stay behind a stock manager, where the leader could not ask it.
     await_check(&first, "2 of 5, 3 not checked");
 
+    // Our manager comes back with the frames of its own term, and can't learn of the new leader for a while.
     first.stop();
+    first.host().drop_packets("tcp dport 2377 drop; tcp sport 2377 drop");
     first.restart();
+    traffic[0].await_more(30);
+    first.host().drop_packets("");
     wait_until(PATIENCE * 2, "a stock manager to lead", || {
         leader(&first).starts_with("stock").then_some(())
     });
