@@ -1,7 +1,7 @@
 //! A swarm of several machines with the same engine: one of the two sides of a comparison.
 
 use anyhow::{Context, Result};
-use swarm_testkit::{Engine, Host, Lab, Output, busybox_image_tar};
+use swarm_testkit::{Engine, Host, Lab, Output, StockEngine, busybox_image_tar};
 
 use crate::api::Client;
 use crate::machine::Machine;
@@ -43,10 +43,14 @@ impl Side {
         Self::start("stock", layout, Machine::stock)
     }
 
-    /// Starts a swarm whose first machine is ours, and whose others are Docker's.
+    /// Starts a swarm whose first machine is ours, and whose others are Docker's with their default settings.
     pub(crate) fn mixed(layout: Layout) -> Result<Self> {
         Self::start("mixed", layout, |host| {
-            if host.name() == "mixed1" { Machine::ours(host) } else { Machine::stock(host) }
+            if host.name() == "mixed1" {
+                Machine::ours(host)
+            } else {
+                Machine::Stock(StockEngine::start(host, &[]))
+            }
         })
     }
 

@@ -1,5 +1,5 @@
 //! The throughput of one TCP connection between two hosts: over our overlays, a bare VXLAN, Docker's overlay, and one
-//! that spans both.
+//! that spans both kinds of node.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -30,26 +30,19 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A sender and a receiver.
 type Path = [Place; 2];
 
-/// Measures all paths. All swarms run at once, so that their rounds can alternate.
+/// Measures all paths. Both swarms run at once, so that their rounds can alternate.
 pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
     let start = |side: Result<Side>| {
         let side = side?;
-        anyhow::Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
+        Ok((between_tasks(&Overlay::create(&side, "plain")?)?, side))
     };
-    let stock = with_docker
-        .then(|| catch_panic(|| Ok([start(Side::stock(LAYOUT))?, start(Side::mixed(LAYOUT))?])));
+    let stock = with_docker.then(|| catch_panic(|| start(Side::stock(LAYOUT))));
     let rates = catch_panic(|| {
         let (path, ours) = start(Side::ours(LAYOUT))?;
         let encrypted =
             Overlay::create_with(&ours, "encrypted", json!({ "Options": { "encrypted": "" } }))?;
         let mut paths = vec![path, bare_vxlan(&ours), between_tasks(&encrypted)?];
-        if let Some(Ok([(stock, _), ([ours, theirs], _)])) = &stock {
-            paths.extend([
-                stock.clone(),
-                [ours.clone(), theirs.clone()],
-                [theirs.clone(), ours.clone()],
-            ]);
-        }
+        paths.extend(stock.iter().flatten().map(|(path, _)| path.clone()));
         interleave(&paths, ROUNDS, megabits_per_second)
     });
     let rates = match rates {
@@ -61,28 +54,30 @@ pub(crate) fn measure(with_docker: bool) -> Vec<Row> {
         vec![Samples::new(figure, Goal::TimesDocker(0.95), rates[path].clone())]
     };
     let mut rows = Row::merge(NAME, Ok(rate(0)), stock.map(|stock| stock.map(|_| rate(3))));
-    let mut shares = vec![
+    let shares = vec![
         share("TCP between tasks on two hosts / bare VXLAN", 0.9, &rates[0], &rates[1], "Mbit/s"),
         share(ENCRYPTED, 0.25, &rates[2], &rates[0], "Mbit/s"),
     ];
-    if let [stock, to_stock, from_stock] = &rates[3..] {
-        shares.push(share(
-            "TCP from our task to Docker's / between Docker's",
-            0.95,
-            to_stock,
-            stock,
-            "Mbit/s",
-        ));
-        shares.push(share(
-            "TCP from Docker's task to ours / between Docker's",
-            0.95,
-            from_stock,
-            stock,
-            "Mbit/s",
-        ));
-    }
     rows.extend(Row::merge(NAME, Ok(shares), None));
+    if with_docker {
+        rows.extend(Row::merge(NAME, catch_panic(between_kinds), None));
+    }
     rows
+}
+
+/// Measures a swarm of one node of ours and two of Docker's.
+fn between_kinds() -> Result<Vec<Samples>> {
+    let side = Side::mixed(Layout { workers: 2, ..LAYOUT })?;
+    let overlay = Overlay::create(&side, "mixed")?;
+    let [ours, theirs] = between_tasks(&overlay)?;
+    let other = overlay.start_one("other", 2)?;
+    let paths = [[theirs.clone(), other], [ours.clone(), theirs.clone()], [theirs, ours]];
+    let rates = interleave(&paths, ROUNDS, megabits_per_second)?;
+    let of_stock = |figure, path: usize| share(figure, 0.95, &rates[path], &rates[0], "Mbit/s");
+    Ok(vec![
+        of_stock("TCP from our task to Docker's / between Docker's", 1),
+        of_stock("TCP from Docker's task to ours / between Docker's", 2),
+    ])
 }
 
 fn between_tasks(overlay: &Overlay<'_>) -> Result<Path> {
