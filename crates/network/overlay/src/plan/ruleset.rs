@@ -116,6 +116,7 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
          @nh,64,16 set {NEXT_HOP_PREFIX} @nh,80,32 set @nh,112,32\n\
          add chain ip {TABLE} next_hop {{ type filter hook prerouting priority -300; policy accept; }}\n\
          flush chain ip {TABLE} next_hop\n\
+         add rule ip {TABLE} next_hop @ll,0,16 != {NEXT_HOP_PREFIX} accept\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip daddr {{ {subnets} }} meta pkttype set host accept\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 jump {DUPLICATION_CHAIN}\n\
          add rule ip {TABLE} next_hop {has_next_hop} drop\n"
@@ -242,6 +243,8 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     // A container's packet must not leave with this node's address, which the others trust. A node behind a NAT has
     // addresses that we don't know, so the destination says nothing.
     script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
+    // The node's own packets, which are nearly all, skip the other rules.
+    script.rule("masqueraded", "meta iif 0 accept");
     let as_node =
         if local.is_unspecified() { String::new() } else { format!("{ip} saddr {local}") };
     for kind in ["bridge", "veth"] {
@@ -249,9 +252,8 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
         script.rule("masqueraded", &format!("udp dport {port} {forwarded} {as_node} counter drop"));
     }
     // Nor must the packet of a stranger for whom this node is a NAT gateway.
-    let stranger = format!(
-        "meta iif != 0 ct status snat ct direction original ct original {ip} saddr != @{name}"
-    );
+    let stranger =
+        format!("ct status snat ct direction original ct original {ip} saddr != @{name}");
     script.rule(
         "masqueraded",
         &format!("udp dport {port} {ip} daddr @{name} {stranger} counter drop"),
