@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use swarm_base::Backoff;
 use swarm_proto::v1::watch_message::Event;
 use swarm_proto::v1::{Object as AnyObject, Resource, Secret, SecretSpec, WatchActionKind, object};
 use swarm_raft::RaftNode;
@@ -16,15 +17,19 @@ use tokio::task::JoinSet;
 /// Tasks change too often to report, and Docker has no events for them.
 const REPORTED: &[Kind] =
     &[Kind::Node, Kind::Service, Kind::Network, Kind::Secret, Kind::Config, Kind::Resource];
-/// The delay before the leader is asked again for its commit index. Changes in the meantime are missed.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
+/// The delay before the leader is asked again for its commit index. Changes in the meantime are missed. The delay
+/// grows because a stock leader sends its messages one at a time: if requests come faster than that, every answer
+/// comes too late, and the leader's entries wait behind them.
+const RETRY_FIRST: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(250);
 /// Enough for an election timeout. More would only pile up while the member is busy.
-const REQUESTS_MAX: usize = 100;
+const REQUESTS_MAX: usize = 10;
 
 /// Reports changes until the listener is gone. Changes that a follower receives as a snapshot are not reported.
 pub(crate) async fn report(store: Store, raft: RaftNode, listener: mpsc::Sender<Event>) {
-    while !has_caught_up(&raft).await {
-        tokio::time::sleep(RETRY_DELAY).await;
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+    while !has_caught_up(&raft, &mut backoff).await {
+        tokio::time::sleep(backoff.next_delay()).await;
     }
     let mut watch = store.watch(REPORTED);
     loop {
@@ -37,23 +42,23 @@ pub(crate) async fn report(store: Store, raft: RaftNode, listener: mpsc::Sender<
 }
 
 /// Whether this member has applied everything committed so far. Waits until there is a leader.
-async fn has_caught_up(raft: &RaftNode) -> bool {
+async fn has_caught_up(raft: &RaftNode, backoff: &mut Backoff) -> bool {
     let mut status = raft.watch();
     let leads = status.wait_for(|status| status.leader.is_some()).await.is_ok();
-    let Some(index) = commit_index(raft).await else { return false };
+    let Some(index) = commit_index(raft, backoff).await else { return false };
     leads && status.wait_for(|status| status.applied >= index).await.is_ok()
 }
 
 /// The result of the first request that ends. A leader drops requests until it has committed an entry of its term, and
 /// a dropped one fails only after an election timeout. So further requests don't wait for that.
-async fn commit_index(raft: &RaftNode) -> Option<u64> {
+async fn commit_index(raft: &RaftNode, backoff: &mut Backoff) -> Option<u64> {
     let mut requests = JoinSet::new();
     loop {
         if requests.len() < REQUESTS_MAX {
             let raft = raft.clone();
             requests.spawn(async move { raft.read_index().await.ok()?.ok() });
         }
-        if let Ok(ended) = tokio::time::timeout(RETRY_DELAY, requests.join_next()).await {
+        if let Ok(ended) = tokio::time::timeout(backoff.next_delay(), requests.join_next()).await {
             return ended?.ok()?;
         }
     }
