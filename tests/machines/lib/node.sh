@@ -10,7 +10,7 @@ docker() {
   docker_at /run/machine.sock "$@"
 }
 
-# The command line for the dockerd of `start_stock_engine`.
+# The command line for the dockerd of `start_stock_engine` or `start_stock_node`.
 stock() {
   docker_at /run/stock.sock "$@"
 }
@@ -58,6 +58,29 @@ start_stock_engine() {
   eventually docker version
   shows containerd stock version
   import_images stock busybox
+}
+
+# Starts Debian's dockerd as a node of its own, named `stock`. It has the machine's kernel and its second interface.
+start_stock_node() {
+  machine mv /opt/dockerd /usr/sbin/dockerd
+  machine systemctl restart swarm
+  machine ip netns add stock
+  machine ip link set eth1 netns stock
+  machine ip -netns stock -batch - <<END
+link set lo up
+link set eth1 up
+address add $stock_address/24 dev eth1
+END
+  # Without D-Bus, dockerd does not take the machine's firewalld for its own. So it makes its cgroups itself.
+  machine 'cat >/root/stock' <<END
+hostname stock
+echo '{"exec-opts": ["native.cgroupdriver=cgroupfs"]}' >/root/stock.json
+DBUS_SYSTEM_BUS_ADDRESS=unix:path=/none exec dockerd --config-file /root/stock.json 2>&1
+END
+  machine 'setsid --fork unshare --uts nsenter --net=/run/netns/stock systemd-cat -t stock sh /root/stock &>/dev/null'
+  eventually docker version
+  eventually shows containerd stock version
+  import_images stock busybox nginx
 }
 
 # inspect CONTAINER FIELD

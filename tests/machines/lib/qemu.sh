@@ -24,6 +24,7 @@ power_on() {
     -drive "file=$image/disk,format=raw,if=virtio,snapshot=on" \
     -drive "file=$state/second-disk,format=raw,if=virtio,snapshot=on" \
     -netdev tap,id=lan,ifname=machine,script=no,downscript=no -device virtio-net-pci,netdev=lan,romfile= \
+    -netdev tap,id=stock,ifname=stock,script=no,downscript=no -device virtio-net-pci,netdev=stock,romfile= \
     -device virtio-rng-pci 3>&-
   await_boot
 }

@@ -10,6 +10,7 @@ subnet=192.168.99.0/24
 server_address=192.168.99.1
 machine_address=192.168.99.101
 peer_address=192.168.99.102
+stock_address=192.168.99.103
 
 # Reads the definition of the machine with this name.
 load_definition() {

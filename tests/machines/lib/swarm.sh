@@ -46,7 +46,7 @@ reaches_both() {
   prints 'machine peer' echo "$answers"
 }
 
-# start_load ADDRESS...: sends requests to port 8080 of each address, each on a new connection, until `stop_load`.
+# start_load ADDRESS...: sends requests to `port`, or 8080, of each address, each on a new connection, until `stop_load`.
 start_load() {
   local address
   : >"$logs/$scenario.requests"
@@ -63,7 +63,7 @@ send_requests() {
   local answer sent
   while [ -e /run/load ]; do
     printf -v sent '%(%T)T'
-    if answer=$(get "http://$1:8080" 2>&1); then
+    if answer=$(get "http://$1:${port:-8080}" 2>&1); then
       echo "$sent $1 answered $answer"
     else
       echo "$sent $1 lost: $answer"

@@ -29,7 +29,7 @@ pub struct Allocator {
     pub(crate) addresses: Addresses,
     pub(crate) ports: Ports,
     numbers: Numbers,
-    stock: StockNodes,
+    pub(crate) stock: StockNodes,
     /// The ID of the ingress network.
     pub(crate) ingress: Option<String>,
     /// The objects to check.
@@ -68,7 +68,7 @@ impl ControlLoop for Allocator {
 
     fn observe(&mut self, now: SystemTime, tables: &Tables, change: &Change) {
         match change {
-            Change::Network(delta) => self.observe_network(delta),
+            Change::Network(delta) => self.observe_network(tables, delta),
             Change::Service(delta) => self.observe_service(now, tables, delta),
             Change::Task(delta) => self.observe_task(now, tables, delta),
             Change::Node(delta) => self.observe_node(now, tables, delta),
@@ -133,13 +133,13 @@ impl ControlLoop for Allocator {
 type Endpoints = BTreeMap<ServiceId, Option<Endpoint>>;
 
 impl Allocator {
-    fn observe_network(&mut self, delta: &Delta<Network>) {
+    fn observe_network(&mut self, tables: &Tables, delta: &Delta<Network>) {
         self.addresses.observe_network(delta);
         self.has_changed_networks = true;
         self.ingress.take_if(|id| delta.old.as_ref().is_some_and(|old| old.id == *id));
         delta.new.iter().for_each(|new| self.note_network(new));
         if delta.old.iter().chain(&delta.new).any(|network| network.is_ingress()) {
-            self.changed.extend(self.stock.ids().iter().cloned().map(Waiter::Node));
+            self.note_nodes(tables);
         }
         self.wake(&Cause::Network);
         if let Some(old) = &delta.old {
@@ -184,6 +184,11 @@ impl Allocator {
 
     fn observe_node(&mut self, now: SystemTime, tables: &Tables, delta: &Delta<Node>) {
         let Some(node) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
+        if self.stock.ids().is_empty()
+            && delta.new.as_ref().is_some_and(|new| new.is_stock_engine())
+        {
+            self.note_nodes(tables);
+        }
         let affected = if self.stock.set(&node.id, delta.new.as_deref()) {
             self.stock.ids().iter().cloned().collect()
         } else {
@@ -196,6 +201,10 @@ impl Allocator {
         self.addresses.observe(now, tables, delta);
         self.numbers.observe(delta);
         self.changed.insert(Waiter::Node(node.node_id()));
+    }
+
+    fn note_nodes(&mut self, tables: &Tables) {
+        self.changed.extend(tables.iter::<Node>().map(|node| Waiter::Node(node.node_id())));
     }
 
     fn note_network(&mut self, network: &Network) {

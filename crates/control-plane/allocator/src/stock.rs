@@ -1,11 +1,12 @@
 //! What stock Docker Engines need, and what their users must be told.
 //!
 //! A stock engine balances load in a namespace with an address of its own: one in the ingress network, and one in each
-//! overlay network of its tasks. Our nodes need none. Mirrors the nodes' part of SwarmKit's
-//! `manager/allocator/network.go`.
+//! overlay network of its tasks. Our nodes need only the first, and only beside stock engines. Mirrors the nodes' part
+//! of SwarmKit's `manager/allocator/network.go`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipnet::Ipv4Net;
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::node_status::State;
 use swarm_proto::v1::{Network, NetworkAttachment, Node, Task, TaskState};
@@ -42,6 +43,19 @@ impl StockNodes {
         &self.all
     }
 
+    /// Whether one of our nodes should have an address on the ingress network. It keeps the address after the last stock
+    /// engine has gone, since connections may still use it. In a large swarm, the nodes must not take the tasks' addresses.
+    fn needs_balancer(&self, tables: &Tables, node: &Node, ingress: &Network) -> bool {
+        let has_one = node
+            .ingress_attachment()
+            .and_then(|it| it.network.as_ref())
+            .is_some_and(|it| it.id == ingress.id);
+        let has_room = || tables.len::<Node>() <= size(ingress) / 2;
+        ingress.is_shareable()
+            && !node.lacks_gossip()
+            && (has_one || !self.all.is_empty() && has_room())
+    }
+
     /// Whether a task runs on an overlay network that no longer connects it, and does not say so yet. Without a stock
     /// manager, the new tasks of a network that the two kinds of nodes can't share go to our nodes.
     pub(crate) fn is_cut_off(&self, tables: &Tables, task: &Task) -> bool {
@@ -52,7 +66,7 @@ impl StockNodes {
             && task.is_running()
             && task.desired_state() == TaskState::Running
             && task.status.as_ref().is_some_and(|status| status.err.is_empty())
-            && overlays(task).any(|network| network.unshared_feature().is_some())
+            && overlays(task).any(|network| !is_shared(tables, network))
             && tables.get::<Node>(&task.node_id).is_some_and(|node| is_ready(node))
     }
 }
@@ -64,11 +78,11 @@ impl Allocator {
         tables: &Tables,
         node: &Node,
     ) -> Vec<NetworkAttachment> {
-        if !node.is_stock_engine() {
-            return Vec::new();
-        }
+        let is_stock = node.is_stock_engine();
         let ingress = self.ingress.as_ref().and_then(|id| tables.get::<Network>(id));
-        let tasks = tables.tasks_by_node(&node.id).filter(|task| is_on_node(task));
+        let ingress = ingress.filter(|it| is_stock || self.stock.needs_balancer(tables, node, it));
+        let tasks = is_stock.then(|| tables.tasks_by_node(&node.id)).into_iter().flatten();
+        let tasks = tasks.filter(|task| is_on_node(task));
         let networks = tasks.flat_map(|task| overlays(task)).chain(ingress.map(|it| &**it));
         let mut needed: BTreeMap<&str, &Network> = networks.map(|it| (&*it.id, it)).collect();
         let mut attachments = node.attachments.clone();
@@ -100,6 +114,18 @@ pub(crate) fn cut_off(task: &Task) -> Task {
 /// Whether a task's node must be attached to the task's overlay networks.
 pub(crate) fn is_on_node(task: &Task) -> bool {
     task.state() >= TaskState::Assigned && !is_finished(task) && overlays(task).next().is_some()
+}
+
+fn is_shared(tables: &Tables, network: &Network) -> bool {
+    let has_esp = network.is_encrypted() && tables.iter::<Node>().any(|node| node.has_esp());
+    network.unshared_feature(has_esp).is_none()
+}
+
+/// The number of IPv4 addresses in a network's subnets.
+fn size(network: &Network) -> usize {
+    let configs = network.ipam.iter().flat_map(|ipam| &ipam.configs);
+    let subnets = configs.filter_map(|config| config.subnet.parse::<Ipv4Net>().ok());
+    subnets.map(|subnet| 1 << (32 - subnet.prefix_len())).sum()
 }
 
 fn overlays(task: &Task) -> impl Iterator<Item = &Network> {

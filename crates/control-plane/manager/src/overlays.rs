@@ -1,6 +1,6 @@
 //! The rules that keep overlay networks away from leaders that cannot serve them.
 //!
-//! Under a stock leader, our nodes have plain networks only, and only if they all take part in Docker's gossip. Under a
+//! Under a stock leader, our nodes have no networks with IPv6, and others only if they all take part in the gossip. Under a
 //! leader of our oldest version they have none. So a swarm gets no other networks while it has such a manager, and no such
 //! manager while it uses them.
 
@@ -8,6 +8,7 @@ use swarm_allocator::publishes_on_ingress;
 use swarm_proto::network::Feature;
 use swarm_proto::v1::{Network, Node, Service};
 use swarm_store::{Object as _, Tables};
+use swarm_task_rules::endpoints::places;
 use tonic::Status;
 
 /// Refuses `what` while a manager could not serve a network with this feature. A manager that has not described itself
@@ -37,14 +38,16 @@ pub(crate) fn check_managers(
 
 /// Refuses a new manager that does not serve endpoints, if the swarm needs them. The ingress network alone needs none.
 pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result<(), Status> {
-    let networks = tables.iter::<Network>().filter(|it| it.is_overlay() && !it.is_ingress());
-    let networks = networks.map(|it| {
-        (format!("the swarm has the overlay network {}", it.name()), it.unshared_feature())
+    let has_esp = !encrypts_without_esp(tables);
+    let networks = tables.iter::<Network>().filter(|network| network.is_overlay());
+    let mut uses = networks.filter_map(|network| {
+        let usage = if network.is_ingress() {
+            format!("service {} publishes an ingress port", publisher(tables)?.name())
+        } else {
+            format!("the swarm has the overlay network {}", network.name())
+        };
+        Some((usage, network.unshared_feature(has_esp)))
     });
-    let ports = publisher(tables).map(|it| {
-        (format!("service {} publishes an ingress port", it.name()), Some(Feature::Ingress))
-    });
-    let mut uses = networks.chain(ports);
     match uses.find_map(|(usage, feature)| Some((usage, obstacle(tables, is_stock, feature)?))) {
         None => Ok(()),
         Some((usage, obstacle)) => Err(Status::failed_precondition(format!(
@@ -53,10 +56,22 @@ pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result
     }
 }
 
+/// Whether a node of ours that lacks ESP has a task on an encrypted network.
+fn encrypts_without_esp(tables: &Tables) -> bool {
+    let nodes = tables.iter::<Node>().filter(|node| node.data_path().is_some() && !node.has_esp());
+    let tasks = nodes.flat_map(|node| tables.tasks_by_node(&node.id));
+    tasks
+        .filter(|task| !task.has_ended())
+        .any(|task| places(task).any(|place| place.network.is_encrypted()))
+}
+
 /// Why a network would not work under a leader that serves no endpoints.
 fn obstacle(tables: &Tables, is_stock: bool, feature: Option<Feature>) -> Option<String> {
     match feature {
         _ if !is_stock => Some("nodes don't learn where tasks run".to_owned()),
+        Some(Feature::Encryption) => {
+            Some("tasks on nodes whose kernel has no ESP are cut off".to_owned())
+        }
         Some(feature) => Some(format!("{} work on stock engines only", feature.name())),
         None => tables.iter::<Node>().find(|node| node.lacks_gossip()).map(|node| {
             format!("node {}, which runs an older version, has no overlay networks", hostname(node))

@@ -138,8 +138,7 @@ impl<'a> Gossiper<'a> {
     }
 
     fn publish(&mut self) {
-        let endpoints =
-            self.links.tasks.borrow_and_update().endpoints(self.saved.settings.tunnel_end);
+        let endpoints = self.links.tasks.borrow_and_update().endpoints(&self.saved.settings);
         self.member.publish(Instant::now(), &endpoints);
         if !self.networks.iter().eq(endpoints.keys()) {
             self.networks = endpoints.into_keys().collect();

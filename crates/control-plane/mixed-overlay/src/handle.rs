@@ -10,13 +10,14 @@ use parking_lot::Mutex;
 use swarm_gossip::PORT;
 use swarm_overlay::{Error, Overlays, Result};
 use swarm_proto::endpoints::Frame;
+use swarm_proto::network::Feature;
 use swarm_proto::v1::{SessionMessage, Task, TaskStatus};
 use swarm_task_rules::endpoints::places;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::gossiper::{Gossiper, Links};
-use crate::merge::{Heard, merge, merge_outdated};
+use crate::merge::{Heard, introduce, merge, merge_outdated};
 use crate::own_tasks::OwnTasks;
 use crate::settings::{Addresses, Saved, Settings};
 use crate::tables::Tables;
@@ -124,7 +125,7 @@ impl MixedOverlays {
     /// Takes the keys and the managers' addresses from a message of the session.
     pub fn observe(&self, message: &SessionMessage) {
         let addresses = self.0.addresses.lock().as_ref().map(|source| source()).unwrap_or_default();
-        let settings = Settings::of(message, addresses);
+        let settings = Settings::of(message, addresses, self.esp_error().is_none());
         self.change(|situation| {
             situation.settings = settings.or(situation.settings.take());
             if let Some(node) = &message.node {
@@ -219,16 +220,22 @@ impl MixedOverlays {
 
     /// Why this node can't have the networks of a task that a stock leader has given it.
     pub fn refusal(&self, task: &Task) -> Option<String> {
-        let feature = places(task).find_map(|place| place.network.unshared_feature());
-        let name = feature.filter(|_| self.0.situation.borrow().has_stock_leader)?.name();
-        Some(format!("{name} not available on this node: the leader is a stock Docker Engine"))
+        let esp_error = self.esp_error();
+        let feature =
+            places(task).find_map(|place| place.network.unshared_feature(esp_error.is_none()));
+        let feature = feature.filter(|_| self.0.situation.borrow().has_stock_leader)?;
+        let cause = esp_error.filter(|_| feature == Feature::Encryption);
+        let cause = cause.unwrap_or("the leader is a stock Docker Engine");
+        Some(format!("{} not available on this node: {cause}", feature.name()))
     }
 
     /// Waits for a moment until the node knows the names that stock engines have on one of its networks.
     pub async fn await_names(&self, network: &str) {
-        let is_shared =
-            self.0.overlays.network(network).is_none_or(|it| it.unshared_feature().is_none());
-        if !(is_shared && self.0.situation.borrow().is_mixed) {
+        let definition = self.0.overlays.network(network);
+        let has_names = |settings: &Settings| {
+            definition.is_none_or(|it| settings.shares(&it) && !it.is_ingress())
+        };
+        if !self.0.situation.borrow().gossip().is_some_and(has_names) {
             return;
         }
         let is_complete = |heard: &Heard| heard.get(network).is_some_and(|it| it.is_complete);
@@ -250,6 +257,12 @@ impl MixedOverlays {
         if has_listeners {
             sleep(WITHDRAWAL).await;
         }
+    }
+
+    /// The node has probed its kernel before its first session.
+    fn esp_error(&self) -> Option<&str> {
+        let error = &self.0.overlays.known_support()?.esp_error;
+        Some(error.as_str()).filter(|error| !error.is_empty())
     }
 
     /// A sentence for each engine that the leader has named, and that is not in the gossip.
@@ -292,17 +305,16 @@ impl MixedOverlays {
 
     fn merged(&self, stream: &Tables, heard: &Heard, before: &Tables) -> Tables {
         let situation = self.0.situation.borrow().clone();
+        let keys = situation.settings.as_ref().map_or(&[][..], |settings| &settings.ipsec_keys);
         let base = match &situation.settings {
             _ if stream.is_numbered() && !situation.has_frames => {
-                return merge_outdated(stream.clone(), heard, before);
+                return merge_outdated(introduce(stream.clone(), keys), heard, before);
             }
             _ if stream.is_numbered() => stream.clone(),
-            Some(settings) => {
-                self.0.tasks.borrow().tables(settings.tunnel_end, settings.vxlan_port)
-            }
+            Some(settings) => self.0.tasks.borrow().tables(settings),
             None => return before.clone(),
         };
-        merge(base, heard, before)
+        merge(introduce(base, keys), heard, before)
     }
 
     /// Runs to its end even if the caller gives up, since each frame builds on the one before.

@@ -10,7 +10,7 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
 use swarm_proto::id::NetworkId;
 use swarm_proto::network::UNNUMBERED;
-use swarm_proto::v1::Network;
+use swarm_proto::v1::{EncryptionKey, Network, PortConfig};
 
 use crate::own_tasks::service_record;
 use crate::tables::{Table, Tables};
@@ -33,6 +33,15 @@ struct Remote {
     tunnel_end: IpAddr,
 }
 
+/// Tells the node's networks that the swarm is mixed, and gives them the keys for ESP.
+pub(crate) fn introduce(mut tables: Tables, ipsec_keys: &[EncryptionKey]) -> Tables {
+    if let Some(own) = tables.peers.get_mut(&tables.own_number) {
+        own.is_mixed = true;
+        own.ipsec_keys = ipsec_keys.to_vec();
+    }
+    tables
+}
+
 /// `before` is the previous result. Its nodes keep their numbers.
 pub(crate) fn merge(tables: Tables, heard: &Heard, before: &Tables) -> Tables {
     let known_ends = tables.peers.values().filter_map(tunnel_end).collect();
@@ -47,11 +56,13 @@ fn add_gossip(
     known_ends: &BTreeSet<IpAddr>,
 ) -> Tables {
     let is_from_leader = tables.is_numbered();
-    let own_end = tables.peers.get(&tables.own_number).and_then(tunnel_end);
+    let own = tables.peers.get(&tables.own_number);
+    let own_end = own.and_then(tunnel_end);
+    let has_esp = own.is_some_and(|own| !own.ipsec_keys.is_empty());
     let mut numbers = Numbers::new(&tables, before);
     let nothing = HeardNetwork::default();
     for (id, table) in &mut tables.networks {
-        if table.definition.unshared_feature().is_some() {
+        if table.definition.unshared_feature(has_esp).is_some() {
             continue;
         }
         let heard = heard.get(id).unwrap_or(&nothing);
@@ -78,6 +89,17 @@ fn add_gossip(
                 .into_iter()
                 .for_each(|it| add_service(table, it));
         }
+    }
+    if !is_from_leader {
+        tables
+            .networks
+            .values_mut()
+            .filter(|table| table.definition.is_ingress())
+            .for_each(assign_ports);
+        // As under our leader, the node has the ingress network only while a port is published.
+        tables
+            .networks
+            .retain(|_, table| !table.definition.is_ingress() || !table.services.is_empty());
     }
     tables.peers.extend(numbers.given.into_iter().map(|(end, number)| {
         (number, Peer { number, address: end.to_string(), is_from_gossip: true, ..Peer::default() })
@@ -112,7 +134,17 @@ impl Remote {
             Some(_) => State::Serving,
         };
         let service = listing.as_ref().and_then(|it| it.service.clone()).map(service_record);
+        let ports =
+            listing.iter().flat_map(|it| &it.service).flat_map(|service| &service.ports).map(
+                |port| PortConfig {
+                    protocol: port.protocol,
+                    target_port: port.target,
+                    published_port: port.published,
+                    ..PortConfig::default()
+                },
+            );
         let record = EndpointRecord {
+            ports: ports.collect(),
             address: endpoint.address.addr().into(),
             service_id: service.as_ref().map(|service| service.id.clone()).unwrap_or_default(),
             state: state.into(),
@@ -155,6 +187,20 @@ fn add_service(table: &mut Table, service: ServiceRecord) {
     known.aliases.extend(service.aliases);
     known.aliases.sort();
     known.aliases.dedup();
+}
+
+/// Gives each service on the ingress network the ports of its tasks. A port that has passed to another service belongs to
+/// the one whose tasks serve.
+fn assign_ports(table: &mut Table) {
+    table.services.values_mut().for_each(|service| service.ports.clear());
+    let mut records: Vec<_> = table.endpoints.values().collect();
+    records.sort_by_key(|record| record.state() != State::Serving);
+    let mut taken = BTreeSet::new();
+    for record in records {
+        let Some(service) = table.services.get_mut(&record.service_id) else { continue };
+        let free = record.ports.iter().filter(|it| taken.insert((it.protocol, it.published_port)));
+        service.ports.extend(free.cloned());
+    }
 }
 
 /// The numbers that stand for nodes from gossip. They mean nothing to other nodes, and leaders give such high ones last.

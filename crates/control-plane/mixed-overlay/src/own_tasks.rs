@@ -1,18 +1,20 @@
 //! The node's own tasks on overlay networks, each with the status that the node has given it. Pure.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
-use swarm_gossip::{Endpoint, Listing, Service};
+use swarm_gossip::{Endpoint, Listing, Port, Service};
 use swarm_overlay::published_mac;
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer, ServiceRecord};
 use swarm_proto::id::{NetworkId, TaskId};
 use swarm_proto::network::UNNUMBERED;
-use swarm_proto::v1::{Annotations, Task, TaskState, TaskStatus};
-use swarm_task_rules::endpoints::{Place, endpoint, endpoint_state, places, virtual_ip};
+use swarm_proto::v1::{Annotations, Network, Task, TaskState, TaskStatus};
+use swarm_task_rules::endpoints::{
+    Place, endpoint, endpoint_state, ingress_ports, places, virtual_ip,
+};
 
+use crate::settings::Settings;
 use crate::tables::{Table, Tables};
 
 /// The tasks have only the fields that their endpoints depend on.
@@ -69,10 +71,20 @@ impl OwnTasks {
     }
 
     /// What our leader would send if the swarm had only this node.
-    pub(crate) fn tables(&self, tunnel_end: IpAddr, vxlan_port: u32) -> Tables {
-        let own = Peer { number: UNNUMBERED, address: tunnel_end.to_string(), ..Peer::default() };
+    pub(crate) fn tables(&self, settings: &Settings) -> Tables {
+        let balancer = settings.balancer();
+        let own = Peer {
+            number: UNNUMBERED,
+            address: settings.tunnel_end.to_string(),
+            ingress_address: balancer.as_ref().map_or(0, |place| place.address),
+            ..Peer::default()
+        };
+        let vxlan_port = settings.vxlan_port;
         let peers = BTreeMap::from([(UNNUMBERED, own)]);
         let mut tables = Tables { own_number: UNNUMBERED, vxlan_port, peers, ..Tables::default() };
+        let table_of =
+            |network: &Network| Table { definition: network.clone(), ..Table::default() };
+        tables.networks.extend(balancer.map(|it| (it.network.network_id(), table_of(it.network))));
         let mut records: Vec<_> = self.records().collect();
         // If an address or a service has several records, one that drains gives way.
         records.sort_by_key(|(.., record)| record.state() != State::Draining);
@@ -80,7 +92,7 @@ impl OwnTasks {
             let table = tables
                 .networks
                 .entry(place.network.network_id())
-                .or_insert_with(|| Table { definition: place.network.clone(), ..Table::default() });
+                .or_insert_with(|| table_of(place.network));
             let service = service(task, &place).map(service_record);
             table.services.extend(service.map(|it| (it.id.clone().into(), it)));
             table.endpoints.insert(record.address, record);
@@ -89,23 +101,36 @@ impl OwnTasks {
     }
 
     /// What the node tells the gossip.
-    pub(crate) fn endpoints(&self, tunnel_end: IpAddr) -> BTreeMap<NetworkId, Vec<Endpoint>> {
+    pub(crate) fn endpoints(&self, settings: &Settings) -> BTreeMap<NetworkId, Vec<Endpoint>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
-        for (task, place, record) in self.records() {
-            let names = record.names.split_first().filter(|_| record.state() != State::Starting);
+        let mut add = |id: &str, place: &Place<'_>, listing| {
+            all.entry(place.network.network_id()).or_default().push(Endpoint {
+                id: id.to_owned(),
+                address: Ipv4Net::new_assert(place.address.into(), place.prefix_len),
+                mac: published_mac(place.address.into()).0,
+                tunnel_end: settings.tunnel_end,
+                listing,
+            });
+        };
+        if let Some(place) = settings.balancer() {
+            add("balancer", &place, None);
+        }
+        for (task, place, record) in self.records().filter(|(_, at, _)| settings.shares(at.network))
+        {
+            // Nobody resolves names on the ingress network, but a stock engine ignores a record without one.
+            let names = if place.network.is_ingress() {
+                Some((&task.id, &[][..]))
+            } else {
+                record.names.split_first()
+            };
+            let names = names.filter(|_| record.state() != State::Starting);
             let listing = names.map(|(name, aliases)| Listing {
                 name: name.clone(),
                 aliases: aliases.to_vec(),
                 service: service(task, &place),
                 is_disabled: record.state() == State::Draining,
             });
-            all.entry(place.network.network_id()).or_default().push(Endpoint {
-                id: task.id.clone(),
-                address: Ipv4Net::new_assert(place.address.into(), place.prefix_len),
-                mac: published_mac(place.address.into()).0,
-                tunnel_end,
-                listing,
-            });
+            add(&task.id, &place, listing);
         }
         all
     }
@@ -123,7 +148,7 @@ impl OwnTasks {
 }
 
 pub(crate) fn service_record(service: Service) -> ServiceRecord {
-    let Service { id, name, aliases, virtual_ip } = service;
+    let Service { id, name, aliases, virtual_ip, .. } = service;
     ServiceRecord {
         id,
         name,
@@ -134,17 +159,26 @@ pub(crate) fn service_record(service: Service) -> ServiceRecord {
 }
 
 fn shared_places(task: &Task) -> impl Iterator<Item = Place<'_>> {
-    places(task).filter(|place| place.network.unshared_feature().is_none())
+    places(task).filter(|place| place.network.is_shareable())
 }
 
 /// The task's service, as it was when the task was created.
 fn service(task: &Task, place: &Place<'_>) -> Option<Service> {
     let annotations = task.service_annotations.as_ref().filter(|_| !task.service_id.is_empty())?;
+    let ports = ingress_ports(task.endpoint.as_ref().filter(|_| place.network.is_ingress()));
     Some(Service {
         id: task.service_id.clone(),
         name: annotations.name.clone(),
         aliases: place.aliases.to_vec(),
         virtual_ip: virtual_ip(task.endpoint.as_ref(), place.network),
+        ports: ports
+            .map(|port| Port {
+                name: port.name.clone(),
+                protocol: port.protocol,
+                target: port.target_port,
+                published: port.published_port,
+            })
+            .collect(),
     })
 }
 

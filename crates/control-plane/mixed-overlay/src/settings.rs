@@ -10,10 +10,14 @@ use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
 use swarm_gossip::{Keyring, MemberName, PORT};
 use swarm_proto::network::VXLAN_PORT;
-use swarm_proto::v1::SessionMessage;
+use swarm_proto::v1::{EncryptionKey, Network, NetworkAttachment, SessionMessage};
+use swarm_task_rules::endpoints::Place;
 
 /// The version of the format. A file with another version is ignored.
 const VERSION: u32 = 1;
+
+/// The subsystem of the keys for ESP.
+const IPSEC: &str = "networking:ipsec";
 
 /// The addresses that the node was given when it joined.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,7 +30,7 @@ pub struct Addresses {
     pub data_path: Option<IpAddr>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) listen: SocketAddr,
     pub(crate) advertised: SocketAddr,
@@ -34,9 +38,15 @@ pub(crate) struct Settings {
     pub(crate) vxlan_port: u32,
     pub(crate) keys: Keyring,
     pub(crate) managers: Vec<SocketAddr>,
+    /// Oldest first. Empty if the kernel lacks ESP.
+    #[serde(default, with = "encoded")]
+    pub(crate) ipsec_keys: Vec<EncryptionKey>,
+    /// The node's own place on the ingress network, if it has one.
+    #[serde(default, with = "encoded")]
+    attachments: Vec<NetworkAttachment>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Saved {
     version: u32,
     pub(crate) name: MemberName,
@@ -47,13 +57,21 @@ pub(crate) struct Saved {
 
 impl Settings {
     /// `None` if the message lacks the keys or the node's address.
-    pub(crate) fn of(message: &SessionMessage, addresses: Addresses) -> Option<Self> {
+    pub(crate) fn of(
+        message: &SessionMessage,
+        addresses: Addresses,
+        has_esp: bool,
+    ) -> Option<Self> {
         let node = message.node.as_ref()?;
         let seen = node.address().parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
         let advertised = addresses.advertised.or(seen)?;
         let any: IpAddr = if advertised.is_ipv6() { [0; 16].into() } else { [0; 4].into() };
         let listen = addresses.listen.filter(|ip| !ip.is_unspecified()).unwrap_or(any);
         let managers = message.managers.iter().filter_map(|it| it.peer.as_ref()?.addr.parse().ok());
+        let keys = message.network_bootstrap_keys.iter();
+        let mut ipsec_keys: Vec<_> =
+            keys.filter(|key| has_esp && key.subsystem == IPSEC).cloned().collect();
+        ipsec_keys.sort_by_key(|key| key.lamport_time);
         Some(Self {
             listen: (listen, PORT).into(),
             advertised: (advertised, PORT).into(),
@@ -61,7 +79,19 @@ impl Settings {
             vxlan_port: if node.vxlanudp_port == 0 { VXLAN_PORT } else { node.vxlanudp_port },
             keys: Keyring::of(&message.network_bootstrap_keys)?,
             managers: managers.map(|at: SocketAddr| (at.ip(), PORT).into()).collect(),
+            ipsec_keys,
+            attachments: node.ingress_attachment().into_iter().cloned().collect(),
         })
+    }
+
+    /// Whether this node can share a network with stock engines.
+    pub(crate) fn shares(&self, network: &Network) -> bool {
+        network.unshared_feature(!self.ipsec_keys.is_empty()).is_none()
+    }
+
+    /// The address from which the node passes on the connections to ingress ports.
+    pub(crate) fn balancer(&self) -> Option<Place<'_>> {
+        self.attachments.iter().filter_map(Place::of).find(|place| self.shares(place.network))
     }
 
     /// Whether one member can serve both.
@@ -91,5 +121,23 @@ impl Saved {
         if let Err(error) = write() {
             tracing::warn!(path = %path.display(), %error, "can't save the state of the gossip");
         }
+    }
+}
+
+/// Saves protocol buffers in their own encoding.
+mod encoded {
+    use prost::Message;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(all: &[impl Message], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(all.iter().map(Message::encode_to_vec))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>, M: Message + Default>(
+        from: D,
+    ) -> Result<Vec<M>, D::Error> {
+        let all = Vec::<Vec<u8>>::deserialize(from)?;
+        all.iter().map(|bytes| M::decode(&bytes[..]).map_err(D::Error::custom)).collect()
     }
 }

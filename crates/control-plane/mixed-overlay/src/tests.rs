@@ -5,17 +5,18 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use swarm_gossip::{Endpoint, Listing, MemberName, Service};
+use swarm_gossip::{Endpoint, Listing, MemberName, Port, Service};
 use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Frame, Peer};
 use swarm_proto::network::{ENCRYPTED_OPTION, UNNUMBERED};
 use swarm_proto::v1::{
-    Annotations, Driver, IpamConfig, IpamOptions, Network, NetworkAttachment, Task, TaskState,
-    TaskStatus,
+    Annotations, Driver, EncryptionKey, IpamConfig, IpamOptions, Network, NetworkAttachment,
+    NetworkSpec, Node, PortConfig, SessionMessage, Task, TaskState, TaskStatus,
 };
 
-use crate::merge::{Heard, HeardNetwork, merge, merge_outdated};
+use crate::merge::{Heard, HeardNetwork, introduce, merge, merge_outdated};
 use crate::own_tasks::OwnTasks;
+use crate::settings::{Addresses, Settings};
 use crate::tables::{Table, Tables};
 
 /// The hosts: this node, another one of ours, and a stock engine.
@@ -111,10 +112,35 @@ fn task(network: Network) -> Task {
     }
 }
 
+/// The settings of this node, which has the address 10.0.0.2 on the ingress network.
+fn settings(ingress: Option<Network>, has_esp: bool) -> Settings {
+    let key = |subsystem: &str| EncryptionKey {
+        subsystem: subsystem.into(),
+        key: vec![1; 16],
+        ..Default::default()
+    };
+    let attachment = NetworkAttachment {
+        network: ingress.map(Into::into),
+        addresses: vec!["10.0.0.2/25".into()],
+        ..Default::default()
+    };
+    let message = SessionMessage {
+        node: Some(Node { attachments: vec![attachment], ..Node::default() }),
+        network_bootstrap_keys: ["networking:gossip", "networking:ipsec"].map(key).into(),
+        ..SessionMessage::default()
+    };
+    let addresses = Addresses { advertised: Some(host(OWN)), ..Addresses::default() };
+    Settings::of(&message, addresses, has_esp).unwrap()
+}
+
+fn ingress() -> Network {
+    Network { spec: Some(NetworkSpec { ingress: true, ..NetworkSpec::default() }), ..network() }
+}
+
 fn own_tables() -> Tables {
     let mut tasks = OwnTasks::default();
     tasks.assign(&task(network()));
-    tasks.tables(host(OWN), 4789)
+    tasks.tables(&settings(None, true))
 }
 
 fn lines(tables: &Tables) -> Vec<String> {
@@ -179,21 +205,73 @@ fn routes_stay_until_the_gossip_is_complete() {
 }
 
 #[test]
-fn an_encrypted_network_takes_no_part() {
+fn an_encrypted_network_takes_part_only_with_esp() {
     let options = [(ENCRYPTED_OPTION.into(), String::new())].into();
     let encrypted =
         Network { driver_state: Some(Driver { name: "overlay".into(), options }), ..network() };
-    assert!(!OwnTasks::default().assign(&task(encrypted.clone())));
-    let mut tables = stream(&[]);
-    tables.networks.values_mut().for_each(|table| table.definition = encrypted.clone());
-    assert_eq!(merge(tables.clone(), &heard(&[(8, STOCK)], true), &Tables::default()), tables);
+    let mut tasks = OwnTasks::default();
+    tasks.assign(&task(encrypted));
+    for has_esp in [false, true] {
+        let settings = settings(None, has_esp);
+        assert_eq!(tasks.endpoints(&settings).len(), usize::from(has_esp));
+        let tables = introduce(tasks.tables(&settings), &settings.ipsec_keys);
+        let merged = merge(tables, &heard(&[(8, STOCK)], true), &Tables::default());
+        assert_eq!(lines(&merged).len(), 1 + usize::from(has_esp));
+    }
+}
+
+#[test]
+fn a_node_publishes_its_balancer_and_the_ports_of_its_tasks() {
+    let port = PortConfig {
+        name: "http".into(),
+        published_port: 8080,
+        target_port: 80,
+        ..Default::default()
+    };
+    let endpoint = Some(swarm_proto::v1::Endpoint { ports: vec![port], ..Default::default() });
+    let mut tasks = OwnTasks::default();
+    tasks.assign(&Task { endpoint, status: Some(status(TaskState::Running)), ..task(ingress()) });
+    let published = tasks.endpoints(&settings(Some(ingress()), false));
+    let [balancer, task] = &published["net"][..] else { panic!("{published:?}") };
+    assert_eq!((balancer.address.to_string().as_str(), &balancer.listing), ("10.0.0.2/25", &None));
+    let ports = task.listing.clone().unwrap().service.unwrap().ports;
+    assert_eq!(ports, [Port { name: "http".into(), protocol: 0, target: 80, published: 8080 }]);
+}
+
+#[test]
+fn under_a_stock_leader_a_port_belongs_to_the_service_that_serves_it() {
+    let merged = |gossip: &Heard| {
+        let tables = OwnTasks::default().tables(&settings(Some(ingress()), false));
+        merge(tables, gossip, &Tables::default())
+    };
+    assert!(merged(&heard(&[], true)).networks.is_empty(), "no port is published");
+
+    let mut gossip = heard(&[(5, STOCK), (6, STOCK)], true);
+    let endpoints = gossip.values_mut().flat_map(|network| &mut network.endpoints);
+    for ((_, endpoint), id) in endpoints.zip(["old", "new"]) {
+        let ports = vec![Port { published: 8080, target: 80, ..Port::default() }];
+        let service = Some(Service { id: id.into(), ports, ..Service::default() });
+        endpoint.listing =
+            Some(Listing { service, is_disabled: id == "old", ..Listing::default() });
+    }
+    let merged = merged(&gossip);
+    let services = merged.networks["net"].services.values();
+    let ports: Vec<_> = services.map(|it| (it.id.as_str(), it.ports.len())).collect();
+    assert_eq!(ports, [("new", 1), ("old", 0)]);
+}
+
+#[test]
+fn the_next_daemon_reads_the_balancer_and_the_keys() {
+    let saved = settings(Some(ingress()), true);
+    let read: Settings = serde_json::from_str(&serde_json::to_string(&saved).unwrap()).unwrap();
+    assert!(read == saved && read.balancer().is_some() && read.ipsec_keys.len() == 1);
 }
 
 #[test]
 fn a_task_has_a_route_until_it_ends_and_names_while_it_serves() {
     let mut tasks = OwnTasks::default();
     let published = |tasks: &OwnTasks| {
-        let endpoint = tasks.endpoints(host(OWN)).into_values().flatten().next()?;
+        let endpoint = tasks.endpoints(&settings(None, true)).into_values().flatten().next()?;
         Some(
             endpoint
                 .listing

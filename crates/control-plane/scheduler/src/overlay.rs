@@ -1,7 +1,7 @@
 //! Which nodes can take a task with overlay networks.
 //!
-//! Our nodes and stock engines share plain networks through Docker's gossip. Any other network works on one kind of node
-//! only: on stock engines while one of them may lead, and otherwise on ours.
+//! Our nodes and stock engines share networks through Docker's gossip. A network that they can't share works on one kind
+//! of node only: on stock engines while one of them may lead, and otherwise on ours.
 
 use std::sync::Arc;
 
@@ -16,7 +16,9 @@ const OVERLAY_NETWORKS: &str = "overlay networks";
 /// The kinds of nodes in a swarm that limit where overlay networks work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mix {
+    has_stock_engine: bool,
     has_stock_manager: bool,
+    has_node_with_esp: bool,
     /// Its tasks could not reach those on stock engines.
     has_node_without_gossip: bool,
 }
@@ -24,9 +26,16 @@ pub(crate) struct Mix {
 impl Mix {
     pub(crate) fn of<'a>(nodes: impl IntoIterator<Item = &'a Arc<Node>>) -> Self {
         nodes.into_iter().fold(Self::default(), |mix, node| Self {
+            has_stock_engine: mix.has_stock_engine || node.is_stock_engine(),
+            has_node_with_esp: mix.has_node_with_esp || node.has_esp(),
             has_stock_manager: mix.has_stock_manager || node.is_stock_manager(),
             has_node_without_gossip: mix.has_node_without_gossip || node.lacks_gossip(),
         })
+    }
+
+    /// If none of our nodes has ESP, a stock worker does not take encrypted networks away from them.
+    fn uses_esp(self) -> bool {
+        self.has_stock_manager || self.has_stock_engine && self.has_node_with_esp
     }
 
     pub(crate) fn of_swarm(tables: &Tables) -> Self {
@@ -40,8 +49,8 @@ pub(crate) enum OverlayNeeds {
     /// The task has no overlay network.
     #[default]
     Nothing,
-    /// A node of either kind.
-    Shared,
+    /// A node of either kind. For encryption, ours must have ESP.
+    Shared { encryption: bool },
     /// A stock engine. Without a feature, the cause is a node that lacks the gossip.
     StockEngine(Option<Feature>),
     /// One of our nodes, with these features.
@@ -52,22 +61,27 @@ impl OverlayNeeds {
     pub(crate) fn of(task: &Task, mix: Mix) -> Self {
         let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
         let overlays = networks.filter(|network| network.is_overlay());
-        let cause = overlays.clone().find_map(|network| network.unshared_feature());
+        let cause = overlays.clone().find_map(|network| network.unshared_feature(mix.uses_esp()));
+        let encryption = overlays.clone().any(|network| network.is_encrypted());
         match overlays.clone().next() {
             None => Self::Nothing,
-            Some(_) if cause.is_none() && !mix.has_node_without_gossip => Self::Shared,
+            Some(_) if cause.is_none() && !mix.has_node_without_gossip => {
+                Self::Shared { encryption }
+            }
             Some(_) if mix.has_stock_manager => Self::StockEngine(cause),
             Some(_) => Self::DataPath {
                 cause,
                 ipv6: overlays.clone().any(|network| network.has_ipv6()),
-                encryption: overlays.clone().any(|network| network.is_encrypted()),
+                encryption,
             },
         }
     }
 
     pub(crate) fn check(self, node: &Node) -> Result<(), Refusal> {
         let (ipv6, encryption) = match (self, node.is_stock_engine()) {
-            (Self::Nothing, _) | (Self::Shared | Self::StockEngine(_), true) => return Ok(()),
+            (Self::Nothing, _) | (Self::Shared { .. } | Self::StockEngine(_), true) => {
+                return Ok(());
+            }
             (Self::StockEngine(cause), false) => {
                 return Err(unshared(cause, "the swarm has a stock manager"));
             }
@@ -76,10 +90,10 @@ impl OverlayNeeds {
             }
             (Self::DataPath { ipv6, encryption, .. }, false) => (ipv6, encryption),
             // A stock manager that forwards a node's session drops its data path. The gossip alone serves that node.
-            (Self::Shared, false) if node.data_path().is_none() && has_driver(node) => {
+            (Self::Shared { .. }, false) if node.data_path().is_none() && has_driver(node) => {
                 return Ok(());
             }
-            (Self::Shared, false) => (false, false),
+            (Self::Shared { encryption }, false) => (false, encryption),
         };
         let path = node
             .data_path()
@@ -88,6 +102,11 @@ impl OverlayNeeds {
             (true, OVERLAY_NETWORKS, &path.overlay_error),
             (ipv6, Feature::Ipv6.name(), &path.ipv6_error),
             (encryption, Feature::Encryption.name(), &path.encryption_error),
+            (
+                self == Self::Shared { encryption: true },
+                Feature::Encryption.name(),
+                &path.esp_error,
+            ),
         ];
         match features.into_iter().find(|(is_needed, _, error)| *is_needed && !error.is_empty()) {
             Some((_, feature, error)) => Err(Refusal::Lacks(feature, error.clone())),

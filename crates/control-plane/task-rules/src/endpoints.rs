@@ -7,9 +7,9 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::network::recipient;
 use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::task_spec::Runtime;
-use swarm_proto::v1::{Endpoint, Network, PortConfig, Task, TaskState};
+use swarm_proto::v1::{Endpoint, Network, NetworkAttachment, PortConfig, Task, TaskState};
 
-/// A task's place on an overlay network.
+/// The place of a task, or of a node, on an overlay network.
 pub struct Place<'a> {
     /// The task's copy of the network.
     pub network: &'a Network,
@@ -21,6 +21,15 @@ pub struct Place<'a> {
     pub aliases: &'a [String],
 }
 
+impl<'a> Place<'a> {
+    /// `None` if the network is no overlay, or the attachment has no address.
+    pub fn of(attachment: &'a NetworkAttachment) -> Option<Self> {
+        let network = attachment.network.as_deref().filter(|n| n.is_overlay())?;
+        let (address, prefix_len) = attachment.addresses.iter().find_map(|cidr| parse(cidr))?;
+        Some(Self { network, address: address.into(), prefix_len, aliases: &attachment.aliases })
+    }
+}
+
 /// Whether the managers want the task to stop. The desired state of a job's task is COMPLETE while it runs.
 pub fn is_stopping(task: &Task) -> bool {
     task.desired_state() > TaskState::Complete
@@ -28,11 +37,7 @@ pub fn is_stopping(task: &Task) -> bool {
 
 /// The task's places on overlay networks.
 pub fn places(task: &Task) -> impl Iterator<Item = Place<'_>> {
-    task.networks.iter().filter_map(|attachment| {
-        let network = attachment.network.as_deref().filter(|n| n.is_overlay())?;
-        let (address, prefix_len) = attachment.addresses.iter().find_map(|cidr| parse(cidr))?;
-        Some(Place { network, address: address.into(), prefix_len, aliases: &attachment.aliases })
-    })
+    task.networks.iter().filter_map(Place::of)
 }
 
 /// The state of the task's endpoints; `None` if it has none.

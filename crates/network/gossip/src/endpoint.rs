@@ -54,6 +54,25 @@ pub struct Service {
     pub aliases: Vec<String>,
     /// None in the mode `dnsrr`.
     pub virtual_ip: Option<Ipv4Addr>,
+    /// On the ingress network: the ports that the task serves. A stock engine balances over the tasks with equal lists.
+    pub ports: Vec<Port>,
+}
+
+/// A port in ingress mode.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Port {
+    /// The name that the user gave it.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// As in the swarm's API.
+    #[prost(int32, tag = "2")]
+    pub protocol: i32,
+    /// The port in the task.
+    #[prost(uint32, tag = "3")]
+    pub target: u32,
+    /// The port on every node.
+    #[prost(uint32, tag = "4")]
+    pub published: u32,
 }
 
 #[derive(prost::Message)]
@@ -78,6 +97,8 @@ struct ListingRecord {
     virtual_ip: String,
     #[prost(string, tag = "5")]
     address: String,
+    #[prost(message, repeated, tag = "6")]
+    ports: Vec<Port>,
     #[prost(string, repeated, tag = "7")]
     service_aliases: Vec<String>,
     #[prost(string, repeated, tag = "8")]
@@ -127,6 +148,7 @@ impl Listing {
             name: record.service_name,
             aliases: record.service_aliases,
             virtual_ip: record.virtual_ip.parse().ok(),
+            ports: record.ports,
         });
         Self {
             name: record.name,
@@ -155,6 +177,7 @@ impl Listing {
             service_id: service.id,
             virtual_ip: service.virtual_ip.map_or(NO_ADDRESS.to_owned(), |ip| ip.to_string()),
             address: address.to_string(),
+            ports: service.ports,
             service_aliases: service.aliases,
             aliases: self.aliases.clone(),
             is_disabled: false,

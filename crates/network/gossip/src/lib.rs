@@ -33,7 +33,7 @@ mod networkdb;
 mod roster;
 mod rumours;
 
-pub use endpoint::{Endpoint, Listing, Service};
+pub use endpoint::{Endpoint, Listing, Port, Service};
 pub use error::Error;
 pub use keyring::{Key, Keyring, STREAM_HEADER_BYTES, stream_body_bytes};
 pub use member::{Config, Member, Output};

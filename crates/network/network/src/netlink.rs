@@ -5,6 +5,7 @@
 
 mod changes;
 mod connection;
+mod ipsec;
 mod lan_links;
 mod routing;
 mod virtual_links;
@@ -33,6 +34,7 @@ use crate::{Error, MacAddress, Result};
 
 pub use changes::RoutingChanges;
 pub use connection::GenericNetlink;
+pub use ipsec::{Association, AssociationId, Ipsec, UdpPolicy};
 pub use lan_links::LanKind;
 pub(crate) use routing::destination_v4;
 pub use routing::{MAIN_TABLE, Neighbour, NeighbourTable, Route, Selector};

@@ -6,7 +6,8 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use swarm_proto::network::{MTU_OPTION, VNI_OPTION};
 use swarm_proto::v1::Network;
 
-use crate::plan::TUNNEL;
+use crate::plan::{ESP_TUNNEL, TUNNEL};
+use crate::view::OverlayView;
 use crate::{Error, Result};
 
 /// An IPv6 address ends with the 32 bits of the IPv4 address.
@@ -30,6 +31,8 @@ pub(crate) struct Definition {
     pub(crate) gateway_v6: Option<Ipv6Net>,
     pub(crate) is_ingress: bool,
     pub(crate) is_encrypted: bool,
+    /// Whether it also has tunnels through ESP, for the nodes that are known from Docker's gossip.
+    pub(crate) has_esp: bool,
     /// The user's limit for outer packets.
     pub(crate) mtu: Option<u32>,
 }
@@ -54,7 +57,7 @@ impl Definition {
         if gateways.is_empty() {
             return Err(Error::Definition("IPv4 subnet"));
         }
-        let further = if network.unshared_feature().is_none() { gateways.len() - 1 } else { 0 };
+        let further = if network.is_shareable() { gateways.len() - 1 } else { 0 };
         Ok(Self {
             vni: vnis.next().ok_or(Error::Definition("VXLAN identifier"))?,
             further_vnis: vnis.take(further).collect(),
@@ -62,20 +65,46 @@ impl Definition {
             gateway_v6: gateway_v6.filter(|_| network.has_ipv6()),
             is_ingress: network.is_ingress(),
             is_encrypted: network.is_encrypted(),
+            has_esp: false,
             mtu: network.option(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).filter(|mtu| *mtu > 0),
         })
     }
 
-    /// The names and identifiers of the VXLAN devices for the subnets after the first.
+    /// The settings on a node with this view.
+    pub(crate) fn in_view(network: &Network, view: &OverlayView) -> Result<Self> {
+        let has_esp =
+            network.is_encrypted() && network.is_shareable() && !view.ipsec_keys().is_empty();
+        Ok(Self { has_esp, ..Self::of(network)? })
+    }
+
+    /// The identifier of each subnet.
+    pub(crate) fn vnis(&self) -> impl Iterator<Item = u32> {
+        std::iter::once(self.vni).chain(self.further_vnis.iter().copied())
+    }
+
+    /// The names and identifiers of the VXLAN devices that lead to stock engines, one for each subnet.
+    fn stock_tunnels(&self) -> impl Iterator<Item = (String, u32)> {
+        let vnis = self.vnis().filter(|_| !self.is_encrypted || self.has_esp);
+        vnis.zip(1..).map(|(vni, number)| match number {
+            _ if self.is_encrypted => (format!("{ESP_TUNNEL}{number}"), vni),
+            1 => (TUNNEL.to_owned(), vni),
+            _ => (format!("{TUNNEL}{number}"), vni),
+        })
+    }
+
+    /// The names and identifiers of the VXLAN devices beside [`TUNNEL`].
     pub(crate) fn further_tunnels(&self) -> impl Iterator<Item = (String, u32)> {
-        self.further_vnis.iter().zip(2..).map(|(vni, number)| (format!("{TUNNEL}{number}"), *vni))
+        self.stock_tunnels().filter(|(name, _)| name != TUNNEL)
     }
 
     /// The name of the VXLAN device on which stock engines expect the frames for an address.
-    pub(crate) fn tunnel_to(&self, address: Ipv4Addr) -> String {
-        let mut further = self.further_tunnels().zip(&self.gateways[1..]);
-        let found = further.find(|(_, subnet)| subnet.contains(&address));
-        found.map_or(TUNNEL.to_owned(), |((name, _), _)| name)
+    pub(crate) fn tunnel_to(&self, address: Ipv4Addr) -> Option<String> {
+        let mut tunnels = self.stock_tunnels().zip(&self.gateways);
+        let found = tunnels.find(|(_, subnet)| subnet.contains(&address));
+        found
+            .map(|(tunnel, _)| tunnel)
+            .or_else(|| self.stock_tunnels().next())
+            .map(|(name, _)| name)
     }
 
     pub(crate) fn path(&self) -> Path {

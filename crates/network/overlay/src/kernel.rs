@@ -3,6 +3,7 @@
 pub(crate) mod container;
 pub(crate) mod encryption;
 mod entrance;
+pub(crate) mod esp;
 pub(crate) mod faults;
 pub(crate) mod host;
 pub(crate) mod router;

@@ -2,8 +2,10 @@
 
 mod balancing;
 pub(crate) mod entry;
+pub(crate) mod esp;
 mod holders;
 mod ingress;
+mod mixed_ingress;
 mod names;
 mod recipients;
 pub(crate) mod ruleset;
@@ -33,6 +35,9 @@ use sets::{Field, HAIRPINS};
 /// The name of a router's VXLAN device. The devices for further subnets add a number.
 pub(crate) const TUNNEL: &str = "tunnel";
 
+/// How the names of the VXLAN devices begin whose packets ESP protects.
+pub(crate) const ESP_TUNNEL: &str = "tunnel_esp";
+
 /// Everything that the plan for a network depends on.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan<'a> {
@@ -49,15 +54,26 @@ impl<'a> Plan<'a> {
     pub(crate) fn parts(&self) -> BTreeSet<Part> {
         let second = self.locals.values().flat_map(|local| &local.routing.second_addresses);
         let addresses = self.network.endpoints.keys().chain(self.locals.keys()).chain(second);
+        let balancers = self.peers.keys().filter_map(|number| self.balancer(*number));
         let services = self.network.services.keys().cloned().map(Part::Service);
         let peers = self.peers.keys().copied().map(Part::Peer);
-        addresses.copied().map(Part::Endpoint).chain(services).chain(peers).collect()
+        addresses
+            .copied()
+            .chain(balancers)
+            .map(Part::Endpoint)
+            .chain(services)
+            .chain(peers)
+            .collect()
     }
 
     /// What the router holds for a part. Nothing if the part is gone.
     pub(crate) fn entries(&self, part: &Part) -> Vec<PlanEntry> {
         match part {
-            Part::Peer(number) => self.peer_entries(*number),
+            Part::Peer(number) => self
+                .peer_entries(*number)
+                .into_iter()
+                .chain(self.balancer_entries(*number))
+                .collect(),
             Part::Endpoint(address) => self.endpoint_entries(*address),
             Part::Service(id) => self.service_entries(id),
         }
@@ -73,12 +89,17 @@ impl<'a> Plan<'a> {
         self.peers.get(&number).is_some_and(|peer| peer.is_from_gossip)
     }
 
+    /// The address of a node's data path.
+    fn node_address(&self, number: NodeNumber) -> Option<IpAddr> {
+        self.peers.get(&number)?.address.parse().ok()
+    }
+
     /// The remote end of the tunnel to a node. A tunnel can't connect IPv4 with IPv6.
     pub(crate) fn tunnel_end(&self, number: NodeNumber) -> Option<IpAddr> {
-        let address = |number| self.peers.get(&number)?.address.parse::<IpAddr>().ok();
-        let own = address(self.own)?;
-        let other = address(number)?;
-        let end = if self.definition.is_encrypted { number.encrypted_end().into() } else { other };
+        let own = self.node_address(self.own)?;
+        let other = self.node_address(number)?;
+        let has_wireguard = self.definition.is_encrypted && !self.is_from_gossip(number);
+        let end = if has_wireguard { number.encrypted_end().into() } else { other };
         (own.is_ipv6() == other.is_ipv6()).then_some(end)
     }
 
@@ -106,12 +127,15 @@ impl<'a> Plan<'a> {
         let record = self.network.endpoints.get(&address);
         match (record, self.locals.get(&address)) {
             (Some(record), _) if NodeNumber::of(record.node) != self.own => {
-                self.remote_entries(record)
+                self.remote_entries(record).into_iter().chain(self.source_entry(record)).collect()
             }
             (_, Some(local)) => {
                 let addresses = self.definition.addresses(address);
                 let entries = addresses.flat_map(|ip| self.local_entries(ip, local, record));
-                entries.chain(self.acceptances(local, record)).collect()
+                let mixed = record.into_iter().flat_map(|record| {
+                    self.redirects(record).into_iter().chain(self.source_entry(record))
+                });
+                entries.chain(self.acceptances(local, record)).chain(mixed).collect()
             }
             (Some(_), None) => Vec::new(),
             (None, None) => {
@@ -119,7 +143,10 @@ impl<'a> Plan<'a> {
                     .locals
                     .values()
                     .find(|local| local.routing.second_addresses.contains(&address));
-                holder.into_iter().flat_map(|local| route_to(address.into(), local)).collect()
+                match holder {
+                    Some(local) => route_to(address.into(), local).into(),
+                    None => self.balancer_route(address).into_iter().collect(),
+                }
             }
         }
     }

@@ -21,6 +21,7 @@ use swarm_proto::id::{ContainerId, NetworkId};
 use crate::definition::Definition;
 use crate::journal::Journal;
 use crate::kernel::encryption::Encryption;
+use crate::kernel::esp::Esp;
 use crate::kernel::host::Host;
 use crate::kernel::router::Router;
 use crate::kernel::tunnel::Tunnel;
@@ -45,6 +46,7 @@ pub(crate) struct OverlayState {
     routers: BTreeMap<NetworkId, Router>,
     host: Option<Host>,
     filter: VxlanFilter,
+    esp: Esp,
     /// Set by [`OverlayState::restore`].
     encryption: Option<Encryption>,
     /// Until the node leaves its swarm, WireGuard keeps running. Peers would lose packets to a session that it forgot.
@@ -69,22 +71,22 @@ impl OverlayState {
             }
         }
         view.networks.iter().for_each(|(id, network)| shared.define(id, network));
-        let (routers, host, encryption, has_left, failures, zone_changes) = Default::default();
         Self {
+            esp: Esp::new(&directory),
             directory,
             journal,
             view,
             suspensions: Suspensions::default(),
             watcher: None,
             shared,
-            routers,
-            host,
+            routers: BTreeMap::new(),
+            host: None,
             filter: VxlanFilter::default(),
-            encryption,
-            has_left,
+            encryption: None,
+            has_left: false,
             is_ingress_closed: false,
-            failures,
-            zone_changes,
+            failures: BTreeMap::new(),
+            zone_changes: Vec::new(),
         }
     }
 
@@ -187,6 +189,19 @@ impl OverlayState {
             };
             self.record(&id, updated);
         }
+        self.stop_esp();
+    }
+
+    /// Waits until every router is known to have no tunnel through ESP, since such a tunnel would send in the clear.
+    fn stop_esp(&mut self) {
+        let is_free = |id| self.routers.get(id).is_some_and(|router| !router.definition.has_esp);
+        if self.esp.is_active()
+            && !self.has_failures()
+            && self.shared.lock().keys().all(is_free)
+            && let Err(error) = self.esp.stop(&self.view)
+        {
+            tracing::warn!(error = causes(&error), "can't remove the keys for ESP");
+        }
     }
 
     fn record(&mut self, id: &str, result: Result<()>) {
@@ -212,6 +227,9 @@ impl OverlayState {
         };
         if !plan.network.is_retired {
             encrypt(&mut self.encryption, &self.view, &definition)?;
+            if definition.has_esp {
+                self.esp.update(&self.view)?;
+            }
         }
         self.filter.update(id, &plan, parts)?;
         router.update(&plan, parts)?;
@@ -225,7 +243,7 @@ impl OverlayState {
     /// A network that the view lacks stays as it is: the journal was lost, and the managers will send it again.
     fn synchronize(&mut self, id: &str) -> Result<()> {
         let Some(network) = self.view.networks.get(id) else { return Ok(()) };
-        let definition = Definition::of(&network.definition)?;
+        let definition = Definition::in_view(&network.definition, &self.view)?;
         let locals = self.shared.locals(id);
         let Some(plan) = plan(&self.view, &self.suspensions, id, &definition, &locals) else {
             return Ok(());
@@ -243,6 +261,9 @@ impl OverlayState {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         made.map_err(error::file(&directory))?;
         self.filter.synchronize(id, &plan, &tunnel)?;
+        if definition.has_esp {
+            self.esp.synchronize(&self.view)?;
+        }
         let mut router = Router::open(self.netns(id), definition.clone(), tunnel)?;
         let synchronized = router.synchronize(&plan);
         self.routers.insert(id.into(), router);

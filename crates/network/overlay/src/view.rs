@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use swarm_proto::endpoints::{EndpointRecord, Frame, NetworkUpdate, Peer, ServiceRecord};
 use swarm_proto::id::{NetworkId, ServiceId};
-use swarm_proto::v1::Network;
+use swarm_proto::v1::{EncryptionKey, Network};
 
 use crate::node_number::NodeNumber;
 
@@ -68,6 +68,7 @@ impl OverlayView {
     pub(crate) fn apply(&mut self, frame: Frame) -> Changes {
         let mut changes = Changes::default();
         let own_before = self.own_settings();
+        let balancers = self.changed_balancers(&frame);
         let changed_peers = self.apply_peers(&frame);
         for (id, network) in &mut self.networks {
             if frame.is_snapshot || frame.removed_networks.iter().any(|it| it == id) {
@@ -84,6 +85,9 @@ impl OverlayView {
             if is_all {
                 changes.add_all(id);
                 continue;
+            }
+            if network.definition.is_ingress() && !balancers.is_empty() {
+                changes.add(id, balancers.iter().copied().map(Part::Endpoint));
             }
             for node in &changed_peers {
                 let endpoints =
@@ -121,9 +125,26 @@ impl OverlayView {
         self.peers.get(&node).is_some_and(|peer| peer.is_from_gossip)
     }
 
-    /// What all tunnels depend on.
-    fn own_settings(&self) -> (NodeNumber, u16, Option<String>) {
-        (self.own, self.vxlan_port, self.peers.get(&self.own).map(|own| own.address.clone()))
+    /// The keys for ESP, oldest first. There are none unless the swarm is mixed and the kernel has ESP.
+    pub(crate) fn ipsec_keys(&self) -> &[EncryptionKey] {
+        self.peers.get(&self.own).map_or(&[], |own| &own.ipsec_keys)
+    }
+
+    /// What all parts of all networks depend on.
+    fn own_settings(&self) -> impl PartialEq + use<> {
+        let own = self
+            .peers
+            .get(&self.own)
+            .map(|own| (own.address.clone(), own.ingress_address, own.is_mixed));
+        (self.own, self.vxlan_port, own, self.ipsec_keys().is_empty())
+    }
+
+    /// The old and the new addresses on the ingress network of the nodes that a frame changes.
+    fn changed_balancers(&self, frame: &Frame) -> Vec<Ipv4Addr> {
+        let numbers = frame.peers.iter().map(|peer| &peer.number).chain(&frame.removed_peers);
+        let old = numbers.filter_map(|number| self.peers.get(&NodeNumber::of(*number)));
+        let addresses = old.chain(&frame.peers).map(|peer| peer.ingress_address);
+        addresses.filter(|address| *address != 0).map(Ipv4Addr::from).collect()
     }
 
     fn apply_peers(&mut self, frame: &Frame) -> Vec<NodeNumber> {

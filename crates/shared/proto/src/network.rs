@@ -30,9 +30,7 @@ pub const UNNUMBERED: u32 = 65_535;
 /// What keeps an overlay network from spanning our nodes and stock engines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
-    /// It is the ingress network.
-    Ingress,
-    /// It is encrypted.
+    /// It is encrypted, and our nodes lack ESP.
     Encryption,
     /// It has IPv6 addresses.
     Ipv6,
@@ -42,7 +40,6 @@ impl Feature {
     /// What users call it, in the plural.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Ingress => "ingress ports",
             Self::Encryption => "encrypted networks",
             Self::Ipv6 => "overlay networks with IPv6",
         }
@@ -79,13 +76,17 @@ impl Network {
     }
 
     /// Why tasks on our nodes and on stock engines can't share this overlay network; `None` if they can.
-    pub fn unshared_feature(&self) -> Option<Feature> {
+    pub fn unshared_feature(&self, has_esp: bool) -> Option<Feature> {
         let features = [
-            (self.is_ingress(), Feature::Ingress),
-            (self.is_encrypted(), Feature::Encryption),
             (self.has_ipv6(), Feature::Ipv6),
+            (self.is_encrypted() && !has_esp, Feature::Encryption),
         ];
         features.into_iter().find_map(|(has, feature)| has.then_some(feature))
+    }
+
+    /// Whether this overlay network can span stock engines, given suitable kernels.
+    pub fn is_shareable(&self) -> bool {
+        self.unshared_feature(true).is_none()
     }
 
     /// The value of a driver's option.

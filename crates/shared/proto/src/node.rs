@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::v1::node_spec::Availability;
 use crate::v1::node_status::{Absence, State};
-use crate::v1::{Annotations, DataPath, Node, NodeRole, Resources, TaskPolicy};
+use crate::v1::{Annotations, DataPath, NetworkAttachment, Node, NodeRole, Resources, TaskPolicy};
 
 impl Node {
     /// What the leader knows of the node's heartbeats.
@@ -69,6 +69,16 @@ impl Node {
     /// Whether the node runs a version of ours that has overlay networks, but can't share them with stock engines.
     pub fn lacks_gossip(&self) -> bool {
         self.data_path().is_some_and(|path| !path.gossips)
+    }
+
+    /// Whether this node of ours can share encrypted networks with stock engines.
+    pub fn has_esp(&self) -> bool {
+        self.data_path().is_some_and(|path| path.gossips && path.esp_error.is_empty())
+    }
+
+    /// The node's own place on the ingress network, if it has one.
+    pub fn ingress_attachment(&self) -> Option<&NetworkAttachment> {
+        self.attachments.iter().find(|it| it.network.as_ref().is_some_and(|it| it.is_ingress()))
     }
 
     /// What the node has announced since it last registered.

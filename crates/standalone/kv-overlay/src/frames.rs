@@ -85,10 +85,10 @@ fn peers(catalog: &Catalog, own: &str) -> BTreeMap<u32, Peer> {
     let live: BTreeSet<_> =
         catalog.engines.values().filter(|it| !it.is_lost).map(|it| it.address).collect();
     let peer = |engine: &Registration| Peer {
-        is_from_gossip: false,
         number: engine.number.into(),
         address: engine.address.to_string(),
         wireguard_key: hex::decode(&engine.wireguard_key).unwrap_or_default(),
+        ..Peer::default()
     };
     let engines = catalog.engines.iter();
     let engines =

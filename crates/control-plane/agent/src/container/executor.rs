@@ -200,6 +200,7 @@ impl Executor for ContainerExecutor {
             encryption_error: support.encryption_error,
             checks_recipients: true,
             gossips: true,
+            esp_error: support.esp_error,
             gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
         };
         NodeDescription {

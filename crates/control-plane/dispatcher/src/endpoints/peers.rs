@@ -6,6 +6,7 @@ use prost::bytes::Bytes;
 use swarm_proto::endpoints::{Frame, Peer};
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, node_status};
+use swarm_task_rules::endpoints::Place;
 
 use super::journal::Journal;
 use super::keys::KeyOwners;
@@ -119,10 +120,12 @@ impl Peers {
 
 fn peer(node: &Node) -> Peer {
     let key = node.data_path().map(|path| &path.wireguard_key).filter(|key| key.len() == KEY_BYTES);
+    let ingress = node.ingress_attachment().filter(|_| !node.lacks_gossip()).and_then(Place::of);
     Peer {
         number: node.number,
         address: node.tunnel_address().to_owned(),
         wireguard_key: key.cloned().unwrap_or_default(),
-        is_from_gossip: false,
+        ingress_address: ingress.map_or(0, |place| place.address),
+        ..Peer::default()
     }
 }

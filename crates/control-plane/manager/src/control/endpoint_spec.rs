@@ -98,14 +98,15 @@ pub(super) fn check_ingress(
     if ports.is_empty() {
         return Ok(());
     }
+    let ingress = tables.iter::<Network>().find(|network| network.is_ingress());
     if !ports.is_subset(&before.map(ingress_ports).unwrap_or_default()) {
         overlays::check_managers(
             tables,
             "publish a port in ingress mode",
-            Some(swarm_proto::network::Feature::Ingress),
+            ingress.and_then(|network| network.unshared_feature(true)),
         )?;
     }
-    if !tables.iter::<Network>().any(|network| network.is_ingress()) {
+    if ingress.is_none() {
         return Err(Status::failed_precondition(
             "service needs ingress network, but no ingress network is present",
         ));

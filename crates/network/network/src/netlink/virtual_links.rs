@@ -20,7 +20,7 @@ use crate::{MacAddress, Result};
 const DELETE_POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// A VXLAN device that learns nothing from the packets that it receives.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub struct Vxlan<'a> {
     /// The device. Its UDP socket stays in the namespace of the connection that creates it.
     pub link: NewLink<'a>,
@@ -28,6 +28,8 @@ pub struct Vxlan<'a> {
     pub vni: u32,
     /// The UDP port at both ends.
     pub port: u16,
+    /// The UDP port that it sends from. Without one, each flow gets its own.
+    pub source_port: Option<u16>,
     /// The source of its outer packets. An unspecified address only selects the family.
     pub local: IpAddr,
     /// The maximum size of inner packets.
@@ -58,6 +60,11 @@ impl Netlink {
         let builder = match vxlan.local {
             IpAddr::V4(address) => builder.local(address),
             IpAddr::V6(address) => builder.local6(address),
+        };
+        let builder = match vxlan.source_port {
+            // The range excludes its end.
+            Some(port) => builder.port_range(port, port + 1),
+            None => builder,
         };
         let message = vxlan.link.describe(builder, vxlan.mtu).build();
         self.change(Message::NewLink(message), NLM_F_CREATE | NLM_F_EXCL, || {

@@ -7,7 +7,9 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use ipnet::IpNet;
-use swarm_network::netlink::{Neighbour, NeighbourTable, Netlink, NewLink, Route, Selector, Vxlan};
+use swarm_network::netlink::{
+    Neighbour, NeighbourTable, Netlink, NewLink, Route, Selector, Vxlan, link_name,
+};
 use swarm_network::{netns, nft, sysctl};
 
 use super::tunnel::Tunnel;
@@ -16,7 +18,7 @@ use crate::definition::Definition;
 use crate::node_number::NodeNumber;
 use crate::plan::ruleset::{self, DUPLICATION_CHAIN, RETURN_LINK};
 use crate::plan::sets::TABLE;
-use crate::plan::{HostLink, TUNNEL};
+use crate::plan::{ESP_TUNNEL, HostLink, TUNNEL, esp};
 use crate::{Error, Result};
 
 /// The routing tables of the ingress router, for answers to the host and to other nodes. They are also the priorities
@@ -40,6 +42,7 @@ const LINK_SETTINGS: [(&str, &str); 6] = [
 pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> Result<()> {
     netns::ensure(path)?;
     let namespace = netns::open(path)?;
+    let mut host = Netlink::open()?;
     let mut outside = match &tunnel.netns {
         Some(netns) => netns::run_in(netns, Netlink::open)??,
         None => Netlink::open()?,
@@ -51,27 +54,25 @@ pub(super) fn set_up(path: &Path, definition: &Definition, tunnel: &Tunnel) -> R
         sysctl::set_if_present("netfilter/nf_conntrack_tcp_timeout_close_wait", &seconds)?;
         let found = netlink.link_alias(TUNNEL)?.unwrap_or_default();
         let is_same = found == tunnel.description();
-        // The other kinds of routers use the node's number in more places.
-        let has_new_number = !is_same
-            && !definition.is_ingress
-            && !definition.is_encrypted
-            && tunnel.has_settings_of(&found);
+        // WireGuard uses the node's number in the tunnel's address.
+        let has_new_number = !is_same && !definition.is_encrypted && tunnel.has_settings_of(&found);
         let link = NewLink { name: TUNNEL, mac: tunnel.mac, netns: namespace.as_raw_fd() };
         let Tunnel { vni, port, local, mtu, .. } = *tunnel;
-        let vxlan = Vxlan { link, vni, port, local, mtu };
+        let vxlan = Vxlan { link, vni, port, source_port: None, local, mtu };
         if (is_same || has_new_number) && faults::of_router(definition, tunnel)?.is_empty() {
-            add_further_tunnels(&mut netlink, &mut outside, definition, &vxlan)?;
+            set_further_tunnels(&mut netlink, &mut host, definition, tunnel, &vxlan)?;
             if has_new_number {
-                renumber(&mut netlink, definition, tunnel)?;
+                renumber(&mut netlink, definition, tunnel, link)?;
             }
             return load_rules(definition);
         }
         configure(definition)?;
-        for name in tunnel_names(definition) {
+        // The tunnels through ESP outlast a change of the node's number.
+        for name in tunnel_names(definition).filter(|name| !name.starts_with(ESP_TUNNEL)) {
             netlink.delete_link(&name)?;
         }
         outside.add_vxlan(&vxlan)?;
-        add_further_tunnels(&mut netlink, &mut outside, definition, &vxlan)?;
+        set_further_tunnels(&mut netlink, &mut host, definition, tunnel, &vxlan)?;
         load_rules(definition)?;
         let index = start_tunnel(&mut netlink, &vxlan)?;
         if definition.is_ingress {
@@ -97,28 +98,54 @@ fn start_tunnel(netlink: &mut Netlink, vxlan: &Vxlan<'_>) -> Result<u32> {
     })
 }
 
-/// Adds those that are missing, as in a router of an older daemon.
-fn add_further_tunnels(
+/// Adds those that are missing, as in a router of an older daemon. Their sockets are in the namespace of the host.
+fn set_further_tunnels(
     netlink: &mut Netlink,
-    outside: &mut Netlink,
+    host: &mut Netlink,
     definition: &Definition,
+    tunnel: &Tunnel,
     first: &Vxlan<'_>,
 ) -> Result<()> {
-    for (name, vni) in definition.further_tunnels() {
-        let vxlan = Vxlan { link: NewLink { name: &name, ..first.link }, vni, ..*first };
-        if netlink.link_by_name(&name)?.is_none() {
-            outside.add_vxlan(&vxlan)?;
+    let mut template = *first;
+    if definition.is_encrypted {
+        template.link.mac = tunnel.underlay.mac();
+        template.local = tunnel.underlay.local;
+        template.source_port = Some(esp::SOURCE_PORT);
+    }
+    let description =
+        format!("port {} local {} mtu {}", template.port, template.local, template.mtu);
+    if definition.is_encrypted {
+        let links = netlink.links()?;
+        for name in links.iter().filter_map(link_name).filter(|name| name.starts_with(ESP_TUNNEL)) {
+            if !definition.has_esp || netlink.link_alias(name)?.as_ref() != Some(&description) {
+                netlink.delete_link(name)?;
+            }
         }
-        start_tunnel(netlink, &vxlan)?;
+    }
+    for (name, vni) in definition.further_tunnels() {
+        let vxlan = Vxlan { link: NewLink { name: &name, ..template.link }, vni, ..template };
+        if netlink.link_by_name(&name)?.is_none() {
+            host.add_vxlan(&vxlan)?;
+        }
+        let index = start_tunnel(netlink, &vxlan)?;
+        netlink.set_link_alias(index, &description)?;
     }
     Ok(())
 }
 
 /// A new device would lose packets. The kernel keeps them while the neighbours are missing.
-fn renumber(netlink: &mut Netlink, definition: &Definition, tunnel: &Tunnel) -> Result<()> {
+fn renumber(
+    netlink: &mut Netlink,
+    definition: &Definition,
+    tunnel: &Tunnel,
+    link: NewLink<'_>,
+) -> Result<()> {
     for name in tunnel_names(definition) {
         let index = netlink.link_index(&name)?;
         netlink.set_link_mac(index, tunnel.mac)?;
+    }
+    if definition.is_ingress {
+        add_return_path(netlink, definition, link, tunnel.mtu)?;
     }
     let index = netlink.link_index(TUNNEL)?;
     Ok(netlink.set_link_alias(index, &tunnel.description())?)

@@ -11,7 +11,7 @@ use swarm_network::netlink::{Netlink, NewLink, Vxlan};
 use swarm_network::{netns, nft, sysctl};
 use swarm_wireguard::PrivateKey;
 
-use super::GATEWAY_MAC;
+use super::{GATEWAY_MAC, esp};
 use crate::definition::Definition;
 use crate::plan::{TUNNEL, ruleset};
 
@@ -24,6 +24,8 @@ pub struct Support {
     pub ipv6_error: String,
     /// For encrypted ones.
     pub encryption_error: String,
+    /// For encrypted ones that span stock engines.
+    pub esp_error: String,
     /// The public key for encrypted networks, and for what the node says of its tasks; empty if it has none.
     pub wireguard_key: Vec<u8>,
 }
@@ -48,6 +50,7 @@ impl Support {
         let made = netns::remove(&path).and_then(|()| netns::create(&path));
         let tried = made.and_then(|()| netns::run_in(&path, || try_parts(&path)));
         let tun = netns::run_in(&path, swarm_wireguard::check_support);
+        let esp = netns::run_in(&path, try_esp);
         let _ = netns::remove(&path);
         let has_ipv6 = sysctl::exists("ipv6");
         let key = PrivateKey::load_or_create(key_path)
@@ -57,6 +60,7 @@ impl Support {
             ipv6_error: if has_ipv6 { "" } else { "the kernel has no IPv6" }.to_owned(),
             wireguard_key: key.iter().flat_map(PrivateKey::public_key).collect(),
             encryption_error: failure(tun).or(key.err()).unwrap_or_default(),
+            esp_error: failure(esp).unwrap_or_default(),
         }
     }
 }
@@ -78,6 +82,13 @@ enum MissingPart {
     KernelFeature(&'static str),
 }
 
+fn try_esp() -> Result<(), MissingPart> {
+    esp::try_kernel().map_err(|error| {
+        tracing::debug!(error = causes(&error), "encrypted networks can't span stock engines");
+        MissingPart::KernelFeature("ESP, which stock engines use for encryption")
+    })
+}
+
 fn try_parts(path: &Path) -> Result<(), MissingPart> {
     let lacks = |what: &'static str| {
         move |error: swarm_network::Error| match error {
@@ -92,7 +103,7 @@ fn try_parts(path: &Path) -> Result<(), MissingPart> {
     let mut netlink = Netlink::open().map_err(lacks("netlink"))?;
     let link = |name| NewLink { name, mac: GATEWAY_MAC, netns: namespace.as_raw_fd() };
     let local = Ipv4Addr::UNSPECIFIED.into();
-    let vxlan = Vxlan { link: link(TUNNEL), vni: 1, port: 1, local, mtu: 1450 };
+    let vxlan = Vxlan { link: link(TUNNEL), vni: 1, port: 1, source_port: None, local, mtu: 1450 };
     netlink.add_vxlan(&vxlan).map_err(lacks("VXLAN"))?;
     let [near, far] = ruleset::RETURN_LINK;
     netlink.add_veth_between(link(near), link(far), 1450).map_err(lacks("veth"))?;
@@ -103,6 +114,7 @@ fn try_parts(path: &Path) -> Result<(), MissingPart> {
         gateway_v6: None,
         is_ingress: true,
         is_encrypted: false,
+        has_esp: false,
         mtu: None,
     };
     let script =

@@ -33,8 +33,7 @@ pub(crate) struct Tunnel {
     pub(crate) port: u16,
     /// The source of outer packets.
     pub(crate) local: IpAddr,
-    /// The interface of the data path.
-    pub(crate) interface: Option<String>,
+    pub(crate) underlay: Underlay,
     /// The namespace of its socket; none for the host's.
     pub(crate) netns: Option<PathBuf>,
     /// The MTU of containers.
@@ -42,13 +41,13 @@ pub(crate) struct Tunnel {
 }
 
 /// The way from this node to the others.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Underlay {
     /// The data path's address.
-    address: IpAddr,
+    pub(crate) address: IpAddr,
     /// Unspecified if the host does not have the data path's address, such as behind a NAT.
     pub(crate) local: IpAddr,
-    interface: Option<String>,
+    pub(crate) interface: Option<String>,
     mtu: u32,
 }
 
@@ -70,13 +69,9 @@ impl Tunnel {
             underlay.payload_bytes(definition.mtu).saturating_sub(encryption_bytes + VXLAN_BYTES);
         let mtu = mtu.max(if definition.has_ipv6() { MTU_MIN_V6 } else { MTU_MIN });
         let port = view.vxlan_port;
-        let interface = underlay.interface;
-        let mac = if view.own == NodeNumber::of(UNNUMBERED) {
-            mac_of(underlay.address)
-        } else {
-            view.own.mac()
-        };
-        Ok(Self { own: view.own, mac, vni: definition.vni, port, local, interface, netns, mtu })
+        let mac =
+            if view.own == NodeNumber::of(UNNUMBERED) { underlay.mac() } else { view.own.mac() };
+        Ok(Self { own: view.own, mac, vni: definition.vni, port, local, underlay, netns, mtu })
     }
 
     /// A text that differs whenever the device must change.
@@ -90,12 +85,6 @@ impl Tunnel {
         let settings = |text: &str| text.splitn(3, ' ').last().map(str::to_owned);
         settings(other) == settings(&self.description())
     }
-}
-
-/// The Ethernet address of a node without a number. Its first byte is unlike that of any endpoint of ours.
-fn mac_of(address: IpAddr) -> MacAddress {
-    let [.., b, c, d, e, f] = recipient(&address.to_string()).to_be_bytes();
-    MacAddress([0x0a, b, c, d, e, f])
 }
 
 impl Underlay {
@@ -124,6 +113,12 @@ impl Underlay {
             interface,
             mtu: link.as_ref().and_then(link_mtu).unwrap_or(ETHERNET_MTU),
         })
+    }
+
+    /// An Ethernet address that does not depend on the node's number. Its first byte is unlike that of any endpoint of ours.
+    pub(super) fn mac(&self) -> MacAddress {
+        let [.., b, c, d, e, f] = recipient(&self.address.to_string()).to_be_bytes();
+        MacAddress([0x0a, b, c, d, e, f])
     }
 
     /// The room in a UDP packet. As in Docker, a user's MTU describes the underlay.

@@ -42,12 +42,12 @@ impl VxlanFilter {
         if plan.definition.is_encrypted {
             return Ok(());
         }
-        self.vnis.insert(id.into(), [&[tunnel.vni], &plan.definition.further_vnis[..]].concat());
+        self.vnis.insert(id.into(), plan.definition.vnis().collect());
         let mut rules = lock(&self.rules);
         rules.senders.clear(id);
         plan.peers.keys().for_each(|node| rules.senders.set(id, *node, plan.needed_end(*node)));
         let vnis = self.vnis.values().flatten().copied().collect();
-        let interface = tunnel.interface.clone();
+        let interface = tunnel.underlay.interface.clone();
         rules.scope = Some(Scope { port: tunnel.port, vnis, local: tunnel.local, interface });
         rules.load()?;
         drop(rules);

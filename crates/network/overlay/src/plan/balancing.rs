@@ -57,10 +57,10 @@ impl Plan<'_> {
         // A port without tasks needs an entry too, so that the router refuses its connections at once.
         let mut backends: BTreeMap<Port, Vec<(&EndpointRecord, u16)>> =
             Port::published(&service.ports).map(|(port, _)| (port, Vec::new())).collect();
-        for record in running {
+        for &record in running {
             for (port, target) in Port::published(&record.ports) {
                 if let Some(list) = backends.get_mut(&port) {
-                    list.push((record, target));
+                    list.extend(self.backend_port(record, port, target).map(|port| (record, port)));
                 }
             }
         }

@@ -41,8 +41,9 @@ impl Holders {
             }
         }
         addresses.retain(|address| {
-            let now =
-                plan.holder(*address).map(|number| Holder { number, end: plan.tunnel_end(number) });
+            let now = plan
+                .holder(*address)
+                .map(|number| Holder { number, end: plan.node_address(number) });
             let before = match now {
                 Some(node) => self.0.insert(*address, node),
                 None => self.0.remove(address),

@@ -18,6 +18,9 @@ use crate::node_number::NodeNumber;
 /// How the Ethernet address begins that stands for a container as a next hop. Its IPv4 address follows.
 pub(super) const NEXT_HOP_PREFIX: u16 = 0x0353;
 
+/// How [`published_mac`] begins.
+pub(super) const PUBLISHED_PREFIX: u16 = 0x0242;
+
 impl Plan<'_> {
     /// The entries that lead to an endpoint on another node.
     pub(super) fn remote_entries(&self, record: &EndpointRecord) -> Vec<PlanEntry> {
@@ -27,7 +30,7 @@ impl Plan<'_> {
         let way = match (record.mac, record.recipient) {
             (0, 0) => None,
             (0, recipient) => Some((TUNNEL.to_owned(), mac(recipient, record.address.into()))),
-            _ => Some((self.definition.tunnel_to(record.address.into()), MacAddress(published))),
+            _ => self.definition.tunnel_to(record.address.into()).zip(Some(MacAddress(published))),
         };
         let Some((end, (link, mac))) = self.tunnel_end(node).zip(way) else {
             let hop = |ip: IpAddr| Value::Hop(TUNNEL.into(), Some(node.next_hop(ip.is_ipv6())));
@@ -52,7 +55,7 @@ impl Plan<'_> {
         let address = local.attachment.ipv4;
         let recipient =
             local.recipient.unwrap_or_else(|| recipient_of(record, &local.container_id));
-        let is_shared = self.network.definition.unshared_feature().is_none();
+        let is_shared = self.network.definition.is_shareable() && !self.definition.is_ingress;
         let [high, low] = NEXT_HOP_PREFIX.to_be_bytes();
         let [a, b, c, d] = address.octets();
         let next_hop = [Field::Mac(MacAddress([high, low, a, b, c, d]))];

@@ -11,12 +11,13 @@ use ipnet::Ipv4Net;
 use swarm_network::nft::{BRIDGE_GROUP, SKIP_FOREIGN_LOOPBACK};
 
 use super::balancing::INDEX_BITS_MAX;
-use super::recipients::NEXT_HOP_PREFIX;
+use super::esp::SOURCE_PORT;
+use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::senders::Scope;
 use super::sets::{
-    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, CLASHES, DEPARTURES_TABLE, HAIRPINS, HOST_TABLE,
-    MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS, RECIPIENTS, SENDERS, SIZES, Set, TABLE,
-    TARGETS, VXLAN_TABLE, ZONES,
+    ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, ESP_TABLE,
+    HAIRPINS, HOST_TABLE, MARKS, NODES, PORT_BACKENDS, PORT_SIZES, PORTS, RECIPIENTS, REDIRECTS,
+    SENDERS, SIZES, SOURCES, Set, TABLE, TARGETS, VXLAN_TABLE, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -44,7 +45,10 @@ const PORT: &str = "meta l4proto . th dport";
 /// The sets of a router.
 pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
     let (pairs, others): (&[_], &[_]) = if definition.is_ingress {
-        (&[&PORT_SIZES, &PORT_BACKENDS, &TARGETS, &CLASHES], &[ZONES, MARKS, NODES])
+        (
+            &[&PORT_SIZES, &PORT_BACKENDS, &TARGETS, &CLASHES],
+            &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS],
+        )
     } else {
         (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
     };
@@ -264,6 +268,24 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     script.text
 }
 
+/// The rules that let only ESP into the tunnels with these identifiers, and only this node's own packets into ESP.
+pub(crate) fn esp(port: u16, vnis: impl Iterator<Item = u32>) -> String {
+    let mut script = Script::new(ESP_TABLE, []);
+    let vnis = vnis.map(|vni| vni.to_string()).collect::<Vec<_>>().join(", ");
+    script.hook("input", "filter hook input priority 0", "accept");
+    script.rule(
+        "input",
+        &format!("udp dport {port} @th,96,24 {{ {vnis} }} meta ipsec missing counter drop"),
+    );
+    // After masquerading, a container's packet may look like one of a tunnel.
+    script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
+    script.rule(
+        "masqueraded",
+        &format!("meta iif != 0 udp sport {SOURCE_PORT} udp dport {port} counter drop"),
+    );
+    script.text
+}
+
 /// Removes a table of the host, if it exists.
 pub(crate) fn removal(table: &str) -> String {
     format!("add table inet {table}\ndelete table inet {table}\n")
@@ -324,11 +346,32 @@ impl Script {
         // only after it.
         self.hook("zone", "filter hook prerouting priority -300", "accept");
         self.hook("answers", "filter hook prerouting priority -150", "accept");
+        // A connection from a node's own address is unique without a zone, and so outlasts the node's number.
+        let from_balancer = format!("{tunnel} ether saddr . ip saddr @balancers");
+        self.rule("zone", &format!("{from_balancer} accept"));
         // The zone applies to the original direction only, since a task's answer does not show the entry node.
         self.rule("zone", &format!("{tunnel} ct original zone set ether saddr map @zones"));
         // The routing rules that lead an answer back see only the packet's mark, not the connection's.
         self.rule("answers", "ct direction reply meta mark set ct mark");
+        // An answer for a stock engine that this node does not know yet must not take the default route.
+        self.rule("forward", &format!("oifname \"{host}\" ct direction reply ct mark 0 drop"));
         self.rule("forward", "ct state established,related accept");
+        let to_target = format!("{TRANSPORT} ip daddr . {PORT} @targets4");
+        self.rule("forward", &format!("{from_balancer} {to_target} accept"));
+        let any_tunnel = format!("iifname \"{TUNNEL}*\"");
+        self.rule(
+            "forward",
+            &format!("{any_tunnel} @ll,0,16 {PUBLISHED_PREFIX} {to_target} accept"),
+        );
+        // A port can be both published and a target. Then the Ethernet address tells how the sender knows the task.
+        self.rule(
+            "balance",
+            &format!("{any_tunnel} @ll,0,16 != {PUBLISHED_PREFIX} {to_target} accept"),
+        );
+        self.rule(
+            "balance",
+            &format!("{any_tunnel} {TRANSPORT} dnat ip to ip daddr . {PORT} map @redirects"),
+        );
         // The backend is chosen by this point, so the mark is free to record where the connection came in.
         self.rule(
             "forward",
@@ -365,6 +408,7 @@ impl Script {
                 &format!("{ip} daddr . {protocol} . {ip} saddr @clashes{n} snat {ip} to {gateway}"),
             );
         }
+        self.rule("source", &format!("iifname \"{host}\" snat ip to ip daddr map @sources"));
     }
 
     fn hook(&mut self, chain: &str, hook: &str, policy: &str) {

@@ -18,6 +18,7 @@ pub(crate) const ANSWERS_TABLE: &str = "swarm-answers";
 /// The names of the tables in the host's namespace.
 pub(crate) const HOST_TABLE: &str = "swarm-ingress";
 pub(crate) const VXLAN_TABLE: &str = "swarm-vxlan";
+pub(crate) const ESP_TABLE: &str = "swarm-esp";
 
 /// For each virtual IP: the number of bits that an index of its backends has.
 pub(crate) const SIZES: Shape = Shape::new(["sizes4", "sizes6"], &[Type::Address], &[Type::Mark]);
@@ -45,6 +46,19 @@ pub(crate) const CLASHES: Shape = Shape {
     is_interval: true,
     ..Shape::new(["clashes4", "clashes6"], &[Type::Address, Type::Protocol, Type::Address], &[])
 };
+/// For each task here and published port: its target port. Nodes that know the task from Docker's gossip send to the former.
+pub(crate) const REDIRECTS: Set = Shape::new(
+    ["redirects"; 2],
+    &[Type::Address, Type::Protocol, Type::Port],
+    &[Type::Address, Type::Port],
+)
+.of(false);
+/// For each task that does not see its clients' addresses: this node's own address on the ingress network.
+pub(crate) const SOURCES: Set =
+    Shape::new(["sources"; 2], &[Type::Address], &[Type::Address]).of(false);
+/// The other nodes, each with its own address on the ingress network.
+pub(crate) const BALANCERS: Set =
+    Shape::new(["balancers"; 2], &[Type::Mac, Type::Address], &[]).of(false);
 /// For each other node: the zone in which its connections are tracked.
 pub(crate) const ZONES: Set = Shape::new(["zones"; 2], &[Type::Mac], &[Type::Zone]).of(false);
 /// For each other node: the mark of its connections.

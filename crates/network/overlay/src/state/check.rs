@@ -11,6 +11,7 @@ use swarm_proto::id::ContainerId;
 
 use super::{OverlayState, plan};
 use crate::definition::Definition;
+use crate::kernel::esp::Esp;
 use crate::kernel::faults;
 use crate::kernel::host::Host;
 use crate::kernel::router::Router;
@@ -21,6 +22,8 @@ use crate::plan::sets::{ARRIVALS_TABLE, TABLE};
 use crate::plan::{Plan, ruleset};
 use crate::view::OverlayView;
 use crate::{Error, Result};
+
+const NO_BALANCER: &str = "the node has no address on this network, so its ports don't lead to tasks on stock engines: the subnet is too small";
 
 /// The result for one network, before the DNS server is asked.
 #[derive(Debug, Default)]
@@ -69,7 +72,7 @@ impl OverlayState {
         let id = &checked.id;
         let locals = self.shared.locals(&checked.id);
         let Some(network) = view.networks.get(id) else { return Ok(()) };
-        let definition = Definition::of(&network.definition)?;
+        let definition = Definition::in_view(&network.definition, view)?;
         let Some(plan) = plan(view, &self.suspensions, id, &definition, &locals) else {
             return Ok(());
         };
@@ -88,7 +91,16 @@ impl OverlayState {
         }
         checked.differences.extend(unreachable(&plan));
         checked.differences.extend(self.filter.compare(&plan)?);
+        if definition.has_esp {
+            checked.differences.extend(Esp::compare(view)?);
+        }
         if definition.is_ingress {
+            if plan.is_mixed()
+                && network.definition.is_shareable()
+                && plan.balancer(plan.own).is_none()
+            {
+                checked.differences.push(NO_BALANCER.to_owned());
+            }
             checked.differences.extend(Host::compare(self.host.as_ref(), router, &plan.ports())?);
         } else {
             checked.zone = plan.zone();

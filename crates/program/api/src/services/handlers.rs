@@ -25,7 +25,6 @@ use crate::http::registry_auth;
 use crate::http::version::ApiVersion;
 use crate::local_image;
 use crate::state::ApiState;
-use crate::stock_leader;
 use crate::wire;
 
 const FILTERS: [&str; 5] = ["name", "id", "label", "mode", "runtime"];
@@ -109,7 +108,6 @@ pub(super) async fn create(
     let control = state.control()?;
     networks::resolve(&state, &control, &mut body).await?;
     let mut spec = service::service_spec(&body)?;
-    stock_leader::check_ports(&control, &spec, None).await?;
     let encoded_auth = registry_auth::encoded(&headers);
     let is_stack_deploy = is_docker(&headers)
         && spec.annotations.as_ref().is_some_and(|it| it.labels.contains_key(STACK_IMAGE_LABEL));
@@ -174,7 +172,6 @@ pub(super) async fn update(
         let is_service_update = is_docker(&headers) && !params.get("registryAuthFrom").is_empty();
         order::keep(&mut spec, stored, is_service_update);
     }
-    stock_leader::check_ports(&control, &spec, current.spec.as_ref()).await?;
     let mut warnings = Vec::new();
     if let Some(container) = container_of(&mut spec) {
         let encoded_auth = registry_auth::encoded(&headers);
