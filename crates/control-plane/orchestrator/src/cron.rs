@@ -60,13 +60,13 @@ impl ControlLoop for Cron {
 
     fn resync(&mut self, now: SystemTime, tables: &Tables) {
         *self = Self { now, ..Self::default() };
-        tables.iter::<Service>().for_each(|service| self.track(now, service));
+        tables.iter::<Service>().for_each(|service| self.track(now, tables, service));
     }
 
-    fn observe(&mut self, now: SystemTime, _tables: &Tables, change: &Change) {
+    fn observe(&mut self, now: SystemTime, tables: &Tables, change: &Change) {
         let Change::Service(delta) = change else { return };
         match (&delta.old, &delta.new) {
-            (_, Some(new)) => self.track(now, new),
+            (_, Some(new)) => self.track(now, tables, new),
             (Some(old), None) => self.untrack(&old.id),
             (None, None) => {}
         }
@@ -80,7 +80,7 @@ impl ControlLoop for Cron {
         let mut services: Vec<Service> = changed
             .iter()
             .filter_map(service)
-            .map(|service| update_schedule(now, service))
+            .map(|service| update_schedule(now, tables, service))
             .collect();
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         let due: Vec<_> = due.take(PORTION).cloned().collect();
@@ -101,12 +101,15 @@ impl ControlLoop for Cron {
 
 impl Cron {
     /// Updates the state after a change of a service.
-    fn track(&mut self, now: SystemTime, service: &Service) {
+    fn track(&mut self, now: SystemTime, tables: &Tables, service: &Service) {
         self.untrack(&service.id);
         let status = service.job_status.as_ref().and_then(|status| status.cron.as_ref());
         let recorded = status.map_or("", |status| status.schedule.as_str());
         let schedule = text(service.spec.as_ref()).unwrap_or_default();
-        if recorded != schedule || status.is_some_and(|status| is_ahead(now, status)) {
+        let is_wrong = |status: &CronStatus| {
+            is_ahead(now, status) || (status.awaits_first && has_tasks(tables, service))
+        };
+        if recorded != schedule || status.is_some_and(is_wrong) {
             self.changed.insert(service.service_id());
         } else if let Some(next) = status.and_then(|status| status.next_tick.as_ref()) {
             let next = to_system_time(next);
@@ -124,13 +127,16 @@ impl Cron {
 }
 
 /// Records the first tick of a new or changed schedule.
-fn update_schedule(now: SystemTime, mut service: Service) -> Service {
+fn update_schedule(now: SystemTime, tables: &Tables, mut service: Service) -> Service {
+    let has_run = has_tasks(tables, &service);
     let schedule = Schedule::of(service.spec.as_ref());
     let text = text(service.spec.as_ref()).unwrap_or_default();
     // The specification is no newer than the last write of the service.
     let meta = service.meta.as_ref().and_then(|meta| meta.updated_at.as_ref());
     let mut since = meta.map_or(now, to_system_time).min(now);
     let status = service.job_status.get_or_insert_default().cron.get_or_insert_default();
+    // A stock leader runs a job that waits for its first tick. That tick then needs an iteration of its own.
+    status.awaits_first &= !has_run;
     if is_ahead(now, status) {
         (status.last_tick, status.last_skipped) = (None, None);
         since = now;
@@ -188,6 +194,10 @@ pub fn runs_job(old: Option<&ServiceSpec>, new: &ServiceSpec, is_rollback: bool)
     }
     let forced = |spec: &ServiceSpec| spec.task.as_ref().map_or(0, |task| task.force_update);
     !is_rollback && forced(new) != old.map_or(0, forced)
+}
+
+fn has_tasks(tables: &Tables, service: &Service) -> bool {
+    tables.tasks_by_service(&service.id).next().is_some()
 }
 
 /// Whether the last tick is so far in the future that a clock must have been wrong.

@@ -279,6 +279,38 @@ fn an_invalid_schedule_is_ignored() {
 }
 
 #[test]
+fn the_first_tick_starts_a_job_that_a_stock_leader_has_run() {
+    for mode in [ONE, Mode::GlobalJob(GlobalJob {})] {
+        let mut world = scheduled(mode, &[]);
+        let waiting = world.tables.get::<Service>("job").expect("exists").job_status.clone();
+        update(&mut world, |spec| spec.task.get_or_insert_default().force_update += 1);
+        complete(&mut world);
+        // A stock leader creates the tasks, and does not write the service.
+        world.change::<Service>("job", |service| service.job_status = waiting);
+        world.new_leader();
+        advance_to(&mut world, 59);
+        assert_eq!(runs(&world), (vec![0], 0));
+        advance_to(&mut world, 60);
+        assert_eq!((runs(&world).0, ticks(&world)), (vec![0, 1], (Some(60), None, Some(120))));
+    }
+}
+
+#[test]
+fn a_schedule_goes_on_after_a_stock_leader_has_dropped_its_status() {
+    let mut world = scheduled(ONE, &[]);
+    advance_to(&mut world, 70);
+    complete(&mut world);
+    world.change::<Service>("job", |service| {
+        service.job_status.get_or_insert_default().cron = None;
+    });
+    world.new_leader();
+    advance_to(&mut world, 119);
+    assert_eq!(runs(&world), (vec![0], 0));
+    advance_to(&mut world, 120);
+    assert_eq!(runs(&world), (vec![0, 1], 1));
+}
+
+#[test]
 fn a_plan_only_writes_jobs_that_are_due() {
     let mut world = World::new(1);
     for number in 0..1000 {
