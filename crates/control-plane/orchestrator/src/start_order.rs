@@ -14,6 +14,7 @@ use std::time::SystemTime;
 
 use swarm_proto::id::ServiceId;
 use swarm_proto::timestamp::from_system_time;
+use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{Service, Task, TaskState};
 use swarm_scheduler::start::is_held;
 use swarm_store::{Change, ControlLoop, Delta, Object as _, PORTION, Tables, Write};
@@ -196,6 +197,12 @@ impl StartOrder {
 /// Whether a task shows that its service has started: before it got the label, or under a stock leader.
 fn has_run(task: &Task) -> bool {
     let state = task.state();
-    (is_live(task) && state >= TaskState::Assigned)
+    // An update may have stopped the only task already.
+    let has_container = matches!(
+        task.status.as_ref().and_then(|status| status.runtime_status.as_ref()),
+        Some(RuntimeStatus::Container(container)) if !container.container_id.is_empty()
+    );
+    has_container
+        || (is_live(task) && state >= TaskState::Assigned)
         || [TaskState::Complete, TaskState::Failed].contains(&state)
 }

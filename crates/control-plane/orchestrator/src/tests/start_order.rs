@@ -2,8 +2,10 @@
 
 use swarm_proto::v1::restart_policy::RestartCondition;
 use swarm_proto::v1::service_spec::Mode;
+use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{
-    GlobalJob, GlobalService, ReplicatedJob, RestartPolicy, Service, Task, TaskState,
+    ContainerStatus, GlobalJob, GlobalService, ReplicatedJob, RestartPolicy, Service, Task,
+    TaskState,
 };
 
 use super::world::{World, image, is_running, set_image};
@@ -148,6 +150,26 @@ fn a_running_service_and_an_invalid_label_do_not_wait() {
     after(&mut world, "old", "absent");
     world.scale("old", 4);
     assert_runs(&mut world, "old", 4);
+}
+
+#[test]
+fn a_service_does_not_wait_again_after_a_stock_leader_has_updated_it() {
+    let mut world = World::new(1);
+    world.replicated("web", 1);
+    world.settle();
+    for task in live(&world, "web") {
+        world.change::<Task>(&task.id, |task| {
+            let container = ContainerStatus { container_id: "c".into(), ..Default::default() };
+            let status = task.status.get_or_insert_default();
+            status.runtime_status = Some(RuntimeStatus::Container(container));
+            status.set_state(TaskState::Shutdown);
+            task.set_desired_state(TaskState::Shutdown);
+        });
+    }
+    // The service has the label, and a stock leader drops `has_started`.
+    after(&mut world, "web", "removed");
+    world.new_leader();
+    assert_runs(&mut world, "web", 1);
 }
 
 #[test]
