@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! services, tasks, nodes, time ──► Enforcer     ──► tasks that no longer fit their node: REJECTED
+//!                              ──► LostBuilds   ──► builds that a stock leader has dropped from services
 //!                              ──► Versions     ──► old versions of configs and secrets deleted
 //!            the load of tasks ──► Scaler       ──► replicas of services
 //!                              ──► Orchestrator ──► new tasks, desired states of tasks, update status of services
@@ -22,6 +23,7 @@ mod enforcer;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod handover;
+mod lost_builds;
 mod moves;
 pub mod options;
 mod orchestrator;
@@ -44,6 +46,7 @@ mod tests;
 pub use cron::Cron;
 pub use dirty::{is_dirty, replaces_tasks};
 pub use enforcer::Enforcer;
+pub use lost_builds::LostBuilds;
 pub use orchestrator::Orchestrator;
 pub use reaper::Reaper;
 pub use scaler::{Reports, Scaler};
@@ -61,7 +64,8 @@ pub const TASKS_MAX: u64 = 1_000_000;
 pub fn control_loops(ids: impl Fn() -> IdSource, reports: Reports) -> Vec<Box<dyn ControlLoop>> {
     vec![
         Box::new(Enforcer::default()),
-        // These two change specifications, so the orchestrator sees only their results.
+        // These three change specifications, so the orchestrator sees only their results.
+        Box::new(LostBuilds::default()),
         Box::new(versions::Versions::default()),
         Box::new(Scaler::new(reports)),
         Box::new(Orchestrator::new(ids())),

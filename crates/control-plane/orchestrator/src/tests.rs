@@ -10,6 +10,7 @@ mod handover_properties;
 mod hold;
 mod interrupted;
 mod jobs;
+mod lost_builds;
 mod moving;
 mod moving_properties;
 mod networks;
