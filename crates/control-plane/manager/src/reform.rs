@@ -5,8 +5,9 @@
 //! just given up. `docker node promote` makes it a manager again.
 
 use swarm_proto::v1::node_spec::{Availability, Membership};
-use swarm_proto::v1::{Cluster, Node, NodeRole, NodeSpec};
-use swarm_store::{Error, Transaction};
+use swarm_proto::v1::{Cluster, Node, NodeRole, NodeSpec, Resource};
+use swarm_scheduler::local_volumes;
+use swarm_store::{Error, Tables, Transaction};
 
 use crate::bootstrap::manager;
 
@@ -34,11 +35,20 @@ pub(crate) fn reform(transaction: &mut Transaction<'_>, own: &str) -> Result<(),
         let mut cluster = Cluster::clone(cluster);
         // The node may have been removed while its daemon was down. Now it is the only one left.
         cluster.blacklisted_certificates.remove(own);
-        cluster.restore_count += 1;
+        cluster.restore_count = cluster.restore_count.max(noted_restores(transaction.tables())) + 1;
         transaction.update(cluster)?;
     }
     let suspensions = swarm_access::users::suspend_all(transaction.tables());
     suspensions.into_iter().try_for_each(|write| transaction.write(write))
+}
+
+/// The highest count of restores that a node or a slot has noted. A stock leader drops the cluster's own count, and a
+/// record that has the new count already would pass as confirmed.
+fn noted_restores(tables: &Tables) -> u64 {
+    let statuses = tables.iter::<Node>().filter_map(|node| node.status.as_ref());
+    let records = tables.iter::<Resource>().filter_map(|resource| local_volumes::read(resource));
+    let counts = statuses.map(|it| it.restore_count).chain(records.map(|it| it.restore_count));
+    counts.max().unwrap_or_default()
 }
 
 fn data_path_port(transaction: &Transaction<'_>) -> u32 {
@@ -64,8 +74,10 @@ fn is_accepted(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use swarm_proto::v1::BlacklistedCertificate;
-    use swarm_store::{DEFAULT_CLUSTER_NAME, ImmediateProposer, Store};
+    use std::collections::BTreeMap;
+
+    use swarm_proto::v1::{BlacklistedCertificate, SlotData};
+    use swarm_store::{DEFAULT_CLUSTER_NAME, ImmediateProposer, ResourceKind, Store};
 
     use super::*;
 
@@ -106,6 +118,19 @@ mod tests {
             assert_eq!(removed, ["gone"]);
             assert_eq!(cluster.restore_count, count);
         }
+    }
+
+    #[tokio::test]
+    async fn counts_on_from_the_slots_if_a_stock_leader_has_dropped_the_count() {
+        let store = store(&[("me", NodeRole::Manager)]).await;
+        let kind = ResourceKind { name: "swarm-slot-data", type_name: "", description: "" };
+        let data = SlotData { slot: "db.1".into(), restore_count: 2, ..SlotData::default() };
+        let writes = kind.put_all(&store.view(), &BTreeMap::from([(data.slot.clone(), data)]));
+        let written =
+            store.update(|transaction| writes.into_iter().try_for_each(|it| transaction.write(it)));
+        written.await.expect("written");
+        store.update(|transaction| reform(transaction, "me")).await.expect("done");
+        assert_eq!(store.view().cluster().expect("there").restore_count, 3);
     }
 
     #[tokio::test]
