@@ -20,6 +20,7 @@
 //! | `attachments` | attaches a node's own containers to overlay networks |
 //! | `ingress`, `network_keys` | create the ingress network once, and rotate the keys that stock engines use |
 //! | `overlays` | keeps overlay networks and managers that cannot serve them out of the same swarm |
+//! | `cluster_volumes` | keeps cluster volumes and stock managers out of the same swarm |
 //! | `node_ca` | signs certificates, and moves the nodes to a new root |
 //! | `log_broker`, `tunnels`, `images`, `load` | pass on the logs of tasks, streams to other nodes, requests for images, and reports of load |
 //! | `group` | exchanges Raft messages with the other managers, and lets managers join and leave |
@@ -43,6 +44,7 @@ mod attachments;
 mod backup;
 mod bootstrap;
 mod changes;
+mod cluster_volumes;
 mod control;
 mod control_driver;
 mod failure;

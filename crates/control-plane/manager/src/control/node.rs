@@ -19,7 +19,7 @@ use super::membership::{RaftMember, annotate};
 use super::selection::{contains, contains_number, contains_prefix, match_labels};
 use super::{Control, at_version, invalid_argument, not_found, required};
 use crate::failure::Failure;
-use crate::overlays;
+use crate::{cluster_volumes, overlays};
 
 /// How long a removed node stays in the blacklist after its certificate has expired: the grace period in which managers
 /// still accept expired certificates, and a week for clock differences. SwarmKit's `expiredCertGrace` is only the
@@ -95,11 +95,9 @@ pub(super) async fn update(
                 check_demotion(control, transaction, id, &members)?;
             }
             if is_promotion(stored, &spec) && stored.data_path().is_none() {
-                overlays::check_unused(
-                    transaction,
-                    &format!("node {}", overlays::hostname(stored)),
-                    stored.is_stock_engine(),
-                )?;
+                let who = format!("node {}", overlays::hostname(stored));
+                overlays::check_unused(transaction, &who, stored.is_stock_engine())?;
+                cluster_volumes::check_unused(transaction, &who)?;
             }
             let node = Node { spec: Some(spec), ..at_version(&**stored, version) };
             transaction.update(node)?;

@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::selection::{contains, selection};
 use super::{Control, at_version, not_found};
+use crate::cluster_volumes;
 use crate::failure::Failure;
 
 /// CSI's limit for the name of a volume.
@@ -48,6 +49,7 @@ pub(super) async fn create(
     check_spec(&spec).map_err(Status::invalid_argument)?;
     let id = new_id();
     let created = control.store.update_for_client(|transaction| {
+        cluster_volumes::check_managers(transaction)?;
         resolve_secrets(transaction, &mut spec)?;
         match transaction.create(Volume { id: id.clone(), spec: Some(spec), ..Volume::default() }) {
             Err(Error::NameConflict { name, .. }) => {

@@ -22,7 +22,7 @@ use super::denial::MEMBER_REMOVED;
 use super::headers::LEADERLESS_HEADER;
 use super::joining::{Claim, choose_id};
 use super::{ChangeError, Group, health};
-use crate::{overlays, roles};
+use crate::{cluster_volumes, overlays, roles};
 
 /// How long a new member may take to answer at its advertised address, including a slow TLS handshake. The connection
 /// to a wrong address fails much sooner.
@@ -106,6 +106,7 @@ impl MembershipService {
         if claim.is_none() && known.is_none() {
             // A stock engine may have got its certificate just before such a network was created.
             overlays::check_unused(&self.group.store.view(), "this node", true)?;
+            cluster_volumes::check_unused(&self.group.store.view(), "this node")?;
         }
         let is_known = known.as_ref().is_some_and(|member| is_claimed(member, claim));
         match claim {

@@ -14,7 +14,7 @@ use tracing::debug;
 
 use super::still_starting;
 use crate::failure::Failure;
-use crate::overlays;
+use crate::{cluster_volumes, overlays};
 
 /// Admits a new node if it has one of the cluster's tokens. The token determines the role.
 pub(super) async fn admit(
@@ -33,6 +33,7 @@ pub(super) async fn admit(
             if role == Role::Manager && !request.serves_endpoints {
                 // Stock engines try again after other codes, and then show a timeout instead of the reason.
                 overlays::check_unused(transaction, "this node", true)
+                    .and_then(|()| cluster_volumes::check_unused(transaction, "this node"))
                     .map_err(|refused| Status::invalid_argument(refused.message()))?;
             }
             // Identifiers have 127 random bits; a collision would be refused as an existing object.

@@ -53,7 +53,7 @@ async fn remove_service(client: &mut Client, service: &Service) {
 }
 
 /// Makes a node a "stock" engine, an "older" version, or a "current" one.
-async fn describe(store: &Store, id: &str, kind: &str) {
+pub(super) async fn describe(store: &Store, id: &str, kind: &str) {
     let mut node = Node::clone(store.view().get(id).expect("exists"));
     let path = swarm_proto::v1::DataPath { gossips: kind == "current", ..Default::default() };
     let data_path = ["current", "without gossip"].contains(&kind).then(|| path.into());
@@ -62,7 +62,11 @@ async fn describe(store: &Store, id: &str, kind: &str) {
     store.update(|tx| tx.update(node)).await.expect("written");
 }
 
-async fn set_role(store: &Store, client: &mut Client, role: NodeRole) -> Result<(), Status> {
+pub(super) async fn set_role(
+    store: &Store,
+    client: &mut Client,
+    role: NodeRole,
+) -> Result<(), Status> {
     let index = store.view().get::<Node>("worker").expect("exists").version();
     let request = UpdateNodeRequest {
         node_id: "worker".into(),

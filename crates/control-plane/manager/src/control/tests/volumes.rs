@@ -2,6 +2,7 @@
 
 use swarm_proto::v1::volume_access_mode::{AccessType, BlockVolume};
 
+use super::networks::{describe, set_role};
 use super::*;
 
 fn volume_spec(name: &str) -> VolumeSpec {
@@ -68,4 +69,17 @@ async fn volumes_are_checked_and_keep_their_secrets() {
     let paused = VolumeSpec { availability: 1, ..with_secret(&secret_id) };
     client.update_volume(update(paused.clone())).await.expect("updated");
     refused(client.update_volume(update(paused)).await, "Unknown desc = update out of sequence");
+}
+
+#[tokio::test]
+async fn volumes_and_stock_managers_exclude_each_other() {
+    let (store, mut client) = cluster().await;
+    let request = |name: &str| CreateVolumeRequest { spec: Some(volume_spec(name)) };
+    describe(&store, "worker", "stock").await;
+    client.create_volume(request("v")).await.expect("a worker does no harm");
+    let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
+    assert!(status.message().contains("the swarm has the cluster volume v"), "{status}");
+    describe(&store, "manager", "stock").await;
+    let status = client.create_volume(request("w")).await.expect_err("refused");
+    assert!(status.message().contains("manager manager is a stock Docker Engine"), "{status}");
 }
