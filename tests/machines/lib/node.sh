@@ -80,7 +80,6 @@ END
   machine 'setsid --fork unshare --uts nsenter --net=/run/netns/stock systemd-cat -t stock sh /root/stock &>/dev/null'
   eventually docker version
   eventually shows containerd stock version
-  import_images stock busybox nginx
 }
 
 # inspect CONTAINER FIELD

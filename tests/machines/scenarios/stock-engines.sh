@@ -79,6 +79,7 @@ capture() {
 admit_stock_engines
 start_stock_node
 form_swarm peer docker
+peer save localhost/busybox localhost/nginx | stock load
 stock swarm join --token "$(peer swarm join-token --quiet worker)" "$peer_address:2377"
 # An emulated engine may miss several heartbeats while it starts a task.
 peer swarm update --dispatcher-heartbeat 30s

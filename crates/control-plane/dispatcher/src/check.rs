@@ -41,8 +41,9 @@ pub(crate) async fn run(leadership: &Leadership, repairs: bool) -> Result<Vec<No
         let nodes: Vec<&Node> = tables.iter::<Node>().map(|node| &**node).collect();
         let port = tables.cluster().map_or(VXLAN_PORT, |cluster| cluster.vxlan_port());
         let paths = Paths::new(&nodes, port);
-        join_all(nodes.iter().map(|node| check_node(leadership, &paths, node, repairs, deadline)))
-            .await
+        let checks =
+            nodes.iter().map(|node| check_node(leadership, &paths, node, repairs, deadline));
+        results::with_stock_engines(&nodes, join_all(checks).await)
     };
     tokio::select! {
         nodes = check_all => Ok(results::arranged(nodes)),
@@ -102,7 +103,7 @@ async fn lasting_differences(
 ) -> Option<Vec<String>> {
     let node_id = &NodeId::from(node.id.as_str());
     let ask = |repairs| async move {
-        let asked = leadership.questions.ask(&leadership.hub, node_id, repairs, &paths.absent);
+        let asked = leadership.questions.ask(&leadership.hub, node_id, paths.question(repairs));
         let report = asked.await?;
         let faults = paths.describe(node, &report);
         Some([report.differences, faults].concat())

@@ -1,5 +1,6 @@
 //! Takes what the agent learns, and keeps the node's overlay networks equal to the merged result.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -200,6 +201,7 @@ impl MixedOverlays {
     pub async fn check(&self, mut snapshot: Frame) -> Result<Vec<String>> {
         let mut guard = self.lock().await;
         let repairs = snapshot.repairs;
+        let named = snapshot.stock_addresses.iter().filter_map(|it| it.parse().ok()).collect();
         if let Some(merger) = &mut *guard {
             let stream = Tables::of([snapshot]);
             // The kernel may not have the latest gossip yet, so the comparison takes what it was last given.
@@ -214,7 +216,11 @@ impl MixedOverlays {
         }
         let mut differences = self.0.overlays.check(snapshot).await?;
         let fault = self.0.fault.lock().clone();
-        differences.extend(fault.map_or_else(|| self.unreached(), |fault| vec![fault]));
+        differences.extend(
+            fault.map_or_else(|| unreached(&named, &self.0.reached.lock()), |fault| vec![fault]),
+        );
+        drop(guard);
+        differences.extend(self.0.overlays.check_stock_paths().await?);
         Ok(differences)
     }
 
@@ -263,22 +269,6 @@ impl MixedOverlays {
     fn esp_error(&self) -> Option<&str> {
         let error = &self.0.overlays.known_support()?.esp_error;
         Some(error.as_str()).filter(|error| !error.is_empty())
-    }
-
-    /// A sentence for each engine that the leader has named, and that is not in the gossip.
-    fn unreached(&self) -> Vec<String> {
-        let named = self.0.situation.borrow().stock_engines.clone();
-        let reached = self.0.reached.lock();
-        // An engine may gossip at another address than the one that the leader sees.
-        let missing =
-            named.iter().filter(|at| reached.len() < named.len() && !reached.contains(at));
-        let sentence = |at: &SocketAddr| {
-            format!(
-                "no answer from the stock engine at {}, port {PORT}: a firewall probably drops the packets",
-                at.ip()
-            )
-        };
-        missing.map(sentence).collect()
     }
 
     async fn lock(&self) -> Guard {
@@ -392,4 +382,17 @@ impl MixedOverlays {
             };
         }
     }
+}
+
+/// A sentence for each engine that the leader has named, and that is not in the gossip.
+fn unreached(named: &BTreeSet<IpAddr>, reached: &[SocketAddr]) -> Vec<String> {
+    let reached: BTreeSet<IpAddr> = reached.iter().map(SocketAddr::ip).collect();
+    // An engine may gossip at another address than the one that the leader sees.
+    let missing = named.difference(&reached).filter(|_| reached.len() < named.len());
+    let sentence = |at| {
+        format!(
+            "no answer from the stock engine at {at}, port {PORT}: a firewall probably drops the packets"
+        )
+    };
+    missing.map(sentence).collect()
 }

@@ -17,8 +17,8 @@
 //! | `plan` | computes the routes, neighbours, elements of sets and DNS records of each part, and the packet rules |
 //! | `liveness`, `suspensions` | decide which nodes don't answer, and which tasks have ended according to their nodes (decision 7) |
 //! | `own_routing` | decides what a container needs after it has changed its own addresses or routes |
-//! | `probe`, `path_check` | the frames that routers exchange, and the probes of `swarm network check` |
-//! | `kernel` | sets up routers, links to containers, the host's side of ingress, the filter of VXLAN, and WireGuard |
+//! | `probe`, `path_check`, `stock_check` | the frames that routers exchange, and the probes and pings of `swarm network check` |
+//! | `kernel` | sets up routers, links to containers, the host's side of ingress, the filter of VXLAN, WireGuard and ESP |
 //! | `state` | makes the kernel follow the plan, retries networks that failed, and compares both for `swarm network check` |
 //! | `journal`, `local` | the files from which the next daemon continues |
 
@@ -36,6 +36,7 @@ mod plan;
 mod probe;
 mod shared;
 mod state;
+mod stock_check;
 mod summary;
 mod suspensions;
 mod view;

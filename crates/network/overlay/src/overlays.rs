@@ -25,6 +25,7 @@ use crate::node_number::NodeNumber;
 use crate::path_check::{self, PathReport};
 use crate::shared::SharedNetworks;
 use crate::state::OverlayState;
+use crate::stock_check::StockSurvey;
 use crate::{Error, Result, Summary, Support};
 use routing_watch::RoutingWatches;
 
@@ -274,6 +275,13 @@ impl Overlays {
             self.change(move |state| (state.surveys(&absent), state.lacks_address())).await?;
         let probed = spawn_blocking(move || path_check::run(&surveys)).await;
         Ok(PathReport { faults: probed.map_err(|_| Error::Interrupted)??, lacks_address })
+    }
+
+    /// Pings the nodes that are known from Docker's gossip. Returns a sentence for each that does not answer.
+    pub async fn check_stock_paths(&self) -> Result<Vec<String>> {
+        let surveys = self.inner.state.lock().await.stock_surveys();
+        let run = move || surveys.iter().flat_map(StockSurvey::run).collect();
+        spawn_blocking(run).await.map_err(|_| Error::Interrupted)
     }
 
     /// Waits until a condition holds, or until the time is over.

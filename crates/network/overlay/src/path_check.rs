@@ -21,8 +21,8 @@ use crate::probe::{self, FRAME_BYTES_MAX, Received, Size};
 pub(crate) const PEERS_MAX: usize = 128;
 
 /// With a fifth of all packets lost, so many probes in a row fail once in 27,000 times.
-const ATTEMPTS: usize = 10;
-const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ATTEMPTS: usize = 10;
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// What the probes of a check have found.
 #[derive(Debug, Default)]

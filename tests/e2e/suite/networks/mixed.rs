@@ -7,8 +7,8 @@ mod site;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
-use swarm_e2e::{PATIENCE, await_nodes, await_output, await_task_error};
-use swarm_testkit::{Daemon, Engine, Lab, wait_until};
+use swarm_e2e::{PATIENCE, await_nodes, await_output};
+use swarm_testkit::{Daemon, Engine, Host, Lab, wait_until};
 
 use crate::support::probe::{IMAGE, Place};
 use site::{
@@ -35,19 +35,28 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     let theirs = share_a_network(&manager, &mut worker, &engine);
     await_reach(&theirs, "early");
     await_reach(&early, "theirs");
-    await_check(&manager, "2 of 3, 1 not checked");
+    await_check(&manager, "3 of 3.");
 
-    create_server(&manager, "stock", "published", "--publish 80:80 --endpoint-mode vip");
-    await_task_error(
-        &manager,
-        "published",
-        "ingress ports not available on 1 node: stock Docker Engine",
-    );
+    engine.host().drop_packets("udp dport 4789 drop");
+    await_check(&manager, "no answer from the node at 10.77.0.3, UDP port 4789");
+    engine.host().drop_packets("");
+    let client = lab.host("client");
+    let outside = share_ingress(&manager, &worker, &engine, &client);
+    await_check(&manager, "3 of 3.");
+    let open = outside.connect((manager.host().address(), 8001)).expect("connected");
+    open.ask(10).expect("an answer");
 
-    manager.docker_line("node rm --force worker").ok();
-    await_gone(&theirs, "mine");
-    await_gone(&early, "mine");
+    let removed = ours(&lab, "removed");
+    join(&removed, &manager, "worker");
+    server(&manager, &removed, "doomed", "--network net");
+    await_reach(&theirs, "doomed");
+    manager.docker_line("node rm --force removed").ok();
+    await_gone(&theirs, "doomed");
+    await_gone(&early, "doomed");
 
+    let entrance = (manager.host().address(), 8001);
+    let from = outside.clone();
+    let traffic = Traffic::start(move || from.ask(entrance).map(drop));
     engine.docker_line("swarm leave").ok();
     await_gone(&early, "theirs");
     manager.docker_line("node rm --force stock").ok();
@@ -55,7 +64,12 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
         (!has_gossip_port(&manager) && !has_gossip_port(&worker)).then_some(())
     });
     await_reach(&early, "early");
-    await_check(&manager, "1 of 1.");
+    wait_until(PATIENCE, "the client's address to show", || {
+        outside.ask(entrance).ok().filter(|answer| answer.client.ip() == client.address())
+    });
+    open.ask(10).expect("a connection outlasts the last stock engine");
+    traffic.end();
+    await_check(&manager, "2 of 2.");
 }
 
 #[test]
@@ -71,25 +85,38 @@ fn tasks_of_both_kinds_share_a_network_under_a_stock_leader() {
     create_network(&manager, "net", "");
     let theirs = share_a_network(&manager, &mut worker, &manager);
 
-    create_server(
-        &manager,
-        "worker",
-        "published",
-        "--publish 80:80 --endpoint-mode vip --restart-condition none",
-    );
-    await_output(&manager, &["service", "ps", "--no-trunc", "published"], |tasks| {
-        tasks.contains(
-            "ingress ports not available on this node: the leader is a stock Docker Engine",
-        )
-    });
+    share_ingress(&manager, &worker, &manager, &lab.host("client"));
 
-    create_network(&manager, "secret", "--opt encrypted");
-    let said = worker.docker_line(&format!("run --rm --network secret {IMAGE} true")).refused();
-    assert!(said.contains("encrypted networks not available on this node"), "{said}");
+    create_network(&manager, "six", "--ipv6 --subnet 10.8.0.0/24 --subnet fd00:8::/64");
+    let said = worker.docker_line(&format!("run --rm --network six {IMAGE} true")).refused();
+    assert!(said.contains("overlay networks with IPv6 not available on this node"), "{said}");
 
     worker.docker_line("swarm leave").ok();
     await_gone(&theirs, "mine");
     wait_until(PATIENCE, "the port to close", || (!has_gossip_port(&worker)).then_some(()));
+}
+
+/// Publishes the port 8001 for a task on `own`, and 8002 for one on the stock engine, whose own ports would need IPVS.
+fn share_ingress(
+    manager: &impl Engine,
+    own: &Daemon,
+    engine: &impl Engine,
+    client: &Host,
+) -> Place {
+    let outside = Place::host(client);
+    for (host, name, port) in [(own.host(), "my-port", 8001), (engine.host(), "their-port", 8002)] {
+        let ports =
+            format!("--endpoint-mode vip --publish {port}:{PORT} --publish {port}:{PORT}/udp");
+        create_server(manager, host.name(), name, &ports);
+        let entrance = (own.host().address(), port);
+        let answer = outside.await_answer(entrance);
+        assert_eq!(answer.host, name);
+        assert_ne!(answer.client.ip(), client.address(), "as in Docker");
+        let datagrams = outside.udp(entrance).expect("a socket");
+        assert_eq!(datagrams.ask(3000).expect("an answer over UDP").host, name);
+        outside.connect(entrance).and_then(|it| it.download(1 << 20)).expect("full packets");
+    }
+    outside
 }
 
 /// Runs the services `mine` and `theirs`, which stay, and others. Returns the place of `theirs`.
@@ -201,7 +228,7 @@ fn a_shared_network_can_have_several_subnets() {
     {
         await_reach(from, name);
     }
-    await_check(&manager, "1 of 2, 1 not checked");
+    await_check(&manager, "2 of 2.");
 }
 
 /// Stock workers join the gossip through the managers.
@@ -242,7 +269,7 @@ fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
     drop(rival);
     wait_until(PATIENCE, "the port to open", || has_gossip_port(&manager).then_some(()));
 
-    await_check(&manager, "1 of 2, 1 not checked");
+    await_check(&manager, "2 of 2.");
     engine.host().drop_packets("th dport 7946 drop; th sport 7946 drop");
     await_check(&manager, "no answer from the stock engine at 10.77.0.2, port 7946");
     wait_until(PATIENCE, "a warning", || {

@@ -208,14 +208,14 @@ fn a_removed_ingress_network_stays_removed() {
 }
 
 #[test]
-fn stock_managers_and_encrypted_networks_exclude_each_other() {
+fn stock_managers_and_networks_with_ipv6_exclude_each_other() {
     if !(can_run() && require_command("dockerd")) {
         return;
     }
     let cluster = Cluster::swarm_of(2, 0);
     let manager = &cluster[0];
     let stock = StockEngine::start(cluster.lab().host("stock"), &[]);
-    manager.docker_line("network create -d overlay --opt encrypted net").ok();
+    manager.docker_line("network create -d overlay --ipv6 net").ok();
     let reason = "cannot become a manager while the swarm has the overlay network net";
     refused(join(&stock, manager, "manager"), reason);
     join(&stock, manager, "worker").ok();
@@ -223,15 +223,18 @@ fn stock_managers_and_encrypted_networks_exclude_each_other() {
     await_output(&stock, &["network", "ls"], |list| list.contains("ingress"));
     refused(manager.docker_line("node promote stock"), reason);
     try_create_sleeper(manager, "web", "--network net --constraint node.hostname==stock").ok();
-    await_reason(manager, "web", "encrypted networks not available on 1 node: stock Docker Engine");
+    await_reason(
+        manager,
+        "web",
+        "overlay networks with IPv6 not available on 1 node: stock Docker Engine",
+    );
 
     manager.docker_line("service rm web").ok();
     manager.docker_line("network rm net").ok();
     manager.docker_line("network create -d overlay plain").ok();
     manager.docker_line("node promote stock").ok();
     let reason = "manager stock is a stock Docker Engine";
-    refused(manager.docker_line("network create -d overlay --opt encrypted net"), reason);
-    refused(try_create_sleeper(manager, "web", "--publish 80:80"), reason);
+    refused(manager.docker_line("network create -d overlay --ipv6 net"), reason);
 }
 
 #[test]
@@ -254,8 +257,7 @@ fn our_leader_takes_over_the_networks_of_a_stock_swarm() {
     join(&ours, &stock, "manager").ok();
     await_nodes(&ours, &["ours: Ready Reachable", "stock: Ready Leader"]);
     let reason = "manager stock is a stock Docker Engine";
-    refused(ours.docker_line("network create -d overlay --opt encrypted new"), reason);
-    refused(try_create_sleeper(&ours, "new", "--publish 80:80"), reason);
+    refused(ours.docker_line("network create -d overlay --ipv6 new"), reason);
 
     ours.docker_line("node demote stock").ok();
     await_nodes(&ours, &["ours: Ready Leader", "stock: Ready"]);

@@ -25,23 +25,18 @@ fn numbers_are_stable_and_not_reused_soon() {
 }
 
 #[test]
-fn only_stock_engines_have_attachments() {
+fn stock_engines_have_attachments_and_older_nodes_have_none() {
     let mut world = World::new();
     let attached = |world: &mut World, id| {
         world.settle();
         addresses(&world.get::<Node>(id).attachments)
     };
-    let mut older = stock_node("older");
-    older.status.get_or_insert_default().swift = true;
-    [stock_node("stock"), own_node("own"), older].into_iter().for_each(|node| world.put(node));
+    [stock_node("stock"), own_node("own")].into_iter().for_each(|node| world.put(node));
     world.network("ingress", "ingress");
     world.network("net", "");
     world.service("s", &["net"], vec![]);
     world.task("t", "s");
-    assert_eq!(
-        ["stock", "own", "older"].map(|id| attached(&mut world, id)),
-        ["10.255.0.2/16", "", ""]
-    );
+    assert_eq!(["stock", "own"].map(|id| attached(&mut world, id)), ["10.255.0.2/16", ""]);
     assert_eq!(world.get::<Node>("stock").number, 0);
     world.report("t", "stock", TaskState::Assigned);
     assert_eq!(attached(&mut world, "stock"), "10.255.0.2/16 10.0.0.4/24");
@@ -49,6 +44,34 @@ fn only_stock_engines_have_attachments() {
     assert_eq!(attached(&mut world, "stock"), "10.0.0.4/24");
     world.report("t", "stock", TaskState::Failed);
     assert_eq!(attached(&mut world, "stock"), "");
+}
+
+#[test]
+fn our_nodes_get_an_ingress_address_with_the_first_stock_engine_while_they_leave_half_of_the_subnet()
+ {
+    let mut world = World::new();
+    let join = |world: &mut World, id: &str| {
+        let mut node = own_node(id);
+        node.description.get_or_insert_default().data_path.get_or_insert_default().gossips = true;
+        world.put(node);
+    };
+    let count = |world: &mut World| {
+        world.settle();
+        world.tables.iter::<Node>().filter(|node| node.ingress_attachment().is_some()).count()
+    };
+    world.network("ingress", "ingress");
+    world.change("ingress", |network: &mut Network| {
+        network.ipam.get_or_insert_default().configs[0].subnet = "10.255.0.0/29".into();
+    });
+    join(&mut world, "a");
+    assert_eq!(count(&mut world), 0);
+    world.put(stock_node("stock"));
+    assert_eq!(count(&mut world), 2);
+    ["b", "c", "d"].into_iter().for_each(|id| join(&mut world, id));
+    assert_eq!(count(&mut world), 2, "five nodes are too many for eight addresses");
+    world.delete::<Node>("stock");
+    world.fail_over();
+    assert_eq!(count(&mut world), 1, "connections may still use the address");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use swarm_proto::endpoints::{PathFault, ReportRequest};
+use swarm_proto::endpoints::{Frame, PathFault, ReportRequest};
 use swarm_proto::report::shortened;
 use swarm_proto::v1::Node;
 
@@ -12,7 +12,9 @@ use super::results::before_asking;
 /// What the managers know of the tunnels between nodes.
 pub(super) struct Paths<'a> {
     /// The numbers of the nodes that can't answer.
-    pub(super) absent: Vec<u32>,
+    absent: Vec<u32>,
+    /// The addresses of the stock engines that are not down.
+    stock_addresses: Vec<String>,
     by_number: BTreeMap<u32, &'a Node>,
     by_key: BTreeMap<&'a [u8], Vec<&'a Node>>,
     vxlan_port: u32,
@@ -20,8 +22,10 @@ pub(super) struct Paths<'a> {
 
 impl<'a> Paths<'a> {
     pub(super) fn new(nodes: &[&'a Node], vxlan_port: u32) -> Self {
+        let stock = nodes.iter().filter(|node| node.is_stock_engine() && !node.is_down());
         let mut paths = Self {
             absent: Vec::new(),
+            stock_addresses: stock.map(|node| node.address().to_owned()).collect(),
             by_number: BTreeMap::new(),
             by_key: BTreeMap::new(),
             vxlan_port,
@@ -44,6 +48,16 @@ impl<'a> Paths<'a> {
             }
         }
         paths
+    }
+
+    /// The fields that tell a node whom to ask.
+    pub(super) fn question(&self, repairs: bool) -> Frame {
+        Frame {
+            repairs,
+            absent_peers: self.absent.clone(),
+            stock_addresses: self.stock_addresses.clone(),
+            ..Frame::default()
+        }
     }
 
     /// A sentence for each fault in a node's report.

@@ -61,14 +61,12 @@ impl Questions {
         &self,
         hub: &Hub,
         node_id: &NodeId,
-        repairs: bool,
-        absent_peers: &[u32],
+        question: Frame,
     ) -> Option<ReportRequest> {
         let _slot = self.slots.acquire().await.ok()?;
         let (answer, answered) = oneshot::channel();
         let id = self.id_last.fetch_add(1, Ordering::Relaxed) + 1;
-        let absent_peers = absent_peers.to_vec();
-        let unsent = Some(Frame { check_id: id, repairs, absent_peers, ..Frame::default() });
+        let unsent = Some(Frame { check_id: id, ..question });
         self.open().insert(node_id.clone(), Question { id, unsent, answer });
         let _withdrawal = Withdrawal(self, node_id);
         // A node that has no stream yet gets the question when it opens one.

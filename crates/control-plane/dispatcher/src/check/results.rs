@@ -7,6 +7,8 @@ use swarm_proto::v1::Node;
 /// The nodes that differ share this many lines, but each gets at least one. Nobody reads more.
 const LINES_MAX: usize = 2000;
 
+const FROM_OUTSIDE: &str = "of a stock Docker Engine, only its answers to our nodes are checked";
+
 /// What the managers know without the node. It can be asked if `error` is empty.
 pub(super) fn before_asking(node: &Node) -> NodeCheck {
     let is_down = node.is_down();
@@ -33,6 +35,20 @@ pub(super) fn before_asking(node: &Node) -> NodeCheck {
         error,
         ..NodeCheck::default()
     }
+}
+
+/// A stock engine can't be asked, but our nodes report if it does not answer them. The results are in the nodes' order.
+pub(super) fn with_stock_engines(nodes: &[&Node], mut results: Vec<NodeCheck>) -> Vec<NodeCheck> {
+    let is_witness =
+        |(node, result): (&&Node, &NodeCheck)| result.error.is_empty() && !node.lacks_gossip();
+    let has_witness = nodes.iter().zip(&results).any(is_witness);
+    for (node, result) in nodes.iter().zip(&mut results) {
+        if has_witness && node.is_stock_engine() && !node.is_down() {
+            result.error.clear();
+            result.warnings.push(FROM_OUTSIDE.to_owned());
+        }
+    }
+    results
 }
 
 /// Sorts the results by host name, and shortens long lists.

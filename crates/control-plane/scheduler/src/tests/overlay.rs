@@ -61,16 +61,16 @@ fn nodes_that_lack_a_feature_are_skipped_with_their_reason() {
 }
 
 #[test]
-fn a_stock_manager_keeps_encrypted_networks_on_stock_engines() {
+fn a_stock_manager_keeps_networks_with_ipv6_on_stock_engines() {
     let mut world = World::new();
     world.service("s", replicated());
     world.node(Node { role: NodeRole::Manager.into(), ..node("stock") });
     world.node(own("own", |_| ()));
     let pinned = Task {
-        networks: on_overlay("", "encrypted").networks,
+        networks: on_overlay("", "ipv6").networks,
         ..constrained(task("b", "s"), "node.id==own")
     };
-    create(&mut world, [on_overlay("a", "encrypted"), pinned]);
+    create(&mut world, [on_overlay("a", "ipv6"), pinned]);
     world.settle();
     assert_eq!(world.task("a").node_id, "stock");
     assert!(
@@ -81,6 +81,31 @@ fn a_stock_manager_keeps_encrypted_networks_on_stock_engines() {
     world.apply(Write::UpdateNode(Box::new(node("stock"))));
     world.settle();
     assert_eq!(world.task("b").node_id, "own");
+}
+
+#[test]
+fn beside_stock_engines_encrypted_networks_need_esp_unless_no_node_has_it() {
+    let lacking = "encrypted networks not available on 1 node: no ESP";
+    let stock = "encrypted networks not available on 1 node: stock Docker Engine";
+    for (stock_role, has_esp, expect) in [
+        (NodeRole::Worker, true, ["", "", lacking]),
+        (NodeRole::Worker, false, [stock, "", ""]),
+        (NodeRole::Manager, false, ["", lacking, lacking]),
+    ] {
+        let mut world = World::new();
+        world.service("s", replicated());
+        let without_esp = |id| own(id, |path| path.esp_error = "no ESP".into());
+        world.node(Node { role: stock_role.into(), ..node("stock") });
+        world.node(if has_esp { own("a", |_| ()) } else { without_esp("a") });
+        world.node(without_esp("b"));
+        let ids = ["stock", "a", "b"];
+        create(
+            &mut world,
+            ids.map(|id| Task { node_id: id.into(), ..on_overlay(id, "encrypted") }),
+        );
+        world.settle();
+        assert_eq!(ids.map(|id| world.err(id)), expect, "{stock_role:?} {has_esp}");
+    }
 }
 
 #[test]

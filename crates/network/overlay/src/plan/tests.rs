@@ -169,6 +169,38 @@ fn every_endpoint_has_a_route_but_only_those_that_serve_have_names() {
 }
 
 #[test]
+fn beside_stock_engines_ingress_hides_clients_and_uses_the_published_port_for_gossip() {
+    // Node 1 has the balancer .201 or none, and node 2 has .202. Node 3 has none, and its task is known from the gossip or not.
+    let elements = |is_mixed, has_balancer: bool, is_gossip: bool| {
+        let third = EndpointRecord { mac: is_gossip.into(), ..endpoint(6, 1, 3, State::Serving) };
+        let mut frame =
+            snapshot(network(true, false), vec![endpoint(5, 1, 2, State::Serving), third]);
+        frame.peers[0].is_mixed = is_mixed;
+        frame.peers[0].ingress_address = if has_balancer { address(201).into() } else { 0 };
+        frame.peers[1].ingress_address = address(202).into();
+        let entries = planned(frame, &Locals::new(), all_entries);
+        assert!(entries.contains_key(&Key::Route(address(202).into())));
+        let shown = entries.iter().filter_map(|entry| match entry {
+            (Key::Element(set, _), Value::Bytes(value)) if set.name().name == "backends4" => {
+                Some(set.show_value(value))
+            }
+            (Key::Element(set, key), _) if *set == sets::SOURCES => {
+                Some(format!("hides {}", set.show_key(key)))
+            }
+            _ => None,
+        });
+        shown.collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(
+        elements(true, true, true),
+        "10.0.0.5 . 80, 10.0.0.6 . 8001, hides 10.0.0.5, hides 10.0.0.6"
+    );
+    assert_eq!(elements(true, true, false), "10.0.0.5 . 80, 10.0.0.6 . 80, hides 10.0.0.5");
+    assert_eq!(elements(true, false, true), "10.0.0.5 . 80");
+    assert_eq!(elements(false, true, false), "10.0.0.5 . 80, 10.0.0.6 . 80");
+}
+
+#[test]
 fn differences_are_sentences() {
     let entries = |node, state| {
         let frame = snapshot(network(false, false), vec![endpoint(5, 1, node, state)]);

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use swarm_proto::id::NetworkId;
 
@@ -11,6 +12,7 @@ use crate::kernel::router::Router;
 use crate::kernel::tunnel::Underlay;
 use crate::node_number::NodeNumber;
 use crate::path_check::{PEERS_MAX, Survey};
+use crate::stock_check::{StockSurvey, TARGETS_MAX};
 
 impl OverlayState {
     /// Each node is probed once on each path, through the shared network with the largest packets.
@@ -46,6 +48,30 @@ impl OverlayState {
             }));
         }
         surveys
+    }
+
+    /// Each node from the gossip is asked once on each path. The ingress network passes no pings on.
+    pub(crate) fn stock_surveys(&self) -> Vec<StockSurvey> {
+        let mut asked = BTreeSet::new();
+        let survey = |(id, router): (&NetworkId, &Router)| {
+            let path = router.definition.path();
+            let locals = self.shared.locals(id);
+            let lender = locals.values().find(|local| !local.routing.is_diverted);
+            let netns = lender.filter(|_| !router.definition.is_ingress)?.netns.clone()?;
+            let peers = self.view.peers.iter().filter(|(_, peer)| peer.is_from_gossip);
+            let targets = peers.filter_map(|(node, peer)| {
+                let end: IpAddr = peer.address.parse().ok()?;
+                let mut records: Vec<_> = self.view.networks[id].endpoints_on(*node).collect();
+                // An engine's balancer has no name, and no firewall of its own.
+                records.sort_by_key(|record| !record.names.is_empty());
+                let addresses = records.iter().take(TARGETS_MAX).map(|it| it.address.into());
+                (!records.is_empty() && asked.insert((path, end)))
+                    .then(|| (end, addresses.collect()))
+            });
+            let targets = targets.take(PEERS_MAX).collect();
+            Some(StockSurvey { netns, path, vxlan_port: self.view.vxlan_port, targets })
+        };
+        self.active_routers().filter_map(survey).filter(|it| !it.targets.is_empty()).collect()
     }
 
     /// Whether the machine lacks the address at which the other nodes expect its tunnels.

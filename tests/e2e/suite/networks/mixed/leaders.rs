@@ -8,8 +8,8 @@ use swarm_e2e::{PATIENCE, await_nodes_as, await_running};
 use swarm_testkit::{Daemon, Engine, Lab, Software, wait_until};
 
 use super::site::{
-    PORT, Traffic, await_check, await_reach, can_mix, create_network, init, join, ours, server,
-    stock, task_of,
+    PORT, Traffic, await_check, await_reach, can_mix, create_network, create_server, init, join,
+    ours, server, stock, task_of,
 };
 use crate::support::probe::Place;
 
@@ -85,6 +85,24 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
         wait_until(PATIENCE, "all pages", || fetch_all(&client, service).ok());
         traffic.push(Traffic::start(move || fetch_all(&client, service)));
     }
+    // Ingress ports of our nodes lead to both kinds of nodes. Open connections must last too.
+    let visitor = lab.host("visitor");
+    let outside = Place::host(&visitor);
+    for (host, port) in [("our-manager", 8001), ("our-worker", 8002), ("stock-worker", 8003)] {
+        create_server(
+            &first,
+            host,
+            &format!("port{port}"),
+            &format!("--endpoint-mode vip --publish {port}:{PORT}"),
+        );
+        for node in [&first, &worker] {
+            let entrance = (node.host().address(), port);
+            outside.await_answer(entrance);
+            let open = outside.connect(entrance).expect("connected");
+            let outside = outside.clone();
+            traffic.push(Traffic::start(move || open.ask(10).and(outside.ask(entrance)).map(drop)));
+        }
+    }
     // Under each leader, a new task on each kind of node is found from everywhere, as are the old containers.
     let old_name = worker.docker_line("ps --filter name=client2. --format {{.Names}}").ok();
     let grow = |first: &Daemon, round: &str| {
@@ -123,7 +141,7 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
     });
     grow(&first, "two");
     // Our worker does not stay behind a stock manager, where the leader could not ask it.
-    await_check(&first, "2 of 5, 3 not checked");
+    await_check(&first, "5 of 5.");
 
     // Our manager comes back with the frames of its own term, and can't learn of the new leader for a while.
     first.stop();
@@ -138,5 +156,5 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
 
     traffic.iter().for_each(|client| client.await_more(20));
     let rounds: usize = traffic.into_iter().map(Traffic::end).sum();
-    println!("{} requests, none failed", rounds * HOSTS);
+    println!("{rounds} rounds of requests, none failed");
 }

@@ -199,13 +199,22 @@ async fn stock_and_older_managers_prevent_new_networks_and_ports() {
         add(&mut client, ingress("in")).await.expect("created");
         let web = create(&mut client, published("web", 80)).await.expect("created");
         describe(&store, "manager", kind).await;
-        for status in [
-            add(&mut client, with_ipv6("net")).await.err(),
-            create(&mut client, published("new", 81)).await.err(),
-            client.update_service(update_of(&web, published("web", 82))).await.err(),
-        ] {
-            let status = status.expect("refused");
-            assert!(status.message().contains(&format!("manager manager {cause}")), "{status}");
+        let is_refused = |error: Option<Status>| {
+            error
+                .inspect(|it| {
+                    assert!(it.message().contains(&format!("manager manager {cause}")), "{it}")
+                })
+                .is_some()
+        };
+        assert!(is_refused(add(&mut client, with_ipv6("net")).await.err()));
+        assert_eq!(
+            is_refused(create(&mut client, published("new", 81)).await.err()),
+            kind == "older"
+        );
+        if kind == "older" {
+            assert!(is_refused(
+                client.update_service(update_of(&web, published("web", 82))).await.err()
+            ));
         }
         client.update_service(update_of(&web, published("web", 80))).await.expect("no new port");
         add(&mut client, with_driver(overlay("local"), "bridge")).await.expect("no overlay");
@@ -242,6 +251,7 @@ async fn networks_in_use_prevent_the_promotion_of_stock_engines() {
         status.message().starts_with(&format!("{cannot} the swarm has the overlay network net"))
     );
     remove(&mut client, &id).await.expect("removed");
+    describe(&store, "manager", "without gossip").await;
     let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
     assert!(
         status.message().starts_with(&format!("{cannot} service web publishes an ingress port"))
