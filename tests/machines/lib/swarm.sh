@@ -47,6 +47,7 @@ reaches_both() {
 }
 
 # start_load ADDRESS...: sends requests to `port`, or 8080, of each address, each on a new connection, until `stop_load`.
+# It waits for `pause`, or 0.1 s, after each.
 start_load() {
   local address
   : >"$logs/$scenario.requests"
@@ -68,7 +69,7 @@ send_requests() {
     else
       echo "$sent $1 lost: $answer"
     fi
-    sleep 0.1
+    sleep "${pause:-0.1}"
   done
 }
 

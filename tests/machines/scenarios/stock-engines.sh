@@ -3,7 +3,7 @@
 
 declare -A hosts=([docker]=machine [peer]=peer [stock]=stock)
 addresses=("$machine_address" "$peer_address" "$stock_address")
-patience=240
+patience=400
 
 # Prints the different answers to some requests, or the first error.
 answers_at() {
@@ -37,9 +37,9 @@ start_clients() {
   for client in "${clients_of_load[@]}"; do
     read -r engine network service <<<"$client"
     $engine exec --detach "$network-client" sh -c "touch /tmp/load; while [ -e /tmp/load ]; do
-      timeout 30 wget -q -O - http://$service:8080 || echo \"lost at \$(date +%T)\"; sleep 1; done >/tmp/answers 2>&1"
+      timeout 30 wget -q -O - http://$service:8080 || echo \"lost at \$(date +%T)\"; sleep 2; done >/tmp/answers 2>&1"
   done
-  port=80 start_load "${addresses[@]}"
+  port=80 pause=0.5 start_load "${addresses[@]}"
 }
 
 check_clients() {
@@ -91,10 +91,10 @@ vni=$(peer network inspect --format '{{index .Options "com.docker.network.driver
 capture plain "udp port 4789 and udp[12:4] >> 8 = $vni"
 capture esp "esp and src $machine_address"
 
-# Without a health check, a task would get requests before nginx listens.
-nginx=(--mode global --hostname '{{.Node.Hostname}}' --health-interval 5s --health-timeout 60s
-  --health-start-period 120s --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080')
-create_service web "${nginx[@]}" --network plain --publish 80:8080 localhost/nginx
+nginx=(--mode global --hostname '{{.Node.Hostname}}')
+# Without a health check, a new task would get requests before nginx listens. Each check takes an emulated engine seconds.
+create_service web "${nginx[@]}" --network plain --publish 80:8080 --health-interval 40s --health-timeout 120s \
+  --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080' localhost/nginx
 create_service vault "${nginx[@]}" --network secret --constraint node.hostname!=peer localhost/nginx
 eventually runs_on web machine peer stock
 eventually runs_on vault machine stock
@@ -152,7 +152,7 @@ check "the machine accepts nothing in the clear" prints "$before" echoes
 
 peer service rm vault
 stock rm --force plain-client secret-client
-port=80 start_load "$machine_address" "$peer_address"
+port=80 pause=0.5 start_load "$machine_address" "$peer_address"
 peer node update --availability drain stock
 eventually runs_on web machine peer
 stock swarm leave
