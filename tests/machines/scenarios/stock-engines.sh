@@ -76,6 +76,8 @@ capture() {
   tcpdump -i stock -n -l --immediate-mode "$2" >"$logs/$scenario.$1" 2>/dev/null 3>&- &
 }
 
+# A stock engine starts many programs. With fixed addresses, the emulator need not translate them each time.
+machine sysctl -w kernel.randomize_va_space=0
 admit_stock_engines
 start_stock_node
 form_swarm peer docker

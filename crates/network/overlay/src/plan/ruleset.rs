@@ -277,12 +277,12 @@ pub(crate) fn esp(port: u16, vnis: impl Iterator<Item = u32>) -> String {
         "input",
         &format!("udp dport {port} @th,96,24 {{ {vnis} }} meta ipsec missing counter drop"),
     );
-    // After masquerading, a container's packet may look like one of a tunnel.
-    script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
-    script.rule(
-        "masqueraded",
-        &format!("meta iif != 0 udp sport {SOURCE_PORT} udp dport {port} counter drop"),
-    );
+    // The policy would encrypt any packet with the ports of a tunnel. A container's packet may get them by translation.
+    let ports = format!("udp sport {SOURCE_PORT} udp dport {port}");
+    script.hook("forward", "filter hook forward priority 0", "accept");
+    script.rule("forward", &format!("{ports} counter drop"));
+    script.hook("translated", "filter hook postrouting priority 110", "accept");
+    script.rule("translated", &format!("{ports} meta iifkind != \"vxlan\" counter drop"));
     script.text
 }
 
