@@ -23,9 +23,10 @@ const SEARCH_PERIOD: Duration = Duration::from_secs(1);
 const EAGER_SEARCHES: u32 = 3;
 /// A stock engine answers a push/pull before it has merged it.
 const MERGE_TIME: Duration = Duration::from_millis(20);
-/// The pause before a sync is repeated, and how often it is tried.
+/// The first pause before a sync is repeated, and how often it is tried. The pauses grow, since the other member may
+/// only be slow.
 const RETRY: Duration = Duration::from_secs(1);
-const ATTEMPTS: u32 = 8;
+const ATTEMPTS: u32 = 4;
 /// How long a new member looks for others. It would give a silent member up after about the same time.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
 /// So many syncs are under way at most.
@@ -235,7 +236,10 @@ impl Member {
             }
             _ => return self.syncs.end(&name),
         };
-        self.syncs.open.insert(name, Sync { step: Step::PushPull, due: now + RETRY, attempts });
+        self.syncs.open.insert(
+            name,
+            Sync { step: Step::PushPull, due: now + RETRY * attempts.max(1), attempts },
+        );
     }
 
     fn send_push_pull(&mut self, address: SocketAddr) {
