@@ -41,6 +41,9 @@ const HEARTBEAT_ANSWER_MAX: Duration = Duration::from_secs(30);
 const PERIOD_MIN: Duration = Duration::from_millis(50);
 /// While datagram heartbeats are answered, gRPC heartbeats only check the connection and are sent this much less often.
 const IDLE_PERIODS: u32 = 6;
+/// The longest pause between heartbeats without datagrams. A stock manager closes a connection on which it has got
+/// three pings since its last answer, and replaces the outdated global tasks of a node that registers again.
+const QUIET_MAX: Duration = Duration::from_secs(20);
 /// A stock manager may send all assignments in one message, which can exceed gRPC's usual 4 MiB.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
@@ -226,7 +229,8 @@ impl Session<'_> {
             let period = answer.into_inner().period.as_ref().map(to_duration).unwrap_or_default();
             let period = period.max(PERIOD_MIN);
             heartbeats.answered(period);
-            tokio::time::sleep(period).await;
+            let has_datagrams = heartbeats.has_datagram_answers(period);
+            tokio::time::sleep(if has_datagrams { period } else { period.min(QUIET_MAX) }).await;
             for _ in 1..IDLE_PERIODS {
                 if heartbeats.has_datagram_answers(period) {
                     tokio::time::sleep(period).await;
