@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# A swarm of the machine, the peer and a stock engine: virtual IPs, ingress and encryption under both kinds of leader.
+# Tasks on the machine, the peer and a stock engine: virtual IPs, ingress and encryption while the peer or the chief leads.
 
-declare -A hosts=([docker]=machine [peer]=peer [stock]=stock)
+declare -A hosts=([docker]=machine [peer]=peer [stock]=stock [chief]=chief)
 addresses=("$machine_address" "$peer_address" "$stock_address")
 patience=400
 
@@ -60,15 +60,23 @@ check_update() {
   check_clients "$1, during an update"
 }
 
+await_nodes() {
+  eventually prints $'Ready\nReady\nReady\nReady' "$manager" node ls --format '{{.Status}}'
+}
+
 # hand_over FROM TO: the only manager makes another node the only manager.
 hand_over() {
+  local engine
   "$1" node promote "${hosts[$2]}"
   eventually prints reachable "$1" node inspect --format '{{.ManagerStatus.Reachability}}' "${hosts[$2]}"
-  eventually "$2" node ls
+  # A worker that knows only the old manager would be lost.
+  for engine in docker stock; do
+    eventually prints 2 $engine info --format '{{len .Swarm.RemoteManagers}}'
+  done
   eventually "$2" node demote "${hosts[$1]}"
   manager=$2
   eventually prints true "$2" node inspect --format '{{.ManagerStatus.Leader}}' self
-  eventually prints $'Ready\nReady\nReady' "$2" node ls --format '{{.Status}}'
+  await_nodes
 }
 
 # capture NAME FILTER: records the packets of the stock engine's interface until the scenario ends.
@@ -81,11 +89,14 @@ machine sysctl -w kernel.randomize_va_space=0
 admit_stock_engines
 start_stock_node
 form_swarm peer docker
-peer save localhost/busybox localhost/nginx | stock load
-stock swarm join --token "$(peer swarm join-token --quiet worker)" "$peer_address:2377"
 # An emulated engine may miss several heartbeats while it starts a task.
-peer swarm update --dispatcher-heartbeat 30s
-eventually prints $'Ready\nReady\nReady' peer node ls --format '{{.Status}}'
+peer swarm update --dispatcher-heartbeat 2m
+peer save localhost/busybox localhost/nginx | stock load
+start_chief
+token=$(peer swarm join-token --quiet worker)
+stock swarm join --token "$token" "$peer_address:2377"
+chief swarm join --availability drain --token "$token" "$peer_address:2377"
+await_nodes
 
 peer network create --driver overlay --attachable plain
 peer network create --driver overlay --attachable --opt encrypted secret
@@ -93,12 +104,12 @@ vni=$(peer network inspect --format '{{index .Options "com.docker.network.driver
 capture plain "udp port 4789 and udp[12:4] >> 8 = $vni"
 capture esp "esp and src $machine_address"
 
-nginx=(--mode global --hostname '{{.Node.Hostname}}')
+nginx=(--replicas-max-per-node 1 --hostname '{{.Node.Hostname}}')
 # Without a health check, a new task would get requests before nginx listens. Each check takes an emulated engine seconds.
-create_service web "${nginx[@]}" --network plain --publish 80:8080 --health-interval 40s --health-timeout 120s \
-  --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080' localhost/nginx
-create_service vault "${nginx[@]}" --network secret --constraint node.hostname!=peer localhost/nginx
+create_service web "${nginx[@]}" --replicas 3 --network plain --publish 80:8080 \
+  --health-interval 40s --health-timeout 120s --health-cmd 'wget -q -O /dev/null http://127.0.0.1:8080' localhost/nginx
 eventually runs_on web machine peer stock
+create_service vault "${nginx[@]}" --replicas 2 --network secret --constraint node.hostname!=peer localhost/nginx
 eventually runs_on vault machine stock
 for engine in docker peer stock; do
   eventually $engine run --detach --security-opt label=disable --name plain-client --network plain localhost/busybox
@@ -110,15 +121,16 @@ check "tasks don't see the client's address" lacks "$server_address" answers_at 
 check_update "our leader"
 
 start_clients
-hand_over peer stock
+hand_over peer chief
 check_paths "a stock leader"
 check_clients "while a stock manager takes the lead"
 check_update "a stock leader"
+check "the stock manager closes no quiet session" lacks 'h2 protocol error' cat "$logs/$scenario.peer.log"
 
 start_clients
 machine systemctl restart swarm
 eventually docker version
-hand_over stock peer
+hand_over chief peer
 check_paths "our leader again"
 check_clients "while our manager takes the lead"
 
@@ -157,8 +169,10 @@ stock rm --force plain-client secret-client
 port=80 pause=0.5 start_load "$machine_address" "$peer_address"
 peer node update --availability drain stock
 eventually runs_on web machine peer
-stock swarm leave
-eventually peer node rm --force stock
+for engine in chief stock; do
+  $engine swarm leave
+  eventually peer node rm --force $engine
+done
 for address in "$machine_address" "$peer_address"; do
   check "without stock engines, tasks see the client of $address" eventually prints "$server_address" answers_at "$address:80/client"
 done

@@ -1,6 +1,7 @@
 //! Finds out whether this machine can run overlay networks, by building the parts of a router in a scratch namespace.
 
 use std::fmt::Display;
+use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -80,12 +81,21 @@ enum MissingPart {
     Nft,
     #[error("the kernel has no {0}")]
     KernelFeature(&'static str),
+    #[error("a security policy, such as that of SELinux, keeps the daemon from using IPsec")]
+    IpsecPermission,
 }
 
 fn try_esp() -> Result<(), MissingPart> {
     esp::try_kernel().map_err(|error| {
         tracing::debug!(error = causes(&error), "encrypted networks can't span stock engines");
-        MissingPart::KernelFeature("ESP, which stock engines use for encryption")
+        match error {
+            swarm_network::Error::Netlink { source, .. }
+                if source.kind() == ErrorKind::PermissionDenied =>
+            {
+                MissingPart::IpsecPermission
+            }
+            _ => MissingPart::KernelFeature("ESP, which stock engines use for encryption"),
+        }
     })
 }
 
