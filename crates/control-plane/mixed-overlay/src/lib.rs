@@ -20,7 +20,8 @@
 //!
 //! # Invariants
 //!
-//! - A node publishes only its own tasks, and the same records whichever manager leads.
+//! - A node publishes only its own tasks and its own address on the ingress network, and the same records
+//!   whichever manager leads.
 //! - Gossip adds addresses. It changes nothing that the node's own tasks say, nor what our leader says while it leads.
 
 mod gossiper;
