@@ -126,9 +126,10 @@ check_paths "a stock leader"
 check_clients "while a stock manager takes the lead"
 check_update "a stock leader"
 check "the stock manager closes no quiet session" lacks 'h2 protocol error' cat "$logs/$scenario.peer.log"
+check "the stock manager waits for no plugin" lacks 'Unable to locate plugin' cat "$logs/$scenario.chief.log"
 
 start_clients
-machine systemctl restart swarm
+machine systemctl kill --kill-whom main --signal KILL swarm
 eventually docker version
 hand_over chief peer
 check_paths "our leader again"
@@ -158,10 +159,16 @@ check "none of them is in the clear" prints '' cat "$logs/$scenario.plain"
 echoes() {
   docker exec secret-client awk '/^Icmp: [0-9]/ { print $2 }' /proc/net/snmp
 }
-before=$(echoes)
-machine ip -netns stock xfrm policy flush
-stock exec secret-client ping -c 2 -W 2 "$(inspect secret-client .NetworkSettings.Networks.secret.IPAddress)" || true
-check "the stock engine has sent in the clear" grep -q VXLAN "$logs/$scenario.plain"
+# A new key gives it the policy back.
+sends_in_the_clear() {
+  before=$(echoes)
+  machine ip -netns stock xfrm policy flush
+  stock exec secret-client ping -c 2 -W 2 "$(inspect secret-client .NetworkSettings.Networks.secret.IPAddress)" || true
+  grep -q VXLAN "$logs/$scenario.plain"
+}
+machine nft delete table inet swarm-esp
+check "the machine restores its rules for ESP" eventually machine nft list table inet swarm-esp
+check "the stock engine sends in the clear" eventually sends_in_the_clear
 check "the machine accepts nothing in the clear" prints "$before" echoes
 
 peer service rm vault

@@ -62,6 +62,7 @@ mod member_file;
 mod metrics;
 mod network_keys;
 mod node_ca;
+mod none_network;
 mod overlays;
 mod presence;
 pub mod raft_senders;

@@ -4,6 +4,8 @@
 //! leader of our oldest version they have none. So a swarm gets no other networks while it has such a manager, and no such
 //! manager while it uses them.
 
+use std::collections::BTreeSet;
+
 use swarm_allocator::publishes_on_ingress;
 use swarm_proto::network::Feature;
 use swarm_proto::v1::{Network, Node, Service};
@@ -38,7 +40,7 @@ pub(crate) fn check_managers(
 
 /// Refuses a new manager that does not serve endpoints, if the swarm needs them. The ingress network alone needs none.
 pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result<(), Status> {
-    let has_esp = !encrypts_without_esp(tables);
+    let without_esp = used_without_esp(tables);
     let networks = tables.iter::<Network>().filter(|network| network.is_overlay());
     let mut uses = networks.filter_map(|network| {
         let usage = if network.is_ingress() {
@@ -46,7 +48,7 @@ pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result
         } else {
             format!("the swarm has the overlay network {}", network.name())
         };
-        Some((usage, network.unshared_feature(has_esp)))
+        Some((usage, network.unshared_feature(!without_esp.contains(network.id.as_str()))))
     });
     match uses.find_map(|(usage, feature)| Some((usage, obstacle(tables, is_stock, feature)?))) {
         None => Ok(()),
@@ -56,13 +58,12 @@ pub(crate) fn check_unused(tables: &Tables, who: &str, is_stock: bool) -> Result
     }
 }
 
-/// Whether a node of ours that lacks ESP has a task on an encrypted network.
-fn encrypts_without_esp(tables: &Tables) -> bool {
+/// The IDs of the networks that have a task on a node of ours that lacks ESP.
+fn used_without_esp(tables: &Tables) -> BTreeSet<&str> {
     let nodes = tables.iter::<Node>().filter(|node| node.data_path().is_some() && !node.has_esp());
     let tasks = nodes.flat_map(|node| tables.tasks_by_node(&node.id));
-    tasks
-        .filter(|task| !task.has_ended())
-        .any(|task| places(task).any(|place| place.network.is_encrypted()))
+    let places = tasks.filter(|task| !task.has_ended()).flat_map(|task| places(task));
+places.map(|place| place.network.id.as_str()).collect()
 }
 
 /// Why a network would not work under a leader that serves no endpoints.

@@ -25,7 +25,7 @@ use crate::log_broker::LogBroker;
 use crate::node_ca::{Rotator, Signer};
 use crate::reform::reform;
 use crate::task_thread::TaskThread;
-use crate::{ingress, metrics, network_keys, role_manager};
+use crate::{ingress, metrics, network_keys, none_network, role_manager};
 
 /// The delay before duties that ended unexpectedly are restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -123,6 +123,7 @@ impl Duties {
             role_manager::run(self.store.clone(), self.group.clone()),
             swarm_csi::run_controller(self.store.clone(), self.csi_plugins.clone()),
             ingress::run(self.store.clone()),
+none_network::run(self.store.clone()),
             network_keys::run(self.store.clone()),
             metrics::record_delays(self.store.clone()),
         );

@@ -95,4 +95,9 @@ pub struct Outgoing {
 pub trait Transport: Send + Sync {
     /// Queues messages to be sent.
     fn send(&self, messages: Vec<Outgoing>);
+
+    /// Whether this leader sends heartbeats at SwarmKit's pace, and no majority would replace it sooner.
+    fn is_slow_leader(&self, _leader: u64) -> bool {
+        false
+    }
 }

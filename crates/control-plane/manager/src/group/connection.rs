@@ -106,6 +106,15 @@ impl Connection {
         timeout(limit, self.carry(message)).await.unwrap_or_else(|_| Err(no_answer()))
     }
 
+    /// Whether the member is a stock manager; `None` before the first message.
+    pub(super) fn is_stock(&self) -> Option<bool> {
+        match self.carrier {
+            Carrier::Unopened => None,
+            Carrier::Open { .. } => Some(false),
+            Carrier::Calls => Some(true),
+        }
+    }
+
     /// Whether the member can reassemble a split entry.
     pub(super) async fn joins_entries(&mut self, limit: Duration) -> Result<bool, Status> {
         self.opened(limit).await?;

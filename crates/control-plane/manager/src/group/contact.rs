@@ -1,4 +1,4 @@
-//! How long a member has been reachable.
+//! How long a member has been reachable, and what kind of manager it is.
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,24 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     times: Mutex<Option<(Instant, Instant)>>,
+    kind: Mutex<Kind>,
+}
+
+/// What the last message to a member has shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// One of our managers, or a member that was not asked yet.
+    #[default]
+    Ours,
+    /// A member that did not answer, and is not known to be a stock manager.
+    Silent,
+    /// A stock manager, whether it answers or not.
+    Stock,
+}
+
+/// Whether most of these members are ours, and answer.
+pub(super) fn are_ours_a_majority(members: impl Iterator<Item = Kind>) -> bool {
+    members.map(|kind| if kind == Kind::Ours { 1 } else { -1 }).sum::<i32>() > 0
 }
 
 impl Contact {
@@ -21,6 +39,22 @@ impl Contact {
             Some((since, last)) if now.duration_since(last) <= SILENCE_MAX => (since, now),
             _ => (now, now),
         });
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        *self.kind.lock()
+    }
+
+    pub(super) fn set_kind(&self, kind: Kind) {
+        *self.kind.lock() = kind;
+    }
+
+    /// Records that a message was lost.
+    pub(super) fn note_failure(&self) {
+        let mut kind = self.kind.lock();
+        if *kind == Kind::Ours {
+            *kind = Kind::Silent;
+        }
     }
 
     /// Since when the member has been reachable. None if it isn't.
@@ -35,6 +69,20 @@ impl Contact {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stock_and_silent_members_count_against_our_majority() {
+        use Kind::{Ours, Silent, Stock};
+        for (members, expect) in [
+            (&[Stock, Ours][..], false),
+            (&[Stock, Ours, Stock], false),
+            (&[Stock, Ours, Silent], false),
+            (&[Stock, Ours, Ours, Stock], false),
+            (&[Stock, Ours, Ours], true),
+        ] {
+            assert_eq!(are_ours_a_majority(members.iter().copied()), expect, "{members:?}");
+        }
+    }
 
     #[test]
     fn silence_makes_a_member_unreachable_until_it_answers() {

@@ -15,7 +15,7 @@ use tracing::{debug, error};
 
 use super::chunks::{CHUNK_BYTES_MAX, split};
 use super::connection::Connection;
-use super::contact::Contact;
+use super::contact::{Contact, Kind};
 use super::denial::denies_membership;
 use super::merge::merged;
 use super::transport_state::TransportState;
@@ -91,6 +91,11 @@ impl Sender {
                     }
                     Ok(()) => {
                         self.contact.note(Instant::now());
+                        match self.connection.as_ref().and_then(Connection::is_stock) {
+                            Some(true) => self.contact.set_kind(Kind::Stock),
+                            Some(false) => self.contact.set_kind(Kind::Ours),
+                            None => {}
+                        }
                         self.shared.note_contact(self.raft_id);
                         if is_snapshot {
                             self.shared.snapshot_arrived(self.raft_id);
@@ -126,6 +131,7 @@ impl Sender {
     async fn failed(&mut self, status: &Status) {
         // A dead connection may appear alive for a long time. A new one does not.
         self.connection = None;
+        self.contact.note_failure();
         if denies_membership(status) {
             self.shared.note_denial(self.raft_id);
             tokio::time::sleep(DENIED_PAUSE).await;

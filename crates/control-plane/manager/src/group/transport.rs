@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tracing::info;
 
-use super::contact::Contact;
+use super::contact::{self, Contact, Kind};
 use super::last_seen::{LastSeen, Sighting};
 use super::sender::{Lane, Sender};
 use super::transport_state::{Peer, TransportState};
@@ -151,6 +151,14 @@ impl PeerTransport {
 }
 
 impl Transport for PeerTransport {
+    /// Stock managers don't vote while they have a leader, so an early election needs a majority of ours.
+    fn is_slow_leader(&self, leader: u64) -> bool {
+        let kind =
+            |id| self.shared.peers().get(&id).map(|peer| peer.contact.kind()).unwrap_or_default();
+        let members = || self.shared.members.list().into_iter().map(|it| kind(it.raft_id));
+        kind(leader) == Kind::Stock && !contact::are_ours_a_majority(members())
+    }
+
     fn send(&self, messages: Vec<Outgoing>) {
         let mut peers = self.shared.peers();
         for message in messages {

@@ -21,6 +21,9 @@ const APPLY_BYTES_MAX: u64 = 4 << 20;
 /// The maximum size of uncommitted proposals. Beyond it the leader refuses more, to bound its memory.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 
+/// How many election timeouts a member waits for a slow leader. A tick of SwarmKit takes as long as so many of ours.
+const PATIENCE: usize = 20;
+
 /// A member's settings.
 #[derive(Debug, Clone)]
 pub struct MemberOptions {
@@ -181,6 +184,18 @@ impl Member {
         self.offer_idle_ticks = if sending { 0 } else { self.offer_idle_ticks + 1 };
         if self.offer_idle_ticks > self.offer_idle_ticks_max {
             self.raw.mut_store().set_offer(None);
+        }
+    }
+
+    /// Like [`Member::tick`], under a leader that sends few heartbeats. This member starts an election much later, but
+    /// votes for another as soon as usual.
+    pub fn tick_patiently(&mut self) {
+        let raft = &mut self.raw.raft;
+        let ticks_max = raft.randomized_election_timeout() * PATIENCE;
+        if raft.state == StateRole::Follower && raft.election_elapsed < ticks_max {
+            raft.election_elapsed += 1;
+        } else {
+            self.tick();
         }
     }
 

@@ -346,6 +346,23 @@ fn a_returning_member_does_not_disrupt_the_group() {
 }
 
 #[test]
+fn a_patient_member_keeps_a_slow_leader_but_votes_for_another() {
+    let mut group = Group::of(3);
+    let leader = group.elect();
+    let patient = leader % 3 + 1;
+    let eager = patient % 3 + 1;
+    group.cut.insert(leader);
+    (0..100).for_each(|_| group.member(patient).tick_patiently());
+    assert_eq!(group.member(patient).leader(), Some(leader));
+    group.member(eager).campaign();
+    group.settle();
+    assert_eq!(group.member(patient).leader(), Some(eager));
+
+    (0..300).for_each(|_| group.member(patient).tick_patiently());
+    assert_eq!(group.member(patient).leader(), None, "its patience has an end");
+}
+
+#[test]
 fn restarted_members_continue_from_their_logs() {
     let mut group = Group::of(3);
     let leader = group.elect();

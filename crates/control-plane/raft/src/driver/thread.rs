@@ -153,7 +153,10 @@ impl Driver {
     /// Processes a tick.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
-        self.member.tick();
+        match self.member.leader() {
+            Some(leader) if self.transport.is_slow_leader(leader) => self.member.tick_patiently(),
+            _ => self.member.tick(),
+        }
     }
 
     /// Executes what follows from inputs and ticks.

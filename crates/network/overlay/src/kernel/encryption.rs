@@ -1,7 +1,8 @@
 //! The WireGuard tunnel that carries the VXLAN packets of encrypted networks.
 //!
 //! The tunnel ends in a namespace of its own, which also has the sockets of those networks' VXLAN devices. So no
-//! packet leaves the node in the clear, and no packet from outside the tunnel reaches such a network.
+//! packet leaves the node in the clear, and no packet from outside the tunnel reaches such a network. Stock engines are
+//! reached through the module `esp` instead.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};

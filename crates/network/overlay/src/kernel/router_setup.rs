@@ -133,7 +133,7 @@ fn set_further_tunnels(
     Ok(())
 }
 
-/// A new device would lose packets. The kernel keeps them while the neighbours are missing.
+/// A new device would lose packets.
 fn renumber(
     netlink: &mut Netlink,
     definition: &Definition,
@@ -142,7 +142,12 @@ fn renumber(
 ) -> Result<()> {
     for name in tunnel_names(definition) {
         let index = netlink.link_index(&name)?;
-        netlink.set_link_mac(index, tunnel.mac)?;
+        // The kernel forgets the neighbours with the old address, and rejects packets that wait 3 s for one.
+let neighbours = netlink.neighbours(NeighbourTable::Ip)?;
+netlink.set_link_mac(index, tunnel.mac)?;
+for neighbour in neighbours.iter().filter(|it| it.link == index) {
+netlink.set_neighbour(NeighbourTable::Ip, neighbour)?;
+}
     }
     if definition.is_ingress {
         add_return_path(netlink, definition, link, tunnel.mtu)?;

@@ -69,7 +69,8 @@ impl OverlayState {
                     .then(|| (end, addresses.collect()))
             });
             let targets = targets.take(PEERS_MAX).collect();
-            Some(StockSurvey { netns, path, vxlan_port: self.view.vxlan_port, targets })
+            let (vxlan_port, mtu) = (self.view.vxlan_port, router.tunnel.mtu);
+Some(StockSurvey { netns, path, vxlan_port, mtu, targets })
         };
         self.active_routers().filter_map(survey).filter(|it| !it.targets.is_empty()).collect()
     }
