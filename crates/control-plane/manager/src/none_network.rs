@@ -1,7 +1,8 @@
 //! Makes the predefined network `none` harmless to stock managers, whose swarms have no such network.
 //!
 //! A stock leader takes its driver `null` for a plugin. It waits 15 s for that plugin again and again, and allocates
-//! nothing meanwhile. Nodes of both kinds find a predefined network by its name, so any driver that the leader knows will do.
+//! nothing meanwhile. Nodes of both kinds find a predefined network by its name, so any driver that the leader knows
+//! will do.
 
 use swarm_proto::v1::{Network, Node};
 use swarm_store::{Change, Kind, Store, Tables};
@@ -17,11 +18,11 @@ pub(crate) async fn run(store: Store) {
     drop(tables);
     while !is_needed {
         let commit = watch.next().await;
-is_needed = if commit.resync {
-has_stock_manager(&commit.tables)
-} else {
-commit.changes.iter().any(brings_stock_manager)
-};
+        is_needed = if commit.resync {
+            has_stock_manager(&commit.tables)
+        } else {
+            commit.changes.iter().any(brings_stock_manager)
+        };
     }
     let changed = store.update(|tx| with_known_driver(tx).map_or(Ok(()), |it| tx.update(it)));
     if let Err(error) = changed.await {
@@ -30,11 +31,11 @@ commit.changes.iter().any(brings_stock_manager)
 }
 
 fn has_stock_manager(tables: &Tables) -> bool {
-tables.iter::<Node>().any(|node| node.is_stock_manager())
+    tables.iter::<Node>().any(|node| node.is_stock_manager())
 }
 
 fn brings_stock_manager(change: &Change) -> bool {
-matches!(change, Change::Node(delta) if delta.new.as_ref().is_some_and(|node| node.is_stock_manager()))
+    matches!(change, Change::Node(delta) if delta.new.as_ref().is_some_and(|node| node.is_stock_manager()))
 }
 
 /// The changed network, unless it needs no change.

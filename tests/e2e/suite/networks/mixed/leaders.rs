@@ -42,32 +42,32 @@ fn leader(manager: &impl Engine) -> String {
 #[test]
 #[ignore = "long: a stock manager takes the lead"]
 fn a_stock_leader_serves_our_swarm_at_once_and_keeps_our_follower() {
-if !can_mix() {
-return;
-}
-let lab = Lab::new();
-let founder = ours(&lab, "founder");
-let engine = stock(&lab, "stock");
-init(&founder);
-join(&engine, &founder, "manager");
-await_nodes_as(&founder, &["true"; 2], |line| line.contains("Ready").to_string());
-founder.docker_line("node demote founder").ok();
-wait_until(PATIENCE, "the founder to be a worker", || {
-let role = engine.docker_line("node inspect --format {{.ManagerStatus}} founder");
-(role.success() && role.ok() == "<nil>").then_some(())
-});
-create_network(&engine, "net", "");
-create_server(&engine, "founder", "isolated", "--network none");
-await_running(&engine, "isolated", 1);
-assert!(!engine.log().contains("Unable to locate plugin"), "{}", engine.log());
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let founder = ours(&lab, "founder");
+    let engine = stock(&lab, "stock");
+    init(&founder);
+    join(&engine, &founder, "manager");
+    await_nodes_as(&founder, &["true"; 2], |line| line.contains("Ready").to_string());
+    founder.docker_line("node demote founder").ok();
+    wait_until(PATIENCE, "the founder to be a worker", || {
+        let role = engine.docker_line("node inspect --format {{.ManagerStatus}} founder");
+        (role.success() && role.ok() == "<nil>").then_some(())
+    });
+    create_network(&engine, "net", "");
+    create_server(&engine, "founder", "isolated", "--network none");
+    await_running(&engine, "isolated", 1);
+    assert!(!engine.log().contains("Unable to locate plugin"), "{}", engine.log());
 
-engine.docker_line("node promote founder").ok();
-wait_until(PATIENCE, "the founder to follow", || (leader(&founder) == "stock").then_some(()));
-let sessions = || founder.log().matches("session with a manager ended").count();
-let before = sessions();
-// A follower that expected our own heartbeats would lose its leader in each of these seconds.
-std::thread::sleep(std::time::Duration::from_secs(8));
-assert!(sessions() - before <= 2, "{}", founder.log());
+    engine.docker_line("node promote founder").ok();
+    wait_until(PATIENCE, "the founder to follow", || (leader(&founder) == "stock").then_some(()));
+    let sessions = || founder.log().matches("session with a manager ended").count();
+    let before = sessions();
+    // A follower that expected our own heartbeats would lose its leader in each of these seconds.
+    std::thread::sleep(std::time::Duration::from_secs(8));
+    assert!(sessions() - before <= 2, "{}", founder.log());
 }
 
 #[test]
