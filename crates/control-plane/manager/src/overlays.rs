@@ -63,7 +63,7 @@ fn used_without_esp(tables: &Tables) -> BTreeSet<&str> {
     let nodes = tables.iter::<Node>().filter(|node| node.data_path().is_some() && !node.has_esp());
     let tasks = nodes.flat_map(|node| tables.tasks_by_node(&node.id));
     let places = tasks.filter(|task| !task.has_ended()).flat_map(|task| places(task));
-places.map(|place| place.network.id.as_str()).collect()
+    places.map(|place| place.network.id.as_str()).collect()
 }
 
 /// Why a network would not work under a leader that serves no endpoints.

@@ -56,8 +56,13 @@ async fn remove_service(client: &mut Client, service: &Service) {
 pub(super) async fn describe(store: &Store, id: &str, kind: &str) {
     let mut node = Node::clone(store.view().get(id).expect("exists"));
     let esp_error = if kind == "without ESP" { "no ESP".into() } else { String::new() };
-let path = swarm_proto::v1::DataPath { gossips: kind != "without gossip", esp_error, ..Default::default() };
-let data_path = ["current", "without gossip", "without ESP"].contains(&kind).then(|| path.into());
+    let path = swarm_proto::v1::DataPath {
+        gossips: kind != "without gossip",
+        esp_error,
+        ..Default::default()
+    };
+    let data_path =
+        ["current", "without gossip", "without ESP"].contains(&kind).then(|| path.into());
     node.description = Some(NodeDescription { data_path, ..Default::default() });
     node.status.get_or_insert_default().swift = kind != "stock";
     store.update(|tx| tx.update(node)).await.expect("written");
@@ -263,23 +268,35 @@ async fn networks_in_use_prevent_the_promotion_of_stock_engines() {
 
 #[tokio::test]
 async fn a_task_without_esp_prevents_the_promotion_of_stock_engines() {
-let (store, mut client) = cluster().await;
-describe(&store, "worker", "stock").await;
-describe(&store, "manager", "without ESP").await;
-let mut networks = Vec::new();
-for name in ["idle1", "used", "idle2"] {
-let mut spec = with_driver(overlay(name), "overlay");
-spec.driver_config.get_or_insert_default().options.insert("encrypted".into(), String::new());
-networks.push(add(&mut client, spec).await.expect("created"));
-}
-let place = swarm_proto::v1::NetworkAttachment { network: Some(networks.swap_remove(1).into()), addresses: vec!["10.0.1.2/24".into()], ..Default::default() };
-let task = swarm_proto::v1::Task { id: "t".into(), node_id: "manager".into(), networks: vec![place], ..Default::default() };
-store.update(|tx| tx.create(task)).await.expect("written");
-let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
-let cause = "the overlay network used: if it leads, tasks on nodes whose kernel has no ESP";
-assert!(status.message().contains(cause), "{status}");
-describe(&store, "manager", "current").await;
-set_role(&store, &mut client, NodeRole::Manager).await.expect("all nodes have ESP");
+    let (store, mut client) = cluster().await;
+    describe(&store, "worker", "stock").await;
+    describe(&store, "manager", "without ESP").await;
+    let mut networks = Vec::new();
+    for name in ["idle1", "used", "idle2"] {
+        let mut spec = with_driver(overlay(name), "overlay");
+        spec.driver_config
+            .get_or_insert_default()
+            .options
+            .insert("encrypted".into(), String::new());
+        networks.push(add(&mut client, spec).await.expect("created"));
+    }
+    let place = swarm_proto::v1::NetworkAttachment {
+        network: Some(networks.swap_remove(1).into()),
+        addresses: vec!["10.0.1.2/24".into()],
+        ..Default::default()
+    };
+    let task = swarm_proto::v1::Task {
+        id: "t".into(),
+        node_id: "manager".into(),
+        networks: vec![place],
+        ..Default::default()
+    };
+    store.update(|tx| tx.create(task)).await.expect("written");
+    let status = set_role(&store, &mut client, NodeRole::Manager).await.expect_err("refused");
+    let cause = "the overlay network used: if it leads, tasks on nodes whose kernel has no ESP";
+    assert!(status.message().contains(cause), "{status}");
+    describe(&store, "manager", "current").await;
+    set_role(&store, &mut client, NodeRole::Manager).await.expect("all nodes have ESP");
 }
 
 #[tokio::test]
