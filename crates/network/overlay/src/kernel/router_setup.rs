@@ -143,11 +143,11 @@ fn renumber(
     for name in tunnel_names(definition) {
         let index = netlink.link_index(&name)?;
         // The kernel forgets the neighbours with the old address, and rejects packets that wait 3 s for one.
-let neighbours = netlink.neighbours(NeighbourTable::Ip)?;
-netlink.set_link_mac(index, tunnel.mac)?;
-for neighbour in neighbours.iter().filter(|it| it.link == index) {
-netlink.set_neighbour(NeighbourTable::Ip, neighbour)?;
-}
+        let neighbours = netlink.neighbours(NeighbourTable::Ip)?;
+        netlink.set_link_mac(index, tunnel.mac)?;
+        for neighbour in neighbours.iter().filter(|it| it.link == index) {
+            netlink.set_neighbour(NeighbourTable::Ip, neighbour)?;
+        }
     }
     if definition.is_ingress {
         add_return_path(netlink, definition, link, tunnel.mtu)?;
