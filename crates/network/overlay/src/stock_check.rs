@@ -1,7 +1,7 @@
 //! The pings of `swarm network check` to the nodes that are known from Docker's gossip, which answer no probes.
 //!
-//! A stock engine has no route to our routers, so a container of this node lends its address. Blocks for up to two seconds
-//! for each network.
+//! A stock engine has no route to our routers, so a container of this node lends its address. Blocks for up to two
+//! seconds for each network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
@@ -33,7 +33,7 @@ pub(crate) struct StockSurvey {
     pub(crate) netns: PathBuf,
     pub(crate) path: Path,
     pub(crate) vxlan_port: u16,
-pub(crate) mtu: u32,
+    pub(crate) mtu: u32,
     /// Some endpoints of each node, by the node's address.
     pub(crate) targets: BTreeMap<IpAddr, Vec<Ipv4Addr>>,
 }
@@ -44,31 +44,43 @@ impl StockSurvey {
         let open = || Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4));
         // The container may have ended.
         let Ok(socket) = netns::run_in(&self.netns, open) else { return Vec::new() };
-socket.and_then(|socket| self.faults(&socket)).unwrap_or_else(|error| vec![format!("the node can't ping stock engines: {error}")])
-}
+        socket
+            .and_then(|socket| self.faults(&socket))
+            .unwrap_or_else(|error| vec![format!("the node can't ping stock engines: {error}")])
+    }
 
-fn faults(&self, socket: &Socket) -> io::Result<Vec<String>> {
-let way = match self.path {
-Path::Plain => format!("UDP port {}", self.vxlan_port),
-Path::Encrypted => "ESP".to_owned(),
-};
-let mtu = self.mtu;
-let nodes = self.targets.keys().copied().collect();
-let failed = self.silent_nodes(socket, nodes, (mtu as usize).saturating_sub(HEADER_BYTES))?;
-let silent = self.silent_nodes(socket, failed.clone(), 0)?;
-let sentence = |node| {
-if silent.contains(&node) {
-format!("no answer from the node at {node}, {way}: a firewall probably drops the packets")
-} else {
-format!("packets of {mtu} bytes to the node at {node} get lost, {way}: the path probably has a smaller MTU")
-}
-};
-Ok(failed.into_iter().map(sentence).collect())
-}
+    fn faults(&self, socket: &Socket) -> io::Result<Vec<String>> {
+        let way = match self.path {
+            Path::Plain => format!("UDP port {}", self.vxlan_port),
+            Path::Encrypted => "ESP".to_owned(),
+        };
+        let mtu = self.mtu;
+        let nodes = self.targets.keys().copied().collect();
+        let failed =
+            self.silent_nodes(socket, nodes, (mtu as usize).saturating_sub(HEADER_BYTES))?;
+        let silent = self.silent_nodes(socket, failed.clone(), 0)?;
+        let sentence = |node| {
+            if silent.contains(&node) {
+                format!(
+                    "no answer from the node at {node}, {way}: a firewall probably drops the packets"
+                )
+            } else {
+                format!(
+                    "packets of {mtu} bytes to the node at {node} get lost, {way}: the path probably has a smaller MTU"
+                )
+            }
+        };
+        Ok(failed.into_iter().map(sentence).collect())
+    }
 
     /// Those of the nodes that don't answer a ping with so much data.
-fn silent_nodes(&self, mut socket: &Socket, mut silent: BTreeSet<IpAddr>, data_bytes: usize) -> io::Result<BTreeSet<IpAddr>> {
-let request = request(data_bytes);
+    fn silent_nodes(
+        &self,
+        mut socket: &Socket,
+        mut silent: BTreeSet<IpAddr>,
+        data_bytes: usize,
+    ) -> io::Result<BTreeSet<IpAddr>> {
+        let request = request(data_bytes);
         let mut packet = [0; 128];
         for _ in 0..ATTEMPTS {
             for target in silent.iter().flat_map(|node| &self.targets[node]) {
@@ -95,8 +107,8 @@ fn request(data_bytes: usize) -> Vec<u8> {
     let checksum = !(u16::from_be_bytes([ECHO_REQUEST, 0]) + u16::from_be_bytes(IDENTIFIER));
     let [high, low] = checksum.to_be_bytes();
     let mut request = vec![ECHO_REQUEST, 0, high, low, IDENTIFIER[0], IDENTIFIER[1], 0, 0];
-request.resize(request.len() + data_bytes, 0);
-request
+    request.resize(request.len() + data_bytes, 0);
+    request
 }
 
 /// The sender of an IPv4 packet that answers [`request`].

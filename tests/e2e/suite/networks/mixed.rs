@@ -300,6 +300,9 @@ fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
     let mine = server(&manager, &manager, "mine", "--network net");
     await_reach(&mine, "theirs");
     await_reach(&theirs, "mine");
+    await_check(&manager, "2 of 2.");
+    engine.host().drop_packets("udp dport 4789 meta length > 1400 drop");
+    await_check(&manager, "packets of 1450 bytes to the node at 10.77.0.2 get lost");
     for mut stream in idle {
         stream.set_read_timeout(Some(PATIENCE)).expect("set");
         assert_eq!(stream.read(&mut [0]).ok(), Some(0), "the connection is closed");

@@ -247,9 +247,10 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     // A container's packet must not leave with this node's address, which the others trust. A node behind a NAT has
     // addresses that we don't know, so the destination says nothing.
     script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
-    // The node's own packets, which are nearly all, skip the other rules. A tunnel's packet counts as coming from its device.
+    // The node's own packets, which are nearly all, skip the other rules. A tunnel's packet counts as coming from its
+    // device.
     script.rule("masqueraded", "meta iif 0 accept");
-script.rule("masqueraded", &format!("iifname \"{TUNNEL}*\" meta iifkind \"vxlan\" accept"));
+    script.rule("masqueraded", &format!("iifname \"{TUNNEL}*\" meta iifkind \"vxlan\" accept"));
     let as_node =
         if local.is_unspecified() { String::new() } else { format!("{ip} saddr {local}") };
     for kind in ["bridge", "veth"] {

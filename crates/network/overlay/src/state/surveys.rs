@@ -70,7 +70,7 @@ impl OverlayState {
             });
             let targets = targets.take(PEERS_MAX).collect();
             let (vxlan_port, mtu) = (self.view.vxlan_port, router.tunnel.mtu);
-Some(StockSurvey { netns, path, vxlan_port, mtu, targets })
+            Some(StockSurvey { netns, path, vxlan_port, mtu, targets })
         };
         self.active_routers().filter_map(survey).filter(|it| !it.targets.is_empty()).collect()
     }
