@@ -9,7 +9,8 @@ power_on() {
   local accelerator=tcg
   [ "$architecture" != "$host_architecture" ] || accelerator=${ACCELERATOR:-tcg}
   case $architecture-$accelerator in
-  amd64-*) emulator=(qemu-system-x86_64 -cpu Nehalem) console=ttyS0 ;;
+  # QEMU 7.2 corrupts the flags after cmpxchg16b, which sometimes makes Linux 6.12 panic.
+  amd64-*) emulator=(qemu-system-x86_64 -cpu 'Nehalem,-cx16') console=ttyS0 ;;
   arm64-tcg) emulator=(qemu-system-aarch64 -machine virt -cpu cortex-a72) console=ttyAMA0 ;;
   arm64-kvm) emulator=(qemu-system-aarch64 -machine 'virt,gic-version=host' -cpu host) console=ttyAMA0 ;;
   esac
