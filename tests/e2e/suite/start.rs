@@ -5,6 +5,7 @@ mod docker_paths;
 mod examples;
 mod first_cluster;
 mod host_setups;
+mod live_takeover;
 mod public_reports;
 mod real_software;
 mod takeover;

@@ -4,3 +4,4 @@ pub(crate) mod cli_plugins;
 pub(crate) mod differences;
 pub(crate) mod load;
 pub(crate) mod probe;
+pub(crate) mod traffic;

@@ -166,6 +166,12 @@ impl CertificateFiles {
         TlsMaterials::new(root, node)
     }
 
+    /// The node's certificate chain and its plain key, both in PEM.
+    pub fn export_node(&self) -> Result<(Vec<u8>, Vec<u8>), CaError> {
+        let file = self.recover_key_file(self.lock().key.as_ref())?;
+        Ok((self.read(NODE_CERTIFICATE)?, file.key_pem))
+    }
+
     /// Saves the root.
     pub fn save_root(&self, root: &RootCa) -> Result<(), CaError> {
         self.write(ROOT_CERTIFICATE, root.certificates_pem(), CERTIFICATE_MODE)

@@ -63,6 +63,7 @@ mod metrics;
 mod network_keys;
 mod node_ca;
 mod none_network;
+pub mod offline;
 mod overlays;
 mod presence;
 pub mod raft_senders;

@@ -14,6 +14,7 @@
 //! | `manager_supervisor` | starts and stops the manager when the certificate's role changes, and restarts a manager whose log has failed |
 //! | `address_watch`, `address_moves`, `listen_host` | follow the machine's addresses, and resolve a host name in `--listen-addr` |
 //! | `cluster_identity` | keeps the node from following another swarm with the same ID |
+//! | `offline` | reads and writes a membership while no daemon runs |
 //! | `log_removal` | removes a Raft log together with its keys |
 //!
 //! `state.json` is written before a membership starts. The file records a forced new cluster until that cluster is
@@ -34,6 +35,7 @@ mod log_removal;
 mod manager_supervisor;
 mod membership;
 mod node;
+pub mod offline;
 mod options;
 mod reattach;
 mod recovery;

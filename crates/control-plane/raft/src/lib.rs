@@ -23,6 +23,7 @@ pub use driver::{
     Seed, StateMachine, Status, Transport,
 };
 pub use error::RaftError;
+pub use log::portable::{PortableLog, PortableLogError};
 pub use log::{LogError, LogStore, Position, has_log};
 pub use sealer::{Plain, SealError, Sealer};
 pub use store_adapter::{Members, RaftProposer, StoreMachine};

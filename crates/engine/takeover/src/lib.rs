@@ -7,6 +7,8 @@
 //!
 //! `graph` and `containerd` read dockerd's two image stores, `bolt` its databases, and `tree` copies directories.
 //! `images`, `volumes`, `networks` and `containers` each plan and move one kind of item.
+//!
+//! [`SharedVolumes`] is for a node of a swarm, whose volumes can also go back. Only that writes to dockerd's data root.
 
 mod bolt;
 mod containerd;
@@ -21,6 +23,7 @@ mod networks;
 mod options;
 mod plan;
 mod record;
+mod shared_volumes;
 mod source;
 mod step;
 mod stores;
@@ -28,5 +31,6 @@ mod tree;
 mod volumes;
 
 pub use options::Options;
-pub use plan::Takeover;
+pub use plan::{Takeover, image_ids};
+pub use shared_volumes::{SharedVolumes, Side};
 pub use step::{Item, Verdict};

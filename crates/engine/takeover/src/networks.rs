@@ -87,6 +87,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     }
     networks
         .retain(|one| !one.in_delete && !is_predefined(&one.name) && one.name != GATEWAY_BRIDGE);
+    networks.retain(|one| !(source.moves_membership && one.scope == "swarm"));
     // A configuration comes before its users.
     networks.sort_by_key(|one| (!one.config_only, one.name.clone()));
     let mut stored = StoredNetworks::read(&target.config.data_root);

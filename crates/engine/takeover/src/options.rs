@@ -13,4 +13,6 @@ pub struct Options {
     pub data_root: PathBuf,
     /// Copy the files of layers even if hard links are possible.
     pub copies_layers: bool,
+    /// Whether the node's membership moves too. Then volumes that have moved before are copied again.
+    pub moves_membership: bool,
 }

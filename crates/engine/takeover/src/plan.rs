@@ -23,6 +23,16 @@ pub struct Takeover {
     steps: Vec<Step>,
 }
 
+/// The IDs that the images of a stopped dockerd have on our side.
+pub fn image_ids(options: &Options) -> Result<HashSet<String>> {
+    Ok(Source::open(options)?
+        .stores
+        .images
+        .iter()
+        .map(|image| image.id.as_str().to_owned())
+        .collect())
+}
+
 impl Takeover {
     /// Reads dockerd's data. Fails if dockerd or one of its containers runs.
     pub fn plan(options: &Options) -> Result<Self> {

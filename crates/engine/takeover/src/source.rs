@@ -23,6 +23,7 @@ pub(super) struct Source {
     pub(super) root: PathBuf,
     pub(super) containers: Vec<(ContainerId, Result<DockerContainer>)>,
     pub(super) stores: Stores,
+    pub(super) moves_membership: bool,
     _lock: Flock<File>,
 }
 
@@ -58,7 +59,13 @@ impl Source {
             stores.failures.push(("store", containerd.display().to_string(), error));
         }
         graph::read(&root, &mut stores);
-        Ok(Self { root, containers, stores, _lock: lock })
+        Ok(Self {
+            root,
+            containers,
+            stores,
+            moves_membership: options.moves_membership,
+            _lock: lock,
+        })
     }
 
     /// What else dockerd has, all of which stays.
@@ -70,8 +77,12 @@ impl Source {
                 steps.push(Step::stays("plugin", name, "install it again under this name"));
             }
         }
-        if self.root.join("swarm/docker-state.json").exists() {
-            steps.push(Step::stays("swarm", "membership", "let the node join again"));
+        if !self.moves_membership && self.root.join("swarm/docker-state.json").exists() {
+            steps.push(Step::stays(
+                "swarm",
+                "membership",
+                "to keep it, start dockerd and use --swarm",
+            ));
         }
         for directory in children(&self.root) {
             if directory.join(VOLUME_DATABASE).exists() {
@@ -84,7 +95,7 @@ impl Source {
 }
 
 /// Takes dockerd's own lock, shared, so that it neither runs nor starts.
-fn lock(root: &Path) -> Result<Flock<File>> {
+pub(super) fn lock(root: &Path) -> Result<Flock<File>> {
     let path = root.join(VOLUME_DATABASE);
     let shown = root.display();
     let file = File::open(&path).map_err(|error| match error.kind() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Deserialize;
 use swarm_base::error::{Error, Result, io};
@@ -15,12 +15,10 @@ use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::{Source, VOLUME_DATABASE};
 use super::tree::Tree;
 use crate::files::{children, file_name, parse_json, read_json};
+use crate::shared_volumes::{ORIGIN, replace_data};
 use crate::step::{Step, Target, Work};
 
 pub(super) const KIND: &str = "volume";
-/// A file beside a moved volume's data that names its origin. It tells a repeated run that the volume is not another
-/// one with the same name.
-const ORIGIN: &str = "taken-from";
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -63,7 +61,7 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
         Step::new(KIND, &name, |notes| match of_plugins.get(&name) {
             Some(ours) if ours.driver == volume.driver => Ok(None),
             Some(_) => Err(taken()),
-            None if is_local(&volume) => local(volume, directory.join(&name), target),
+            None if is_local(&volume) => local(volume, source, target),
             None if target.volumes.inspect(&name).is_ok() => Err(taken()),
             None => {
                 notes.push(format!("its files stay with the plugin {}", volume.driver));
@@ -74,18 +72,25 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     Ok(steps.collect())
 }
 
-fn local(volume: DockerVolume, directory: PathBuf, target: &Target) -> Result<Option<(u64, Work)>> {
+fn local(volume: DockerVolume, source: &Source, target: &Target) -> Result<Option<(u64, Work)>> {
+    let directory = source.root.join("volumes").join(&volume.name);
     let origin = directory.as_os_str().as_encoded_bytes().to_vec();
     let ours = target.config.data_root.join("volumes").join(&volume.name);
-    if ours.exists() {
-        let is_moved = fs::read(ours.join(ORIGIN)).is_ok_and(|stored| stored == origin);
-        return if is_moved { Ok(None) } else { Err(taken()) };
+    let is_moved = fs::read(ours.join(ORIGIN)).is_ok_and(|stored| stored == origin);
+    if ours.exists() && !is_moved {
+        return Err(taken());
     }
     let options = mount_options(&directory.join("opts.json"))?;
     // The files of a volume with options are on its device.
     let tree =
         options.is_empty().then(|| Tree { from: directory.join("_data"), ..Tree::default() });
+    if is_moved && !(source.moves_membership && tree.is_some()) {
+        return Ok(None);
+    }
     let bytes = tree.as_ref().map_or(Ok(0), Tree::measure)?;
+    if is_moved {
+        return Ok(Some((bytes, Box::new(move |_| replace_data(&directory, &ours)))));
+    }
     let changed = fs::metadata(&directory).map_err(io(directory.display()))?.ctime();
     let created = timestamp::format(u64::try_from(changed).unwrap_or(0) * 1_000_000_000);
     let DockerVolume { name, labels, .. } = volume;

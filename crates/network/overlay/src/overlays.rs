@@ -83,6 +83,11 @@ impl Overlays {
         Self { inner: Arc::new(inner) }
     }
 
+    /// Removes from the kernel the networks that a daemon has left, and that no container uses. Blocks.
+    pub fn remove_leftovers(directory: PathBuf) {
+        OverlayState::load(directory).clear();
+    }
+
     /// Takes over the networks of the previous daemon. Only these pairs of a network's ID and a container's ID stay
     /// connected. `launch` starts the WireGuard process when a network needs it.
     pub async fn restore(

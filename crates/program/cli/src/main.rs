@@ -63,8 +63,8 @@ enum Command {
     Backup(backup::BackupFlags),
     /// Create a swarm from a backup, with this node as its only manager
     Restore(backup::RestoreFlags),
-    /// Move the images, volumes, networks and containers of a stopped dockerd here
-    Takeover(swarm_daemon::TakeoverFlags),
+    /// Move a stopped dockerd's data here, or with --swarm, a node of a running swarm
+    Takeover(Box<swarm_migration::Flags>),
     /// Check the overlay networks of the swarm
     #[command(subcommand)]
     Network(network::Command),
@@ -135,7 +135,7 @@ fn run(command: Command, words: &[String]) -> anyhow::Result<ExitCode> {
         Command::Network(network::Command::Check(flags)) => return network::check(&flags),
         Command::Status(flags) => return Ok(status::run(&flags)),
         Command::User(command) => return user::run(&command),
-        Command::Takeover(flags) => return swarm_daemon::take_over(&flags),
+        Command::Takeover(flags) => return swarm_migration::run(&flags),
         Command::Daemon(flags) => swarm_daemon::run(*flags, words),
         Command::Dashboard(flags) => dashboard::run(&flags),
         Command::Audit(flags) => audit::run(&flags),

@@ -54,6 +54,11 @@ impl Endpoint {
 }
 
 impl EndpointFlags {
+    /// Whether the flags name a daemon.
+    pub fn is_given(&self) -> bool {
+        self.host.is_some() || self.context.is_some()
+    }
+
     /// The daemon that these flags and this process's environment name.
     pub fn endpoint(&self) -> Result<Endpoint, Error> {
         self.resolve(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))

@@ -28,9 +28,12 @@ objects! {
     struct Info {
         "Name" name: String,
         "SystemTime" system_time: Time,
+        "ProductLicense" product_license: String,
+        "DockerRootDir" data_root: String,
         "Swarm" swarm: SwarmInfo,
     }
     struct SwarmInfo {
+        "NodeID" node_id: NodeId,
         "LocalNodeState" local_node_state: Membership,
         "ControlAvailable" control_available: bool,
         "Error" error: String,

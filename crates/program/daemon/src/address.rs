@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 
 /// Where the API listens by default.
-const DEFAULT_SOCKET: &str = "/run/swarm.sock";
+pub const DEFAULT_SOCKET: &str = "/run/swarm.sock";
 /// The default host of an address.
 pub(crate) const LOCALHOST: &str = "localhost";
 /// dockerd's ports without and with TLS.

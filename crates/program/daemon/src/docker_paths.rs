@@ -21,6 +21,8 @@ use super::listen::{self, Bound, SocketFile};
 
 const SOCKET: &str = "/var/run/docker.sock";
 const PIDFILE: &str = "/var/run/docker.pid";
+/// The link that `systemctl mask` creates.
+const UNIT: &str = "/etc/systemd/system/docker.service";
 const ROOT: &str = "/var/lib/docker";
 const VOLUMES: &str = "/var/lib/docker/volumes";
 const GROUP: &str = "docker";
@@ -126,9 +128,14 @@ async fn bind(flags: &Flags, bound: &mut Bound) -> anyhow::Result<Option<SocketF
     Ok(Some(file))
 }
 
-/// A file that shows that dockerd is installed or runs.
+/// A file that shows that dockerd runs, or is installed and not masked.
 fn find_dockerd() -> Option<&'static str> {
-    EXECUTABLES.into_iter().chain([PIDFILE]).find(|path| Path::new(path).exists())
+    let is_masked = fs::read_link(UNIT).is_ok_and(|target| target == Path::new("/dev/null"));
+    EXECUTABLES
+        .into_iter()
+        .filter(|_| !is_masked)
+        .chain([PIDFILE])
+        .find(|path| Path::new(path).exists())
 }
 
 /// Looks for the directories that dockerd creates first. Others prove nothing: a log collector that binds

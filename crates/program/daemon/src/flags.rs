@@ -20,8 +20,10 @@ use swarm_node::BackupDirectory;
 use super::{config_file, mirror};
 
 /// dockerd's defaults, with paths of our own.
-pub(crate) const DATA_ROOT: &str = "/var/lib/swarm";
-const EXEC_ROOT: &str = "/run/swarm";
+/// The default of `--data-root`.
+pub const DATA_ROOT: &str = "/var/lib/swarm";
+/// The default of `--exec-root`.
+pub const EXEC_ROOT: &str = "/run/swarm";
 const PIDFILE: &str = "/run/swarm.pid";
 /// In a large cluster, a shorter interval would mean backups without a break.
 const BACKUP_INTERVAL_MIN: Duration = Duration::from_secs(10);

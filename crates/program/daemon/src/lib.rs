@@ -32,19 +32,20 @@ mod root_lock;
 mod runtimes;
 mod shutdown;
 mod systemd;
-mod takeover;
+
 mod task_changes;
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
+pub use address::DEFAULT_SOCKET;
 use anyhow::{Context as _, bail};
 pub use client::Client;
 use docker_paths::DockerPaths;
 use engine::EmbeddedEngine;
-pub use flags::Flags;
+pub use flags::{DATA_ROOT, EXEC_ROOT, Flags};
 use listen::{Bound, Sockets};
-use root_lock::RootLock;
+pub use root_lock::RootLock;
 use shutdown::Ending;
 use swarm_access::Reception;
 use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
@@ -59,7 +60,7 @@ use swarm_node::{LocalState, Node, NodeConfig};
 use swarm_proto::v1::TaskPolicy;
 use swarm_proto::v1::watch_message::Event;
 use swarm_registry::{Proxies, RegistryConfig, Transfers};
-pub use takeover::{TakeoverFlags, take_over};
+
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

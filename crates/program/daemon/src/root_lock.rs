@@ -12,11 +12,17 @@ pub(crate) const FILE: &str = "daemon.lock";
 
 /// A lock on a root directory, held until the process ends, however it ends.
 #[derive(Debug)]
-pub(crate) struct RootLock {
+pub struct RootLock {
     _lock: Flock<fs::File>,
 }
 
 impl RootLock {
+    /// Creates and locks a data root, for a command that changes it while no daemon runs.
+    pub fn for_command(data_root: &Path) -> anyhow::Result<Self> {
+        crate::directories::prepare(data_root, data_root)?;
+        Self::take(data_root, "--data-root")
+    }
+
     /// Locks a directory. `flag` is the flag that selects it, for the error message.
     pub(crate) fn take(directory: &Path, flag: &str) -> anyhow::Result<Self> {
         let path = directory.join(FILE);

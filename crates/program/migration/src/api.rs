@@ -1,0 +1,108 @@
+//! Blocking requests to a daemon that may restart, or lose its leader.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use swarm_client::{Client, Endpoint, Error};
+use tokio::runtime::{Builder, Runtime};
+
+/// Longer than an election of stock managers, and than the start of most tasks.
+pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A connection that is opened when it is needed.
+pub(crate) struct Api {
+    endpoint: Endpoint,
+    client: Option<Client>,
+    runtime: Runtime,
+}
+
+impl Api {
+    pub(crate) fn new(endpoint: Endpoint) -> std::io::Result<Self> {
+        Ok(Self {
+            endpoint,
+            client: None,
+            runtime: Builder::new_current_thread().enable_all().build()?,
+        })
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Error> {
+        self.call(async |client| client.get(path).await)
+    }
+
+    pub(crate) fn post(&mut self, path: &str, body: Option<&Value>) -> Result<(), Error> {
+        self.call(async |client| client.post::<Value>(path, body).await.map(drop))
+    }
+
+    /// Writes a long answer to a file.
+    pub(crate) fn download(&self, path: &str, file: std::fs::File) -> anyhow::Result<()> {
+        self.runtime.block_on(async {
+            let mut body = Client::connect(&self.endpoint).await?.stream(path).await?;
+            let mut file = tokio::fs::File::from_std(file);
+            tokio::io::copy(&mut body, &mut file).await?;
+            Ok(file.sync_all().await?)
+        })
+    }
+
+    /// Changes the `Spec` of a node or a service, unless the object is gone or needs no change.
+    pub(crate) fn change(&mut self, path: &str, change: impl Fn(&mut Value)) -> anyhow::Result<()> {
+        until(&format!("changing {path}"), PATIENCE, || {
+            let object: Value = match self.get(path) {
+                Err(Error::Refused { status, .. }) if status.as_u16() == 404 => return Ok(true),
+                other => other?,
+            };
+            let mut spec = object["Spec"].clone();
+            change(&mut spec);
+            if spec != object["Spec"] {
+                self.post(
+                    &format!("{path}/update?version={}", object["Version"]["Index"]),
+                    Some(&spec),
+                )?;
+            }
+            Ok(true)
+        })
+    }
+
+    fn call<T>(
+        &mut self,
+        request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let open = self.client.take();
+        self.runtime.block_on(async {
+            // This lets the connection notice that the daemon has closed it in the meantime.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            let mut client = match open {
+                Some(client) => client,
+                None => Client::connect(&self.endpoint).await?,
+            };
+            let answer = request(&mut client).await;
+            if matches!(answer, Ok(_) | Err(Error::Refused { .. })) {
+                self.client = Some(client);
+            }
+            answer
+        })
+    }
+}
+
+/// Asks until the answer is yes. An error counts only if it is the last answer.
+pub(crate) fn until(
+    what: &str,
+    limit: Duration,
+    mut is_so: impl FnMut() -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match is_so() {
+            Ok(true) => return Ok(()),
+            _ if Instant::now() < deadline => sleep(PAUSE),
+            last => {
+                let late = || format!("{what} has taken more than {} s", limit.as_secs());
+                last.with_context(late)?;
+                anyhow::bail!(late());
+            }
+        }
+    }
+}

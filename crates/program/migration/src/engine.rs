@@ -1,0 +1,60 @@
+//! `swarm takeover` without `--swarm`: shows the plan for the data of a stopped dockerd, asks, and carries it out.
+
+use std::process::ExitCode;
+
+use anyhow::bail;
+use swarm_base::terminal;
+use swarm_daemon::RootLock;
+use swarm_takeover::{Item, Options, Takeover, Verdict};
+
+use crate::Flags;
+use crate::dialog::{INCOMPLETE, is_confirmed, size};
+
+pub(crate) fn take_over(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
+    let _lock = RootLock::for_command(&options.data_root)?;
+    let takeover = Takeover::plan(options)?;
+
+    takeover.items().for_each(|item| terminal::text(&planned(item)));
+    let count =
+        |is: fn(&Verdict) -> bool| takeover.items().filter(|item| is(&item.verdict)).count();
+    let moving = count(|verdict| matches!(verdict, Verdict::Moves(_)));
+    let staying = count(|verdict| matches!(verdict, Verdict::Stays(_)));
+    let (needed, free) = takeover.space()?;
+    let space = format!("{} needed, {} free", size(needed), size(free));
+    terminal::line(&format!("\n{moving} to move, {staying} can't move; {space}"));
+    if needed > free && !flags.ignore_space {
+        bail!("not enough space in {}: {space}", options.data_root.display());
+    }
+    let outcome = ExitCode::from(if staying == 0 { 0 } else { INCOMPLETE });
+    if flags.dry_run || moving == 0 {
+        return Ok(outcome);
+    }
+    if !flags.yes && !is_confirmed()? {
+        bail!("nothing was moved; --yes moves without asking");
+    }
+    let mut failed = 0;
+    takeover.run(|Item { kind, name, verdict, .. }| match verdict {
+        Verdict::Stays(why) => {
+            failed += 1;
+            terminal::error(format_args!("{kind} {name}: {why}"));
+        }
+        _ => terminal::line(&format!("moved {kind} {name}")),
+    });
+    if failed > 0 {
+        bail!("{failed} of {moving} did not move; remove the cause and run the command again");
+    }
+    terminal::line(&format!("Done. {} is unchanged.", options.from.display()));
+    Ok(outcome)
+}
+
+/// An item's lines of the plan.
+pub(crate) fn planned(Item { kind, name, verdict, notes }: &Item) -> String {
+    let (action, detail) = match verdict {
+        Verdict::Moves(0) => ("move", String::new()),
+        Verdict::Moves(bytes) => ("move", format!(" ({})", size(*bytes))),
+        Verdict::Present => ("here", String::new()),
+        Verdict::Stays(why) => ("STAYS", format!(": {why}")),
+    };
+    let notes = notes.iter().map(|note| format!("{:16}note: {note}\n", ""));
+    [format!("{action:6}{kind:10}{name}{detail}\n")].into_iter().chain(notes).collect()
+}

@@ -1,0 +1,140 @@
+//! Moves the directory `swarm`, with the node's certificate and Raft log, from one data root to the other.
+//!
+//! ```text
+//!   write to/swarm.next ──> rename from/swarm to swarm.previous ──> rename to/swarm.next to swarm
+//! ```
+//!
+//! Two daemons with one identity could vote twice, so the old one loses its directory first. That rename is the point
+//! from which the new daemon has the node.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use swarm_base::file::sync_parent;
+use swarm_ca::{CaError, UnlockKey};
+use swarm_node::offline;
+use swarm_stock_state::{Error as StockError, Membership};
+use swarm_takeover::{Options, Side};
+
+use crate::daemon::unlock_key;
+
+const CURRENT: &str = "swarm";
+const NEXT: &str = "swarm.next";
+const PREVIOUS: &str = "swarm.previous";
+
+pub(crate) fn root(options: &Options, side: Side) -> &Path {
+    match side {
+        Side::Dockerd => &options.from,
+        Side::Ours => &options.data_root,
+    }
+}
+
+fn path(options: &Options, side: Side, name: &str) -> PathBuf {
+    root(options, side).join(name)
+}
+
+/// The daemon that has the membership.
+pub(crate) fn owner(options: &Options) -> anyhow::Result<Side> {
+    let is_stock = swarm_stock_state::is_member(&path(options, Side::Dockerd, CURRENT));
+    match (is_stock, offline::is_member(&path(options, Side::Ours, CURRENT))) {
+        (true, false) => Ok(Side::Dockerd),
+        (false, true) => Ok(Side::Ours),
+        (true, true) => {
+            bail!("both dockerd and swarm daemon are in a swarm; let one of them leave")
+        }
+        (false, false) => match halfway_to(options) {
+            Some(side) => Ok(side),
+            None => bail!(
+                "this machine is in no swarm, by {} and {}",
+                options.from.display(),
+                options.data_root.display()
+            ),
+        },
+    }
+}
+
+/// The side to which a move was interrupted between its two renames.
+fn halfway_to(options: &Options) -> Option<Side> {
+    [Side::Dockerd, Side::Ours].into_iter().find(|side| {
+        path(options, *side, NEXT).exists() && path(options, side.other(), PREVIOUS).exists()
+    })
+}
+
+/// Both daemons must be stopped.
+pub(crate) fn convert(
+    options: &Options,
+    to: Side,
+    key: &mut Option<UnlockKey>,
+) -> anyhow::Result<()> {
+    let current = path(options, to.other(), CURRENT);
+    let membership = match read(&current, to.other(), key.as_ref())? {
+        Some(membership) => membership,
+        None => {
+            read(&current, to.other(), Some(&unlock_key(key)?))?.context("the manager is locked")?
+        }
+    };
+    // What an earlier run has left must not look like the middle of this one.
+    remove_spares(options)?;
+    let next = path(options, to, NEXT);
+    match to {
+        Side::Dockerd => swarm_stock_state::write(&next, &membership)?,
+        Side::Ours => offline::write(&next, &membership)?,
+    }
+    nix::unistd::syncfs(File::open(&next)?)?;
+    rename(&current, &path(options, to.other(), PREVIOUS))
+}
+
+/// Completes a move that is halfway to this side. The daemon must be stopped.
+pub(crate) fn complete(options: &Options, side: Side) -> anyhow::Result<()> {
+    remove(&path(options, side, CURRENT))?;
+    rename(&path(options, side, NEXT), &path(options, side, CURRENT))
+}
+
+pub(crate) fn is_halfway(options: &Options, side: Side) -> bool {
+    halfway_to(options) == Some(side)
+}
+
+/// Removes the copies that no daemon reads. They have the node's key, and a manager's secrets.
+pub(crate) fn remove_spares(options: &Options) -> anyhow::Result<()> {
+    for name in [NEXT, PREVIOUS] {
+        [Side::Dockerd, Side::Ours]
+            .into_iter()
+            .try_for_each(|side| remove(&path(options, side, name)))?;
+    }
+    Ok(())
+}
+
+/// `None` if the manager is locked.
+fn read(
+    directory: &Path,
+    side: Side,
+    key: Option<&UnlockKey>,
+) -> anyhow::Result<Option<Membership>> {
+    match side {
+        Side::Dockerd => match swarm_stock_state::read(directory, key) {
+            Err(StockError::Locked) => Ok(None),
+            read => Ok(Some(read?)),
+        },
+        Side::Ours => match offline::read(directory, key) {
+            Err(offline::Error::Certificates(CaError::Locked)) => Ok(None),
+            read => Ok(Some(read?)),
+        },
+    }
+}
+
+fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::rename(from, to)
+        .and_then(|()| sync_parent(to))
+        .with_context(|| format!("renaming {}", from.display()))
+}
+
+fn remove(directory: &Path) -> anyhow::Result<()> {
+    match fs::remove_dir_all(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| sync_parent(directory))
+            .with_context(|| format!("removing {}", directory.display())),
+    }
+}

@@ -1,0 +1,82 @@
+use serde_json::{from_value, json};
+
+use super::*;
+
+fn node(name: &str, manager: Option<(bool, &str)>) -> Node {
+    let status = manager.map(|(leads, state)| json!({ "Leader": leads, "Reachability": state }));
+    from_value(json!({ "ID": name, "ManagerStatus": status, "Status": { "State": "ready" } }))
+        .expect("a node")
+}
+
+/// The plan for the node `a` among three managers, with one service whose tasks run on these nodes.
+fn plan(spec: &Value, nodes: &[&str], to: Side) -> Plan {
+    let service = json!({ "ID": "s", "Spec": spec }).to_string();
+    let task = |node| json!({ "ServiceID": "s", "NodeID": node, "DesiredState": "running", "Status": { "State": "running" } });
+    let survey = Survey {
+        nodes: ["a", "b", "c"].map(|name| node(name, Some((name == "a", "reachable")))).into(),
+        services: vec![serde_json::from_str(&service).expect("a service")],
+        tasks: nodes.iter().map(|node| from_value(task(node)).expect("a task")).collect(),
+        ..Survey::default()
+    };
+    Plan::of(&survey, &NodeId("a".into()), to)
+}
+
+fn spec(replicas: usize, mount: &Value, constraint: &str) -> Value {
+    let template = json!({ "ContainerSpec": { "Mounts": [mount] }, "Placement": { "Constraints": [constraint] } });
+    json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": replicas } }, "TaskTemplate": template })
+}
+
+#[test]
+fn each_service_gets_the_care_that_keeps_its_data_and_its_requests() {
+    let volume = json!({ "Type": "volume", "Source": "data" });
+    let nfs = json!({ "Type": "volume", "Source": "data", "VolumeOptions": { "DriverConfig": { "Options": { "o": "addr=nas" } } } });
+    let socket = json!({ "Type": "bind", "Source": "/var/run/docker.sock" });
+    let directory = json!({ "Type": "bind", "Source": "/srv" });
+    let read_only = json!({ "Type": "bind", "Source": "/srv", "ReadOnly": true });
+    let any = "node.role==manager";
+    for (spec, nodes, care, warning) in [
+        (spec(1, &volume, any), &["a"][..], Some(Care::Pinned), "pauses until its node is back"),
+        (spec(1, &directory, any), &["a"], Some(Care::Pinned), "pauses until its node is back"),
+        (spec(1, &volume, "node.hostname == a"), &["a"], Some(Care::Moves), "pauses until"),
+        (spec(1, &volume, any), &["b"], None, "pauses until its node is back"),
+        (spec(1, &nfs, any), &["a"], Some(Care::Moves), "pauses while it moves"),
+        (spec(1, &socket, any), &["a"], Some(Care::Moves), "pauses while it moves"),
+        (spec(2, &read_only, any), &["a", "b"], Some(Care::Moves), ""),
+        (spec(2, &read_only, any), &["a", "a"], Some(Care::Raised { replicas: 2 }), ""),
+        (spec(2, &socket, "node.id==a"), &["a", "a"], Some(Care::Moves), "on one node only"),
+        (spec(2, &volume, any), &["a", "b"], Some(Care::Moves), "stays behind"),
+        (json!({ "Mode": { "Global": {} } }), &["a", "b"], Some(Care::Waits), ""),
+    ] {
+        let plan = plan(&spec, nodes, Side::Ours);
+        assert_eq!(plan.tenants.first().map(|tenant| tenant.care), care, "{spec}");
+        let warnings = plan.warnings.concat();
+        assert!(
+            warnings.contains(warning) && warnings.is_empty() == warning.is_empty(),
+            "{spec}: {warnings}"
+        );
+    }
+}
+
+#[test]
+fn the_way_back_names_what_docker_lacks() {
+    let mut spec = spec(1, &Value::Null, "service.name==cache");
+    spec["Labels"] = json!({ "swarm.hold": "1m", "swarm.cronjob.enable": "true", "team": "x" });
+    let expected = "service db uses what Docker lacks: swarm.hold, service.name==cache";
+    assert_eq!(plan(&spec, &[], Side::Dockerd).warnings, [expected]);
+    assert_eq!(plan(&spec, &[], Side::Ours).warnings, [""; 0]);
+}
+
+#[test]
+fn the_leader_comes_last_and_a_lost_manager_stops_the_others() {
+    let nodes = vec![
+        node("a", Some((true, "reachable"))),
+        node("b", Some((false, "unreachable"))),
+        node("c", Some((false, "reachable"))),
+        node("d", None),
+    ];
+    let survey = Survey { nodes, ..Survey::default() };
+    let plan = |own: &str| Plan::of(&survey, &NodeId(own.into()), Side::Ours);
+    assert_eq!(plan("a").order, ["d (worker)", "b (manager)", "c (manager)", "a (leader)"]);
+    assert!(plan("c").obstacles[0].starts_with("manager b is unreachable"));
+    assert_eq!(plan("d").obstacles, [""; 0]);
+}

@@ -1,0 +1,59 @@
+//! The swarm as a manager describes it.
+
+use serde_json::Value;
+use swarm_client::objects::{Node, Service, ServiceId, Task, TaskState};
+use swarm_takeover::Side;
+
+use crate::api::Api;
+
+/// The objects on which the plan depends.
+#[derive(Default)]
+pub(crate) struct Survey {
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) tasks: Vec<Task>,
+    pub(crate) networks: Vec<Value>,
+}
+
+/// The daemon that has this version.
+pub(crate) fn side_of(version: &str) -> Side {
+    if version.contains("+swarm") { Side::Ours } else { Side::Dockerd }
+}
+
+impl Survey {
+    pub(crate) fn read(manager: &mut Api) -> Result<Self, swarm_client::Error> {
+        Ok(Self {
+            nodes: manager.get("/nodes")?,
+            networks: manager.get("/networks")?,
+            ..Self::of_services(manager)?
+        })
+    }
+
+    /// Only the services and their tasks.
+    pub(crate) fn of_services(manager: &mut Api) -> Result<Self, swarm_client::Error> {
+        let mut tasks: Vec<Task> = manager.get("/tasks")?;
+        tasks.retain(Task::is_wanted);
+        tasks.sort_by(|one, other| one.service_id.cmp(&other.service_id));
+        Ok(Self { services: manager.get("/services")?, tasks, ..Self::default() })
+    }
+
+    pub(crate) fn running<'a>(
+        &'a self,
+        service: &ServiceId,
+    ) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.tasks_of(service).iter().filter(|task| task.runs())
+    }
+
+    /// The number of a service's tasks for which the scheduler finds no node.
+    pub(crate) fn unplaceable(&self, service: &ServiceId) -> usize {
+        let waits =
+            |task: &&Task| task.status.state == TaskState::Pending && !task.status.err.is_empty();
+        self.tasks_of(service).iter().filter(waits).count()
+    }
+
+    /// The tasks are sorted by their services.
+    fn tasks_of(&self, service: &ServiceId) -> &[Task] {
+        let start = self.tasks.partition_point(|task| task.service_id < *service);
+        &self.tasks[start..self.tasks.partition_point(|task| task.service_id <= *service)]
+    }
+}

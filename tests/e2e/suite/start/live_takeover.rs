@@ -1,0 +1,175 @@
+//! `swarm takeover --swarm`, on swarms of stock engines.
+
+mod machine;
+mod under_load;
+
+use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run};
+use swarm_testkit::{Engine, Lab, require_command, wait_until};
+
+use machine::{Machine, UNDO};
+
+fn can_take_over() -> bool {
+    can_run() && require_command("dockerd")
+}
+
+fn init(manager: &Machine, flags: &str) {
+    manager
+        .docker_line(&format!("swarm init --advertise-addr {} {flags}", manager.host().address()))
+        .ok();
+}
+
+fn join(node: &Machine, manager: &Machine, role: &str) {
+    let token = manager.docker_line(&format!("swarm join-token --quiet {role}")).ok();
+    node.docker_line(&format!("swarm join --token {token} {}:2377", manager.host().address())).ok();
+}
+
+/// A service `diary`, each of whose tasks adds its secret to a file in a volume.
+fn create_diary(manager: &Machine, flags: &str) {
+    std::fs::write(manager.path("word"), "word\n").expect("a file");
+    manager.docker_line(&format!("secret create word {}", manager.path("word").display())).ok();
+    manager.docker_line("network create --driver overlay net").ok();
+    let create = format!(
+        "service create --detach --no-resolve-image --name diary --secret word --network net --endpoint-mode dnsrr \
+         --mount source=pages,target=/data --stop-signal KILL {flags} {IMAGE} sh -c"
+    );
+    let script = "cat /run/secrets/word >>/data/words; touch /written; exec sleep 1000";
+    manager.docker(&[create.split_whitespace().collect(), vec![script]].concat()).ok();
+    await_running(manager, "diary", 1);
+}
+
+/// How many tasks have written to the volume on this machine.
+fn words(machine: &Machine) -> usize {
+    wait_until(PATIENCE, "the diary", || {
+        let task = machine.docker_line("ps --quiet --filter name=diary").ok();
+        let read = machine.docker(&["exec", &task, "cat", "/written", "/data/words"]);
+        read.success().then(|| read.ok().lines().filter(|line| *line == "word").count())
+    })
+}
+
+/// What a takeover must leave as it is.
+fn settings(manager: &Machine) -> String {
+    let nodes = manager.docker_line("node ls --quiet").ok().replace('\n', " ");
+    let lines = [
+        format!(
+            "node inspect --format {{{{.ID}}}}{{{{.Spec}}}}{{{{.Description.Hostname}}}} {nodes}"
+        ),
+        "service inspect --format {{.ID}}{{.Spec.TaskTemplate.Placement.Constraints}} diary"
+            .to_owned(),
+        "swarm join-token --quiet worker".to_owned(),
+        "secret ls --quiet".to_owned(),
+    ];
+    lines.map(|line| manager.docker_line(&line).ok()).join("\n")
+}
+
+#[test]
+fn a_locked_node_of_its_own_goes_there_and_back() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "--autolock --snapshot-interval 20");
+    node.docker_line("node update --label-add rack=7 alone").ok();
+    create_diary(&node, "");
+    let before = settings(&node);
+
+    let plan = node.try_plan(&[]).ok();
+    for line in
+        ["best order: alone (leader)", "has no quorum", "diary has one replica with local data"]
+    {
+        assert!(plan.contains(line), "{plan}");
+    }
+    assert!(!node.path("ours").exists(), "a plan changes nothing");
+    node.change(&[]);
+    assert_eq!((settings(&node), words(&node)), (before.clone(), 2));
+    assert!(node.change(&[]).contains("already"));
+    let key = std::fs::read_to_string(node.path("ours/swarm/certificates/swarm-node.key"));
+    assert!(key.expect("a key").contains("LOCKED"));
+
+    node.docker_line("service update --detach --label-add swarm.hold=1m diary").ok();
+    node.docker_line(&format!(
+        "run --name writer --volume new:/data {IMAGE} touch /made /data/made"
+    ))
+    .ok();
+    node.docker_line("commit writer made:here").ok();
+    let said = node.change(&[UNDO]);
+    assert!(said.contains("service diary uses what Docker lacks: swarm.hold"), "{said}");
+    assert_eq!((settings(&node), words(&node)), (before, 3));
+    node.docker_line("run --rm --network none --volume new:/data made:here ls /made /data/made")
+        .ok();
+    let key = std::fs::read_to_string(node.path("dockerd/swarm/certificates/swarm-node.key"));
+    assert!(key.expect("a key").contains("ENCRYPTED"));
+}
+
+#[test]
+#[ignore = "long: the command is killed after each step"]
+fn a_takeover_that_was_killed_goes_on_or_back() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "--autolock");
+    node.unlock_key = node.docker_line("swarm unlock-key --quiet").ok();
+    create_diary(&node, "");
+    let before = settings(&node);
+    let mut expected = 1;
+    let mut check = |node: &Machine| {
+        expected += 1;
+        assert_eq!((settings(node), words(node)), (before.clone(), expected));
+    };
+    for fatal in ["moved volume", "moved the membership"] {
+        node.change_until(&[], Some(fatal));
+        node.change(&[UNDO]);
+        check(&node);
+    }
+    for flags in [&[][..], &[UNDO], &[]] {
+        for fatal in [
+            "Draining",
+            "Stopping",
+            "moved volume",
+            "moved the membership",
+            "Waiting for the services",
+        ] {
+            node.change_until(flags, Some(fatal));
+        }
+        node.change(flags);
+        check(&node);
+    }
+}
+
+#[test]
+#[ignore = "long: four changes of daemons"]
+fn the_only_manager_and_its_worker_change_in_turn() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut manager = Machine::with_dockerd(&lab, "manager");
+    let mut worker = Machine::with_dockerd(&lab, "worker");
+    init(&manager, "");
+    join(&worker, &manager, "worker");
+    manager.docker_line("node update --availability pause manager").ok();
+    create_diary(&manager, "");
+    manager.docker_line("node update --availability active manager").ok();
+    let before = settings(&manager);
+    let host = format!("--host=unix://{}", manager.socket().display());
+
+    let refused = worker.try_plan(&[]);
+    assert!(!refused.success() && refused.stdout.contains("name a manager"), "{refused}");
+    std::fs::create_dir_all(worker.path("ours/volumes/pages/_data")).expect("a volume");
+    let refused = worker.try_plan(&[&host]);
+    assert!(
+        !refused.success() && refused.stdout.contains("another volume with the name pages"),
+        "{refused}"
+    );
+    std::fs::remove_dir_all(worker.path("ours")).expect("removed");
+
+    manager.change(&[]);
+    assert_eq!(words(&worker), 1, "the worker's task runs on");
+    worker.change(&[&host]);
+    assert_eq!((settings(&manager), words(&worker)), (before.clone(), 2));
+    manager.change(&[UNDO]);
+    worker.change(&[&host, UNDO]);
+    assert_eq!((settings(&manager), words(&worker)), (before, 3));
+}

@@ -1,0 +1,121 @@
+//! Every node of a swarm changes its daemon, and changes back, while clients use nginx and PostgreSQL.
+
+#![expect(clippy::print_stdout, reason = "figures for runs with --nocapture")]
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use swarm_e2e::{PATIENCE, await_running};
+use swarm_testkit::{Engine, Lab, Output, Software, wait_until};
+
+use super::machine::{Machine, UNDO};
+use super::{can_take_over, init, join};
+use crate::support::probe::Place;
+use crate::support::traffic::Traffic;
+
+const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/live-takeover.yml");
+const SERVICES: [(&str, usize); 5] =
+    [("web", 2), ("edge", 4), ("visitor", 2), ("db", 1), ("writer", 2)];
+
+/// Asks the first node that accepts a connection, as a load balancer does.
+fn fetch(from: &Place, nodes: &[Ipv4Addr]) -> io::Result<()> {
+    let open = nodes.iter().find_map(|node| from.connect((*node, 8080)).ok());
+    let mut stream = open.ok_or_else(|| io::Error::other("no node accepts"))?.0;
+    let mut page = String::new();
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+    stream.read_to_string(&mut page)?;
+    if page.contains("nginx on") { Ok(()) } else { Err(io::Error::other(page)) }
+}
+
+fn sql(machines: &[Machine], statement: &str) -> String {
+    wait_until(PATIENCE * 2, "the database", || {
+        machines.iter().find_map(|machine| {
+            let task = machine.docker_line("ps --quiet --filter name=shop_writer").ok();
+            let script = "PGPASSWORD=$(cat /run/secrets/password) psql -Atqc \"$0\"";
+            let answer =
+                machine.docker(&["exec", task.lines().next()?, "sh", "-c", script, statement]);
+            answer.success().then(|| answer.ok())
+        })
+    })
+}
+
+#[test]
+#[ignore = "long: eight changes of daemons under load"]
+fn no_request_fails_and_no_row_is_lost() {
+    if !(can_take_over() && Software::require_tools()) {
+        return;
+    }
+    let lab = Lab::new();
+    let mut machines =
+        ["worker", "second", "third", "first"].map(|name| Machine::with_dockerd(&lab, name));
+    let [worker, second, third, first] = &machines;
+    init(first, "");
+    for (node, role) in [(second, "manager"), (third, "manager"), (worker, "worker")] {
+        join(node, first, role);
+    }
+    for software in [Software::Nginx, Software::Postgres, Software::GlibcClient] {
+        machines.iter().for_each(|machine| software.load_into(machine));
+    }
+    let results = lab.directory().join("results");
+    fs::create_dir(&results)
+        .and_then(|()| fs::write(results.join("password"), "secret"))
+        .expect("a file");
+    let deploy = ["stack", "deploy", "--resolve-image", "never", "--compose-file", STACK, "shop"];
+    Output::of(first.docker_command(&deploy).env("RESULTS", &results)).ok();
+    for (name, count) in SERVICES {
+        await_running(first, &format!("shop_{name}"), count);
+    }
+    sql(&machines, "create table if not exists rows (id serial)");
+    let lines = |name| {
+        fs::read_to_string(results.join(name))
+            .expect("results")
+            .lines()
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    wait_until(PATIENCE, "pages", || {
+        lines("pages").iter().rev().take(20).all(|it| it.contains("nginx on")).then_some(())
+    });
+    let early = lines("pages").len();
+    let outside = lab.host("outside");
+    let (from, nodes) = (Place::host(&outside), machines.each_ref().map(|it| it.host().address()));
+    let balancer = Traffic::start(move || fetch(&from, &nodes));
+
+    let manager = format!("--host=unix://{}", first.socket().display());
+    for flags in [&[manager.as_str()][..], &[&manager, UNDO]] {
+        for machine in &mut machines {
+            let start = Instant::now();
+            machine.change(flags);
+            println!("after {:.0?}, and {} pages", start.elapsed(), lines("pages").len());
+        }
+        let written = lines("rows").len();
+        wait_until(PATIENCE, "more rows", || (lines("rows").len() > written).then_some(()));
+    }
+
+    let pages = lines("pages").split_off(early);
+    let failed: Vec<_> =
+        pages.iter().enumerate().filter(|(_, page)| !page.contains("nginx on")).collect();
+    assert!(
+        failed.is_empty(),
+        "of {} requests, after {early}, these failed: {failed:#?}",
+        pages.len()
+    );
+    let acknowledged = lines("rows");
+    let stored = sql(&machines, "select id from rows");
+    let stored: BTreeSet<&str> = stored.lines().collect();
+    assert_eq!(acknowledged.iter().find(|id| !stored.contains(id.as_str())), None);
+    assert_eq!(
+        acknowledged.iter().collect::<BTreeSet<_>>().len(),
+        acknowledged.len(),
+        "an ID was used twice"
+    );
+    println!(
+        "{} requests from tasks, {} from outside, {} rows",
+        pages.len(),
+        balancer.end(),
+        acknowledged.len()
+    );
+}
