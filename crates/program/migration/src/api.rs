@@ -68,21 +68,17 @@ impl Api {
 
     fn call<T>(
         &mut self,
-        request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
+        request: impl AsyncFn(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let open = self.client.take();
         self.runtime.block_on(async {
-            // This lets the connection notice that the daemon has closed it in the meantime.
-            tokio::time::sleep(Duration::from_millis(1)).await;
-            let mut client = match open {
-                Some(client) => client,
-                None => Client::connect(&self.endpoint).await?,
-            };
-            let answer = request(&mut client).await;
-            if matches!(answer, Ok(_) | Err(Error::Refused { .. })) {
-                self.client = Some(client);
+            // The daemon may have ended since the last request. All of our requests can be repeated.
+            if let Some(client) = &mut self.client
+                && let answer @ (Ok(_) | Err(Error::Refused { .. })) = request(client).await
+            {
+                return answer;
             }
-            answer
+            self.client = None;
+            request(self.client.insert(Client::connect(&self.endpoint).await?)).await
         })
     }
 }

@@ -71,13 +71,13 @@ fn no_request_fails_and_no_row_is_lost() {
     sql(&machines, "create table if not exists rows (id serial)");
     let lines = |name| {
         fs::read_to_string(results.join(name))
-            .expect("results")
+            .unwrap_or_default()
             .lines()
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
     wait_until(PATIENCE, "pages", || {
-        lines("pages").iter().rev().take(20).all(|it| it.contains("nginx on")).then_some(())
+        lines("pages").iter().rev().take_while(|it| it.contains("nginx on")).nth(20).map(drop)
     });
     let early = lines("pages").len();
     let outside = lab.host("outside");
