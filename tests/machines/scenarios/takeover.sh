@@ -41,7 +41,7 @@ check_change() {
 machine sysctl -w kernel.randomize_va_space=0
 admit_stock_engines
 start_stock_engine
-import_images stock nginx
+docker save localhost/nginx | stock load
 start_peer
 manager=stock
 stock swarm init --advertise-addr "$machine_address" --dispatcher-heartbeat 2m

@@ -2,12 +2,27 @@
 //!
 //! Mirrors moby's `Cluster.Leave`.
 
-use tracing::info;
+use std::time::Duration;
+
+use tracing::{info, warn};
 
 use crate::error::NodeError;
 use crate::node::Node;
 
+/// Time for the member of the gossip to say that it leaves.
+const FAREWELL: Duration = Duration::from_millis(200);
+
 impl Node {
+    /// Leaves the gossip and removes the overlay networks, after [`Node::shutdown`]. A dockerd that found our name at
+    /// its own address would wait 30 s for it.
+    pub async fn remove_overlays(&self) {
+        let Some(overlays) = self.shared.config.executor.mixed_overlays() else { return };
+        if let Err(error) = overlays.leave().await {
+            warn!(%error, "failed to remove the overlay networks");
+        }
+        tokio::time::sleep(FAREWELL).await;
+    }
+
     /// Leaves the cluster and deletes all its state.
     ///
     /// # Errors

@@ -85,6 +85,12 @@ impl OverlayNeeds {
             (Self::StockEngine(cause), false) => {
                 return Err(unshared(cause, "the swarm has a stock manager"));
             }
+            (Self::DataPath { cause: cause @ Some(Feature::Encryption), .. }, true) => {
+                return Err(unshared(
+                    cause,
+                    "stock Docker Engine, with which no other node's kernel can speak ESP",
+                ));
+            }
             (Self::DataPath { cause, .. }, true) => {
                 return Err(unshared(cause, "stock Docker Engine"));
             }

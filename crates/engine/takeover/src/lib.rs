@@ -24,6 +24,7 @@ mod options;
 mod plan;
 mod record;
 mod shared_volumes;
+mod side;
 mod source;
 mod step;
 mod stores;
@@ -31,6 +32,7 @@ mod tree;
 mod volumes;
 
 pub use options::Options;
-pub use plan::{Takeover, image_ids};
-pub use shared_volumes::{SharedVolumes, Side};
+pub use plan::{Takeover, image_tags};
+pub use shared_volumes::SharedVolumes;
+pub use side::Side;
 pub use step::{Item, Verdict};

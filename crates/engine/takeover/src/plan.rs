@@ -1,6 +1,6 @@
 //! Plans all items, and moves them in order.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -23,14 +23,13 @@ pub struct Takeover {
     steps: Vec<Step>,
 }
 
-/// The IDs that the images of a stopped dockerd have on our side.
-pub fn image_ids(options: &Options) -> Result<HashSet<String>> {
-    Ok(Source::open(options)?
-        .stores
-        .images
-        .iter()
-        .map(|image| image.id.as_str().to_owned())
-        .collect())
+/// The names of a stopped dockerd's images, with the IDs that the images have on our side.
+pub fn image_tags(options: &Options) -> Result<HashMap<String, String>> {
+    let images = Source::open(options)?.stores.images;
+    let tags = images.iter().flat_map(|image| {
+        image.names.iter().map(|name| (name.familiar(), image.id.as_str().to_owned()))
+    });
+    Ok(tags.collect())
 }
 
 impl Takeover {

@@ -19,6 +19,7 @@ use crate::shared_volumes::{ORIGIN, replace_data};
 use crate::step::{Step, Target, Work};
 
 pub(super) const KIND: &str = "volume";
+pub(super) const MOUNT_OPTIONS: &str = "opts.json";
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -80,7 +81,7 @@ fn local(volume: DockerVolume, source: &Source, target: &Target) -> Result<Optio
     if ours.exists() && !is_moved {
         return Err(taken());
     }
-    let options = mount_options(&directory.join("opts.json"))?;
+    let options = mount_options(&directory.join(MOUNT_OPTIONS))?;
     // The files of a volume with options are on its device.
     let tree =
         options.is_empty().then(|| Tree { from: directory.join("_data"), ..Tree::default() });
@@ -108,7 +109,13 @@ fn of_plugin(volume: DockerVolume) -> Work {
     Box::new(|target| PluginVolumes::open(&target.config).insert(record))
 }
 
-fn mount_options(path: &Path) -> Result<HashMap<String, String>> {
+/// The content of the file [`MOUNT_OPTIONS`].
+pub(super) fn encode_mount_options(options: &HashMap<String, String>) -> String {
+    let value = |key| options.get(key).map_or("", String::as_str);
+    serde_json::json!({ "MountType": value("type"), "MountOpts": value("o"), "MountDevice": value("device") }).to_string()
+}
+
+pub(super) fn mount_options(path: &Path) -> Result<HashMap<String, String>> {
     let stored: Option<MountOptions> = if path.exists() { read_json(path)? } else { None };
     let MountOptions { mount_type, mount_opts, mount_device } = stored.unwrap_or_default();
     let all = [("type", mount_type), ("o", mount_opts), ("device", mount_device)];

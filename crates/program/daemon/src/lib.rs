@@ -7,7 +7,7 @@
 //! | `access`, `listen` | decide who may connect |
 //! | `directories`, `root_lock` | protect the data from other users and from a second daemon |
 //! | `docker_paths` | provides dockerd's socket and volume directory while there is no dockerd |
-//! | `shutdown` | decides whether the daemon ends alone or with its machine, and has the steps for a machine's shutdown |
+//! | `shutdown` | decides whether the daemon ends alone, with its machine or for dockerd, and has the steps that stop the containers |
 //! | `systemd` | has everything that the daemon knows about systemd |
 
 mod access;
@@ -47,6 +47,7 @@ pub use flags::{DATA_ROOT, EXEC_ROOT, Flags};
 use listen::{Bound, Sockets};
 pub use root_lock::RootLock;
 use shutdown::Ending;
+pub use shutdown::HANDOVER_MARK;
 use swarm_access::Reception;
 use swarm_agent::{ContainerExecutor, ExecutorConfig, parse_generic_resources};
 use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
@@ -112,7 +113,7 @@ async fn serve(
     arguments: &[String],
     level: log::Level,
 ) -> anyhow::Result<()> {
-    let mut signals = shutdown::Signals::listen()?;
+    let mut signals = shutdown::Signals::listen(&flags.exec_root)?;
     let hangup = signal(SignalKind::hangup())?;
     // Validate the flags before anything is created.
     let mut engine_config = engine_config(&flags)?;
@@ -238,18 +239,30 @@ async fn serve(
     swarm_shim::forget_code();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
     tasks.spawn(systemd::notify_ready(node.clone()));
+    let mut is_handover = false;
     Server::serve(listeners, state, async {
         let ending = signals.next().await;
         builder.stop();
         match ending {
             Ending::Daemon => info!("daemon is shutting down; containers keep running"),
-            Ending::Machine => shutdown::stop_containers(&node, &engine).await,
+            Ending::Machine => {
+                info!("the machine is shutting down; stopping all containers");
+                shutdown::stop_containers(&node, &engine).await;
+            }
+            Ending::Handover => {
+                info!("dockerd gets this node; stopping all containers");
+                shutdown::stop_containers(&node, &engine).await;
+                is_handover = true;
+            }
         }
     })
     .await;
     builder.shutdown().await;
     node.announce_end().await;
     node.shutdown().await;
+    if is_handover {
+        node.remove_overlays().await;
+    }
     tasks.shutdown().await;
     Ok(())
 }

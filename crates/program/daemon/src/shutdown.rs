@@ -1,6 +1,7 @@
-//! The two ways in which a daemon ends: alone, with its containers running on, or with its machine.
+//! The ways in which a daemon ends: alone, with its containers running on; with its machine; or for dockerd to follow.
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarm_engine::Engine;
@@ -13,11 +14,16 @@ use super::systemd;
 /// The time for requests that reached this node just before it left virtual IPs and ingress.
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 
+/// If the exec root has this file when the daemon is told to end, dockerd is about to get the node.
+pub const HANDOVER_MARK: &str = "handover";
+
 /// What ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
     Daemon,
     Machine,
+    /// Like [`Ending::Machine`], and the daemon leaves nothing of its overlay networks.
+    Handover,
 }
 
 /// The signals that end a daemon.
@@ -26,11 +32,13 @@ pub(crate) struct Signals {
     interrupt: Signal,
     /// Other inits than systemd send this to say that the machine shuts down.
     power: Signal,
+    handover_mark: PathBuf,
 }
 
 impl Signals {
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub(crate) fn listen(exec_root: &Path) -> io::Result<Self> {
         Ok(Self {
+            handover_mark: exec_root.join(HANDOVER_MARK),
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             power: signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGPWR as i32))?,
@@ -45,13 +53,18 @@ impl Signals {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
-        if systemd::is_shutting_down().await { Ending::Machine } else { Ending::Daemon }
+        if std::fs::remove_file(&self.handover_mark).is_ok() {
+            Ending::Handover
+        } else if systemd::is_shutting_down().await {
+            Ending::Machine
+        } else {
+            Ending::Daemon
+        }
     }
 }
 
 /// Takes the node out of service and stops its containers, while the networks still work.
 pub(crate) async fn stop_containers(node: &Node, engine: &Engine) {
-    info!("the machine is shutting down; stopping all containers");
     let stopping = async {
         node.begin_shutdown().await;
         engine.begin_shutdown();

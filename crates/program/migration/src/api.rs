@@ -9,8 +9,12 @@ use serde_json::Value;
 use swarm_client::{Client, Endpoint, Error};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::dialog::say;
+
 /// Longer than an election of stock managers, and than the start of most tasks.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
+/// After this time, a wait says what it lacks.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A connection that is opened when it is needed.
@@ -47,11 +51,15 @@ impl Api {
         })
     }
 
-    /// Changes the `Spec` of a node or a service, unless the object is gone or needs no change.
+    /// Changes the `Spec` of a node or a service, unless it needs no change. A service may be gone.
     pub(crate) fn change(&mut self, path: &str, change: impl Fn(&mut Value)) -> anyhow::Result<()> {
-        until(&format!("changing {path}"), PATIENCE, || {
+        until(&format!("the change of {path}"), PATIENCE, || {
             let object: Value = match self.get(path) {
-                Err(Error::Refused { status, .. }) if status.as_u16() == 404 => return Ok(true),
+                Err(Error::Refused { status, .. })
+                    if status.as_u16() == 404 && path.starts_with("/services") =>
+                {
+                    return Ok(true);
+                }
                 other => other?,
             };
             let mut spec = object["Spec"].clone();
@@ -90,9 +98,13 @@ pub(crate) fn until(
     mut is_so: impl FnMut() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + limit;
+    let mut report_at = Some(Instant::now() + SILENCE_MAX);
     loop {
         match is_so() {
             Ok(true) => return Ok(()),
+            Err(error) if report_at.take_if(|at| *at < Instant::now()).is_some() => {
+                say(&format!("Still waiting for {what}: {error:#}"))
+            }
             _ if Instant::now() < deadline => sleep(PAUSE),
             last => {
                 let late = || format!("{what} has taken more than {} s", limit.as_secs());

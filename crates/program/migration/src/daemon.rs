@@ -109,7 +109,7 @@ impl Daemon {
             name(self.side)
         );
         kill(Pid::from_raw(process), Signal::SIGTERM)?;
-        until(&format!("stopping {}", name(self.side)), PATIENCE, || {
+        until(&format!("the end of {}", name(self.side)), PATIENCE, || {
             // A process that has ended has no executable, even if its parent has not noticed.
             Ok(std::fs::read_link(format!("/proc/{process}/exe")).is_err())
         })

@@ -10,23 +10,17 @@ use serde_json::Value;
 use swarm_base::{file, terminal};
 use swarm_http::percent::encoded;
 use swarm_overlay::Overlays;
-use swarm_takeover::{Item, Options, SharedVolumes, Side, Takeover, Verdict, image_ids};
+use swarm_takeover::{Item, Options, SharedVolumes, Side, Takeover, Verdict, image_tags};
 
+use crate::Flags;
 use crate::api::Api;
 use crate::dialog::{say, size};
 use crate::engine::planned;
-use crate::{Flags, daemon};
 
 /// Why the volumes can't go to this side.
 pub(crate) fn obstacles(flags: &Flags, options: &Options, to: Side) -> anyhow::Result<Vec<String>> {
     let volumes = SharedVolumes(options);
-    let clash = |name| {
-        format!(
-            "{} has another volume with the name {name}; remove one of the two",
-            daemon::name(to)
-        )
-    };
-    let mut obstacles: Vec<String> = volumes.clashes(to).into_iter().map(clash).collect();
+    let mut obstacles = volumes.obstacles(to)?;
     let (needed, free) = volumes.space(to)?;
     if needed > free && !flags.ignore_space {
         obstacles.push(format!(
@@ -36,6 +30,25 @@ pub(crate) fn obstacles(flags: &Flags, options: &Options, to: Side) -> anyhow::R
         ));
     }
     Ok(obstacles)
+}
+
+/// Keeps volumes that the user has removed from coming back.
+pub(crate) fn set_aside_orphans(options: &Options, to: Side) -> anyhow::Result<()> {
+    for path in SharedVolumes(options).set_aside_orphans(to)? {
+        say(&format!("note: {} is the old copy of a volume that was removed", path.display()));
+    }
+    Ok(())
+}
+
+/// Whether a container of our daemon runs, which it can do without the daemon.
+pub(crate) fn has_shims(options: &Options, exec_root: &Path) -> bool {
+    let is_own = |argument: &str| {
+        [exec_root, &options.data_root].iter().any(|root| Path::new(argument).starts_with(root))
+    };
+    std::fs::read_dir("/proc").into_iter().flatten().flatten().any(|process| {
+        let read = |name| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
+        read("comm").trim() == "swarm-shim" && read("cmdline").split('\0').any(is_own)
+    })
 }
 
 /// Moves the data of a stopped dockerd. Returns whether all has moved. A volume that stays is an error.
@@ -57,18 +70,17 @@ pub(crate) fn take(options: &Options) -> anyhow::Result<bool> {
     Ok(left.is_empty())
 }
 
-/// Saves the tagged images that a stopped dockerd lacks, and stops our containers, which would outlive the daemon.
-pub(crate) fn prepare_return(options: &Options, ours: &mut Api) -> anyhow::Result<()> {
-    let known = image_ids(options)?;
-    let images: Vec<Value> = ours.get("/images/json")?;
-    let new =
-        images.iter().filter(|image| image["Id"].as_str().is_some_and(|id| !known.contains(id)));
-    let tags =
-        new.filter_map(|image| image["RepoTags"].as_array()).flatten().filter_map(Value::as_str);
-    let names: Vec<String> = tags
-        .filter(|tag| !tag.starts_with('<'))
-        .map(|tag| format!("names={}", encoded(tag)))
-        .collect();
+/// Saves the tagged images that a stopped dockerd lacks.
+pub(crate) fn save_images(options: &Options, ours: &mut Api) -> anyhow::Result<()> {
+    let known = image_tags(options)?;
+    let mut names = Vec::new();
+    for image in ours.get::<Vec<Value>>("/images/json")? {
+        let tags = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let is_new = |tag: &&str| {
+            !tag.starts_with('<') && known.get(*tag).is_none_or(|id| image["Id"] != **id)
+        };
+        names.extend(tags.filter(is_new).map(|tag| format!("names={}", encoded(tag))));
+    }
     if !names.is_empty() {
         say("Saving the images that dockerd lacks");
         let archive = File::options()
@@ -80,16 +92,10 @@ pub(crate) fn prepare_return(options: &Options, ours: &mut Api) -> anyhow::Resul
         ours.download(&format!("/images/get?{}", names.join("&")), archive)
             .context("saving images")?;
     }
-    for container in ours.get::<Vec<Value>>("/containers/json")? {
-        ours.post(
-            &format!("/containers/{}/stop", container["Id"].as_str().unwrap_or_default()),
-            None,
-        )?;
-    }
     Ok(())
 }
 
-/// Copies the volumes to dockerd, and frees the tunnels and ingress ports for it. Our daemon must be stopped.
+/// Copies the volumes to dockerd, and removes the tunnels and ingress ports of a daemon that was killed.
 pub(crate) fn give_back(options: &Options, exec_root: &Path) -> anyhow::Result<()> {
     SharedVolumes(options).give_back(|name| say(&format!("moved volume {name}")))?;
     Overlays::remove_leftovers(exec_root.join("routers"));

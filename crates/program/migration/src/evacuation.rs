@@ -38,7 +38,7 @@ impl Evacuation<'_> {
         for tenant in tenants {
             self.set_care(tenant, true)?;
         }
-        self.await_all("starting further replicas", |tenant, swarm| {
+        self.await_all("the start of further replicas", |tenant, swarm| {
             let runs_elsewhere = swarm.running(&tenant.id).any(|task| task.node_id != *node);
             !matches!(tenant.care, Care::Raised { .. })
                 || runs_elsewhere
@@ -46,11 +46,12 @@ impl Evacuation<'_> {
         })?;
         say("Draining the node");
         self.set_availability("drain")?;
-        until("stopping the node's tasks", PATIENCE, || Ok(count_tasks(local)? == 0))?;
-        self.await_all("replacing the tasks", |tenant, swarm| {
+        until("the end of the node's tasks", PATIENCE, || Ok(count_tasks(local)? == 0))?;
+        self.await_all("the replacement of the tasks", |tenant, swarm| {
             let elsewhere = swarm.running(&tenant.id).filter(|task| task.node_id != *node).count();
             tenant.care == Care::Waits
-                || elsewhere + swarm.unplaceable(&tenant.id) >= tenant.running
+                || elsewhere + swarm.unplaceable(&tenant.id)
+                    >= swarm.expected(&tenant.id, tenant.running)
         })
     }
 
@@ -65,31 +66,39 @@ impl Evacuation<'_> {
         })
     }
 
-    /// Gives the node its availability back, and waits until the services run as before.
-    pub(crate) fn restore(&mut self, availability: &str) -> anyhow::Result<()> {
-        let tenants = self.journal.tenants.iter();
-        let (pinned, others): (Vec<_>, Vec<_>) = tenants.partition(|it| it.care == Care::Pinned);
+    /// Gives the node its availability back. Returns whether the services run as before.
+    pub(crate) fn restore(&mut self, availability: &str) -> anyhow::Result<bool> {
+        let Journal { node, tenants, .. } = self.journal;
+        let (pinned, others): (Vec<_>, Vec<_>) =
+            tenants.iter().partition(|it| it.care == Care::Pinned);
         others.into_iter().try_for_each(|tenant| self.set_care(tenant, false))?;
         self.set_availability(availability)?;
-        if availability != "active" {
-            pinned.iter().for_each(|it| {
-                say(&format!(
-                    "warning: service {} waits for this node, and keeps the constraint {}",
-                    it.name,
-                    self.constraint()
-                ))
-            });
-            return Ok(());
-        }
         say("Waiting for the services");
-        self.await_all("the return of the tasks", |tenant, swarm| {
-            let service = swarm.services.iter().find(|service| service.id == tenant.id);
-            let replicas =
-                service.and_then(|it| it.spec.mode.replicated.as_ref()).map(|it| it.replicas);
-            swarm.running(&tenant.id).count() >= tenant.running.min(replicas.unwrap_or(usize::MAX))
-        })?;
-        // Only now: without the constraint, a task that has no node yet could get any.
-        pinned.into_iter().try_for_each(|tenant| self.set_care(tenant, false))
+        let is_here = |tenant: &Tenant, swarm: &Survey| {
+            swarm.expected(&tenant.id, 1) == 0
+                || swarm.tasks_of(&tenant.id).iter().any(|task| task.node_id == *node)
+        };
+        let returned = self.await_all("the return of the tasks", |tenant, swarm| {
+            swarm.running(&tenant.id).count() >= swarm.expected(&tenant.id, tenant.running)
+                && (tenant.care != Care::Pinned || is_here(tenant, swarm))
+        });
+        if let Err(error) = &returned {
+            say(&format!("warning: {error:#}"));
+        }
+        // Without the constraint, a task that has no node yet could get any.
+        let swarm = Survey::of_services(&mut self.manager)?;
+        for tenant in pinned {
+            if returned.is_ok() || is_here(tenant, &swarm) {
+                self.set_care(tenant, false)?;
+            } else {
+                say(&format!(
+                    "warning: service {} keeps the constraint {}",
+                    tenant.name,
+                    self.constraint()
+                ));
+            }
+        }
+        Ok(returned.is_ok())
     }
 
     /// Neither change replaces a task that runs.

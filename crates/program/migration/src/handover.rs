@@ -2,25 +2,24 @@
 //!
 //! A run continues from what it finds, towards the daemon that its flags name. So `--undo` also abandons a takeover.
 
+mod consent;
+
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail, ensure};
-use serde_json::Value;
 use swarm_ca::UnlockKey;
-use swarm_client::objects::{Info, Membership, NodeId};
-use swarm_daemon::RootLock;
+use swarm_client::objects::Membership;
+use swarm_daemon::{HANDOVER_MARK, RootLock};
 use swarm_takeover::{Options, SharedVolumes, Side};
 
-use crate::api::Api;
+use crate::api::{Api, PATIENCE, until};
 use crate::daemon::{Daemon, Starter, name};
-use crate::dialog::{INCOMPLETE, is_confirmed, say};
+use crate::dialog::{INCOMPLETE, say};
 use crate::evacuation::{Evacuation, count_tasks, task_filter};
-use crate::journal::{FORMAT_VERSION, Journal};
-use crate::plan::{Care, Plan};
-use crate::survey::Survey;
+use crate::journal::Journal;
 use crate::{Flags, data, entrance, membership};
 
 struct Handover<'a> {
@@ -37,11 +36,12 @@ struct Handover<'a> {
 pub(crate) fn run(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> {
     ensure!(nix::unistd::geteuid().is_root(), "this needs root");
     let to = if flags.undo { Side::Dockerd } else { Side::Ours };
-    let (old, new) = (Daemon::new(to.other(), flags)?, Daemon::new(to, flags)?);
+    let old = Daemon::new(to.other(), flags)?;
+    let new = Daemon::new(to, flags)?;
     let mut handover = Handover { flags, options, old, new, key: None, is_complete: true };
     let _lock = (!flags.dry_run).then(|| lock(&options.data_root)).transpose()?;
     let has_moved = membership::owner(options)? == to;
-    let journal = match Journal::load(&options.data_root)? {
+    let journal = match handover.load_journal(has_moved)? {
         Some(_) if flags.dry_run => {
             bail!("a takeover of this node has not finished; continue it without --dry-run")
         }
@@ -63,131 +63,29 @@ pub(crate) fn run(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> 
 }
 
 impl Handover<'_> {
-    /// On a node that has changed, the plan is only about the others.
-    fn report_done(&mut self) -> anyhow::Result<ExitCode> {
-        say(&format!("This node runs {} already.", name(self.new.side)));
-        if self.new.info()?.is_some_and(|info| info.swarm.control_available) {
-            let plan =
-                Plan::of(&Survey::read(&mut self.new.api)?, &NodeId::default(), self.new.side);
-            show(&plan);
+    /// Discards the journal of a node that has left its swarm since, and has joined again.
+    fn load_journal(&mut self, has_moved: bool) -> anyhow::Result<Option<Journal>> {
+        let Some(journal) = Journal::load(&self.options.data_root)? else { return Ok(None) };
+        let owner = if has_moved { &mut self.new } else { &mut self.old };
+        let node = owner.info()?.map(|info| info.swarm.node_id).filter(|id| !id.0.is_empty());
+        if self.flags.dry_run || node.is_none_or(|node| node == journal.node) {
+            return Ok(Some(journal));
         }
-        Ok(ExitCode::SUCCESS)
-    }
-
-    /// Shows the plan and asks. Changes nothing but the journal.
-    fn begin(&mut self) -> anyhow::Result<Option<Journal>> {
-        let info = self.check_old_daemon()?;
-        let (node, is_manager) = (info.swarm.node_id, info.swarm.control_available);
-        let mut manager = manager(self.flags, &self.old, is_manager)?;
-        let path = format!("/nodes/{}", node.0);
-        let (mut plan, availability) = match manager.get::<Value>(&path) {
-            Ok(own) => {
-                let availability = own["Spec"]["Availability"].as_str().map(str::to_owned);
-                (Plan::of(&Survey::read(&mut manager)?, &node, self.new.side), availability)
-            }
-            Err(error) if is_manager || self.flags.manager.is_given() => {
-                return Err(error).context("asking the manager");
-            }
-            Err(_) => (self.plan_without_manager(&info.name)?, None),
-        };
-        let starter = self.old.starter();
-        self.check_machine(&mut plan, starter)?;
-        show(&plan);
-        ensure!(plan.obstacles.is_empty(), "this node can't change now; nothing was changed");
-        let (from, to) = (name(self.old.side), name(self.new.side));
         say(&format!(
-            "This node, {}, is drained, changes from {from} to {to}, and comes back as it was.",
-            info.name
+            "note: the unfinished takeover of this machine's former node {} is abandoned",
+            journal.node.0
         ));
-        if self.flags.dry_run {
-            return Ok(None);
-        }
-        ensure!(
-            self.flags.yes || is_confirmed()?,
-            "nothing was changed; --yes goes on without asking"
-        );
-        let Plan { tenants, ports, .. } = plan;
-        let journal = Journal {
-            version: FORMAT_VERSION,
-            node,
-            is_manager,
-            starter,
-            availability,
-            tenants,
-            ports,
-            is_evacuated: false,
-        };
-        journal.save(&self.options.data_root)?;
-        Ok(Some(journal))
-    }
-
-    fn check_old_daemon(&mut self) -> anyhow::Result<Info> {
-        let (side, socket) = (self.old.side, self.old.socket.clone());
-        let info = self
-            .old
-            .info()?
-            .with_context(|| format!("{} must run, and serve {}", name(side), socket.display()))?;
-        match info.swarm.local_node_state {
-            Membership::Active => {}
-            Membership::Locked => bail!("this manager is locked; use `docker swarm unlock` first"),
-            _ => bail!("{} is not working for its swarm; `docker info` shows why", name(side)),
-        }
-        let flag = if side == Side::Dockerd { "--from" } else { "--data-root" };
-        let is_same = Path::new(&info.data_root).canonicalize().ok()
-            == membership::root(self.options, side).canonicalize().ok();
-        ensure!(
-            is_same,
-            "{} keeps its data in {}; name it with {flag}",
-            name(side),
-            info.data_root
-        );
-        Ok(info)
-    }
-
-    fn plan_without_manager(&mut self, host: &str) -> anyhow::Result<Plan> {
-        let mut plan = Plan::default();
-        if count_tasks(&mut self.old.api)? > 0 {
-            plan.obstacles.push(format!(
-                "a worker can't move its tasks away: name a manager, as in -H ssh://USER@MANAGER, or first run `docker node update --availability drain {host}` there"
-            ));
-        }
-        plan.warnings.push("without a manager, the swarm is not checked, and the node's availability stays as it is".to_owned());
-        Ok(plan)
-    }
-
-    fn check_machine(&mut self, plan: &mut Plan, starter: Starter) -> anyhow::Result<()> {
-        let to = self.new.side;
-        plan.obstacles.extend(data::obstacles(self.flags, self.options, to)?);
-        if starter == Starter::Systemd && !self.new.has_unit() {
-            plan.obstacles
-                .push(format!("systemd has no unit for {}; install its package", name(to)));
-        }
-        for plugin in self.old.api.get::<Vec<Value>>("/plugins")? {
-            let plugin = plugin["Name"].as_str().unwrap_or_default();
-            plan.warnings.push(format!(
-                "plugin {plugin} does not move: {} needs it under the same name",
-                name(to)
-            ));
-        }
-        let tasks = count_tasks(&mut self.old.api)?;
-        let others =
-            self.old.api.get::<Vec<Value>>("/containers/json")?.len().saturating_sub(tasks);
-        let fate = if to == Side::Ours {
-            "and start again only by their restart policies"
-        } else {
-            "and don't go back"
-        };
-        if others > 0 {
-            plan.warnings
-                .push(format!("containers that are not tasks ({others} here) are stopped, {fate}"));
-        }
-        Ok(())
+        entrance::open(&journal.ports)?;
+        SharedVolumes(self.options).hand_to(owner.side)?;
+        Journal::remove(&self.options.data_root)?;
+        Ok(None)
     }
 
     fn carry_out(&mut self, mut journal: Journal, has_moved: bool) -> anyhow::Result<()> {
         if !has_moved {
             self.leave_old_daemon(&mut journal)?;
             let _lock = RootLock::for_command(&self.options.data_root)?;
+            data::set_aside_orphans(self.options, self.new.side)?;
             match self.new.side {
                 Side::Ours => self.is_complete = data::take(self.options)?,
                 Side::Dockerd => data::give_back(self.options, &self.flags.exec_root)?,
@@ -204,13 +102,18 @@ impl Handover<'_> {
     fn leave_old_daemon(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
         self.new.stop(journal.starter)?;
         finish_move(self.options, &mut self.old, journal.starter)?;
-        if !journal.is_evacuated {
+        // Someone may have let tasks return since an earlier run. But a daemon that can't work for its swarm must not
+        // be awaited.
+        let works =
+            self.old.info()?.is_some_and(|it| it.swarm.local_node_state == Membership::Active);
+        if !journal.is_evacuated || works || self.has_containers() {
             self.old.start(journal.starter)?;
             self.old.await_membership(&mut self.key)?;
             if journal.availability.is_some() {
-                let manager = manager(self.flags, &self.old, journal.is_manager)?;
+                let manager = manager(self.flags, &mut self.old, journal.is_manager)?;
                 Evacuation { manager, journal }.drain(&mut self.old.api)?;
             }
+            ensure!(count_tasks(&mut self.old.api)? == 0, "tasks run on this node; drain it");
         }
         if let Some(info) = self.old.info()? {
             if info.swarm.control_available {
@@ -218,20 +121,35 @@ impl Handover<'_> {
             }
             self.old.api.post(&format!("/containers/prune?{}", task_filter()), None)?;
             if self.old.side == Side::Ours {
-                data::prepare_return(self.options, &mut self.old.api)?;
+                data::save_images(self.options, &mut self.old.api)?;
             }
             entrance::close(&journal.ports);
+            if self.old.side == Side::Ours {
+                let mark = self.flags.exec_root.join(HANDOVER_MARK);
+                File::create(&mark).with_context(|| format!("creating {}", mark.display()))?;
+            }
         }
         journal.is_evacuated = true;
         journal.save(&self.options.data_root)?;
         say(&format!("Stopping {}", name(self.old.side)));
-        self.old.stop(journal.starter)
+        self.old.stop(journal.starter)?;
+        until("the end of the containers", PATIENCE, || {
+            ensure!(!self.has_containers(), "some still run; is --exec-root right?");
+            Ok(true)
+        })
+    }
+
+    /// Whether containers have outlived the old daemon, as only ours do.
+    fn has_containers(&self) -> bool {
+        self.old.side == Side::Ours && data::has_shims(self.options, &self.flags.exec_root)
     }
 
     fn enter_new_daemon(&mut self, journal: &mut Journal) -> anyhow::Result<()> {
         let side = self.new.side;
         finish_move(self.options, &mut self.new, journal.starter)?;
         SharedVolumes(self.options).hand_to(side)?;
+        // An interrupted run may have left it, and the next restart must not stop the containers.
+        swarm_base::file::remove(&self.flags.exec_root.join(HANDOVER_MARK))?;
         say(&format!("Starting {}", name(side)));
         self.new.start(journal.starter)?;
         self.new.await_membership(&mut self.key)?;
@@ -243,11 +161,12 @@ impl Handover<'_> {
             Side::Ours => data::discard_images(self.options)?,
         }
         let Some(availability) = &journal.availability else { return Ok(()) };
-        let manager = manager(self.flags, &self.new, journal.is_manager)?;
+        let manager = manager(self.flags, &mut self.new, journal.is_manager)?;
         let mut evacuation = Evacuation { manager, journal };
         evacuation.await_node(side)?;
         entrance::open(&journal.ports)?;
-        evacuation.restore(availability)
+        self.is_complete &= evacuation.restore(availability)?;
+        Ok(())
     }
 }
 
@@ -260,33 +179,16 @@ fn finish_move(options: &Options, daemon: &mut Daemon, starter: Starter) -> anyh
     Ok(())
 }
 
-/// The API that changes the swarm.
-fn manager(flags: &Flags, local: &Daemon, is_manager: bool) -> anyhow::Result<Api> {
+/// The API that changes the swarm. The node's role may have changed since the journal was written.
+fn manager(flags: &Flags, local: &mut Daemon, was_manager: bool) -> anyhow::Result<Api> {
+    let is_manager = local.info()?.is_some_and(|info| info.swarm.control_available)
+        || was_manager && !flags.manager.is_given();
     let endpoint = if is_manager {
         swarm_client::Endpoint::unix(&local.socket)
     } else {
         flags.manager.endpoint()
     };
     Ok(Api::new(endpoint?)?)
-}
-
-fn show(plan: &Plan) {
-    if !plan.order.is_empty() {
-        say(&format!("Nodes to change, in the best order: {}", plan.order.join(", ")));
-    }
-    plan.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
-    for tenant in &plan.tenants {
-        let change = match tenant.care {
-            Care::Moves | Care::Waits => continue,
-            Care::Pinned => "a constraint on this node",
-            Care::Raised { .. } => "one more replica",
-        };
-        say(&format!(
-            "note: service {} gets {change} meanwhile, which replaces its version for a rollback",
-            tenant.name
-        ));
-    }
-    plan.obstacles.iter().for_each(|obstacle| say(&format!("OBSTACLE: {obstacle}")));
 }
 
 /// Keeps a second run away. The daemon's own lock is taken only while the daemon is stopped.

@@ -10,6 +10,7 @@
 //! | modules | what they do |
 //! |---|---|
 //! | `survey`, `plan` | read the swarm, and decide what will happen; `plan` is pure |
+//! | `handover::consent` | checks this machine, shows the plan and asks |
 //! | `journal` | remembers what was changed in the swarm, so that a later run can restore it |
 //! | `evacuation`, `entrance` | move tasks and clients away from the node, and let them return |
 //! | `daemon`, `api` | start, stop and ask the two daemons |

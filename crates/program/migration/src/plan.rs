@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarm_client::objects::{Node, NodeId, Service, ServiceId, UpdateState};
+use swarm_client::objects::{Availability, Node, NodeId, Service, ServiceId, UpdateState};
 use swarm_takeover::Side;
 
 use crate::survey::{Survey, side_of};
@@ -21,13 +21,13 @@ pub(crate) struct Plan {
     pub(crate) warnings: Vec<String>,
     /// Why this node can't change now.
     pub(crate) obstacles: Vec<String>,
-    /// The services that have a running task on this node.
+    /// The services that have a task on this node.
     pub(crate) tenants: Vec<Tenant>,
     /// The TCP ports of ingress, if clients can turn to another node.
     pub(crate) ports: BTreeSet<u32>,
 }
 
-/// A service with a running task on this node.
+/// A service with a task on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tenant {
     pub(crate) id: ServiceId,
@@ -54,7 +54,9 @@ pub(crate) enum Care {
 impl Plan {
     pub(crate) fn of(survey: &Survey, own: &NodeId, to: Side) -> Self {
         let mut plan = Self { order: order(survey, to), ..Self::default() };
-        plan.check_managers(survey, own);
+        if survey.nodes.iter().any(|node| node.manager_status.is_some() && must_change(node, to)) {
+            plan.check_managers(survey, own);
+        }
         for node in &survey.nodes {
             plan.check_node(node, to);
         }
@@ -63,6 +65,14 @@ impl Plan {
         }
         for service in &survey.services {
             plan.check_service(survey, service, own, to);
+        }
+        let is_paused =
+            |node: &Node| node.id == *own && node.spec.availability == Availability::Pause;
+        if !plan.tenants.is_empty() && survey.nodes.iter().any(is_paused) {
+            plan.obstacles.push(
+                "this node is paused, so its tasks could not return; make it active, or drain it"
+                    .to_owned(),
+            );
         }
         if survey.nodes.len() > 1 {
             let ports = survey.services.iter().flat_map(|service| &service.endpoint.ports);
@@ -119,6 +129,9 @@ impl Plan {
         if driver == "overlay" && network["EnableIPv6"] == true {
             self.warnings.push(format!("network {name} has IPv6: its tasks on different daemons can't reach each other until all nodes have changed"));
         }
+        if network["Options"].get("encrypted").is_some() {
+            self.warnings.push(format!("network {name} is encrypted: while the swarm has both daemons, its tasks need ESP in each node's kernel and firewall"));
+        }
         let is_known = ["overlay", "bridge", "host", "null", "macvlan", "ipvlan"].contains(&driver)
             && ["", "default"].contains(&ipam);
         if to == Side::Ours && !is_known {
@@ -139,7 +152,12 @@ impl Plan {
             }
             _ => {}
         }
-        let nodes: Vec<&NodeId> = survey.running(&service.id).map(|task| &task.node_id).collect();
+        let nodes: Vec<&NodeId> = survey
+            .tasks_of(&service.id)
+            .iter()
+            .map(|task| &task.node_id)
+            .filter(|id| !id.0.is_empty())
+            .collect();
         let changes =
             |id: &&NodeId| survey.nodes.iter().any(|node| node.id == **id && must_change(node, to));
         if service.job_status.is_some() || !nodes.iter().any(changes) {
@@ -153,7 +171,7 @@ impl Plan {
                 warn("has one replica with local data, and pauses until its node is back");
                 if is_tied { Care::Moves } else { Care::Pinned }
             }
-            Some(1) => {
+            Some(1) if !is_tied => {
                 warn("has one replica, and pauses while it moves");
                 Care::Moves
             }
@@ -180,10 +198,13 @@ impl Plan {
                 self.obstacles
                     .push(format!("service {name} is being updated; wait until that has ended"));
             }
+            if care != Care::Waits && template["RestartPolicy"]["Condition"] == "none" {
+                self.obstacles.push(format!("service {name} would not start again; change its restart condition, or remove it"));
+            }
             self.tenants.push(Tenant {
                 id: service.id.clone(),
                 name: name.clone(),
-                running: nodes.len(),
+                running: survey.running(&service.id).count(),
                 care,
             });
         }

@@ -44,6 +44,13 @@ impl Survey {
         self.tasks_of(service).iter().filter(|task| task.runs())
     }
 
+    /// How many tasks of a service should run again, if so many ran before. Someone may have scaled it down.
+    pub(crate) fn expected(&self, service: &ServiceId, before: usize) -> usize {
+        let service = self.services.iter().find(|it| it.id == *service);
+        let mode = service.and_then(|it| it.spec.mode.replicated.as_ref());
+        mode.map_or(before, |mode| mode.replicas.min(before))
+    }
+
     /// The number of a service's tasks for which the scheduler finds no node.
     pub(crate) fn unplaceable(&self, service: &ServiceId) -> usize {
         let waits =
@@ -51,8 +58,8 @@ impl Survey {
         self.tasks_of(service).iter().filter(waits).count()
     }
 
-    /// The tasks are sorted by their services.
-    fn tasks_of(&self, service: &ServiceId) -> &[Task] {
+    /// The tasks that run or are going to. They are sorted by their services.
+    pub(crate) fn tasks_of(&self, service: &ServiceId) -> &[Task] {
         let start = self.tasks.partition_point(|task| task.service_id < *service);
         &self.tasks[start..self.tasks.partition_point(|task| task.service_id <= *service)]
     }

@@ -70,6 +70,7 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
     let mut node = Machine::with_dockerd(&lab, "alone");
     init(&node, "--autolock --snapshot-interval 20");
     node.docker_line("node update --label-add rack=7 alone").ok();
+    node.docker_line("volume create gone").ok();
     create_diary(&node, "");
     let before = settings(&node);
 
@@ -92,11 +93,26 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
     ))
     .ok();
     node.docker_line("commit writer made:here").ok();
+    node.docker_line("volume rm gone").ok();
+    node.docker_line(&format!("tag {IMAGE} second:name")).ok();
+    node.docker_line("run --detach --name sleeper --stop-signal KILL second:name sleep 1000").ok();
+    let bind = format!("-o type=none -o o=bind -o device={}", node.host().directory().display());
+    node.docker_line(&format!("volume create {bind} bound")).ok();
+    let mount = node.path("ours/volumes/new/_data/disk").display().to_string();
+    node.host().shell(&format!("mkdir {mount} && mount -n -t tmpfs tmpfs {mount}")).ok();
+    let refused = node.try_plan(&[UNDO]);
+    assert!(
+        !refused.success() && refused.stdout.contains("disk leads out of its volume"),
+        "{refused}"
+    );
+    node.host().shell(&format!("umount {mount}")).ok();
     let said = node.change(&[UNDO]);
     assert!(said.contains("service diary uses what Docker lacks: swarm.hold"), "{said}");
     assert_eq!((settings(&node), words(&node)), (before, 3));
     node.docker_line("run --rm --network none --volume new:/data made:here ls /made /data/made")
         .ok();
+    node.docker_line("run --rm --network none --volume bound:/data second:name ls /data/word").ok();
+    node.docker_line("volume inspect gone").refused();
     let key = std::fs::read_to_string(node.path("dockerd/swarm/certificates/swarm-node.key"));
     assert!(key.expect("a key").contains("ENCRYPTED"));
 }
@@ -114,15 +130,30 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
     create_diary(&node, "");
     let before = settings(&node);
     let mut expected = 1;
-    let mut check = |node: &Machine| {
+    let mut check = |node: &Machine, is_restored: bool| {
         expected += 1;
-        assert_eq!((settings(node), words(node)), (before.clone(), expected));
+        assert_eq!((settings(node) == before, words(node)), (is_restored, expected));
     };
     for fatal in ["moved volume", "moved the membership"] {
         node.change_until(&[], Some(fatal));
         node.change(&[UNDO]);
-        check(&node);
+        check(&node, true);
     }
+    // The user brings the node back by hand, and then goes back after all.
+    node.change_until(&[], Some("Start swarm daemon now"));
+    node.start("ours");
+    wait_until(PATIENCE, "the unlocked manager", || {
+        let line = format!(
+            "echo {} | docker -H unix://{} swarm unlock",
+            node.unlock_key,
+            node.socket().display()
+        );
+        node.host().shell(&line).success().then_some(())
+    });
+    node.docker_line("node update --availability active alone").ok();
+    check(&node, false);
+    assert!(node.change(&[UNDO]).contains("Draining"));
+    check(&node, true);
     for flags in [&[][..], &[UNDO], &[]] {
         for fatal in [
             "Draining",
@@ -134,7 +165,7 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
             node.change_until(flags, Some(fatal));
         }
         node.change(flags);
-        check(&node);
+        check(&node, true);
     }
 }
 
@@ -160,7 +191,7 @@ fn the_only_manager_and_its_worker_change_in_turn() {
     std::fs::create_dir_all(worker.path("ours/volumes/pages/_data")).expect("a volume");
     let refused = worker.try_plan(&[&host]);
     assert!(
-        !refused.success() && refused.stdout.contains("another volume with the name pages"),
+        !refused.success() && refused.stdout.contains("volume pages would overwrite"),
         "{refused}"
     );
     std::fs::remove_dir_all(worker.path("ours")).expect("removed");

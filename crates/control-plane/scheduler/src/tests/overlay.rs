@@ -37,7 +37,11 @@ fn nodes_that_lack_a_feature_are_skipped_with_their_reason() {
     let no_tun = own("n", |path| path.encryption_error = "no TUN".into());
     for (node, feature, reason) in [
         (node("n"), "", ""),
-        (node("n"), "encrypted", "encrypted networks not available on 1 node: stock Docker Engine"),
+        (
+            node("n"),
+            "encrypted",
+            "encrypted networks not available on 1 node: stock Docker Engine, with which no other node's kernel can speak ESP",
+        ),
         (older, "", "overlay networks not available on 1 node: older version"),
         (no_vxlan, "", "overlay networks not available on 1 node: no VXLAN"),
         (no_ipv6.clone(), "ipv6", "overlay networks with IPv6 not available on 1 node: no IPv6"),
@@ -86,7 +90,7 @@ fn a_stock_manager_keeps_networks_with_ipv6_on_stock_engines() {
 #[test]
 fn beside_stock_engines_encrypted_networks_need_esp_unless_no_node_has_it() {
     let lacking = "encrypted networks not available on 1 node: no ESP";
-    let stock = "encrypted networks not available on 1 node: stock Docker Engine";
+    let stock = "encrypted networks not available on 1 node: stock Docker Engine, with which no other node's kernel can speak ESP";
     for (stock_role, has_esp, expect) in [
         (NodeRole::Worker, true, ["", "", lacking]),
         (NodeRole::Worker, false, [stock, "", ""]),

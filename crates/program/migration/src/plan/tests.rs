@@ -1,5 +1,7 @@
 use serde_json::{from_value, json};
 
+use swarm_client::objects::TaskState;
+
 use super::*;
 
 fn node(name: &str, manager: Option<(bool, &str)>) -> Node {
@@ -8,17 +10,20 @@ fn node(name: &str, manager: Option<(bool, &str)>) -> Node {
         .expect("a node")
 }
 
-/// The plan for the node `a` among three managers, with one service whose tasks run on these nodes.
 fn plan(spec: &Value, nodes: &[&str], to: Side) -> Plan {
+    Plan::of(&survey(spec, nodes), &NodeId("a".into()), to)
+}
+
+/// Three managers, and one service whose tasks run on these nodes.
+fn survey(spec: &Value, nodes: &[&str]) -> Survey {
     let service = json!({ "ID": "s", "Spec": spec }).to_string();
     let task = |node| json!({ "ServiceID": "s", "NodeID": node, "DesiredState": "running", "Status": { "State": "running" } });
-    let survey = Survey {
+    Survey {
         nodes: ["a", "b", "c"].map(|name| node(name, Some((name == "a", "reachable")))).into(),
         services: vec![serde_json::from_str(&service).expect("a service")],
         tasks: nodes.iter().map(|node| from_value(task(node)).expect("a task")).collect(),
         ..Survey::default()
-    };
-    Plan::of(&survey, &NodeId("a".into()), to)
+    }
 }
 
 fn spec(replicas: usize, mount: &Value, constraint: &str) -> Value {
@@ -55,6 +60,26 @@ fn each_service_gets_the_care_that_keeps_its_data_and_its_requests() {
             "{spec}: {warnings}"
         );
     }
+}
+
+#[test]
+fn a_task_that_is_still_starting_keeps_its_data_too() {
+    let mut survey = survey(&spec(1, &json!({ "Source": "data" }), ""), &["a"]);
+    survey.tasks[0].status.state = TaskState::Starting;
+    let tenant = Plan::of(&survey, &NodeId("a".into()), Side::Ours).tenants.remove(0);
+    assert_eq!((tenant.care, tenant.running), (Care::Pinned, 0));
+}
+
+#[test]
+fn tasks_that_could_not_return_are_an_obstacle() {
+    let mut spec = spec(1, &Value::Null, "");
+    let mut survey = survey(&spec, &["a"]);
+    survey.nodes[0].spec.availability = Availability::Pause;
+    let paused = Plan::of(&survey, &NodeId("a".into()), Side::Ours);
+    assert!(paused.obstacles[0].contains("is paused"));
+    spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
+    assert!(plan(&spec, &["a"], Side::Ours).obstacles[0].contains("would not start again"));
+    assert_eq!(plan(&spec, &["b"], Side::Ours).obstacles, [""; 0]);
 }
 
 #[test]

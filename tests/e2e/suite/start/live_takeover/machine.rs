@@ -112,7 +112,8 @@ impl Machine {
         said
     }
 
-    fn start(&mut self, kind: &str) {
+    /// Starts `dockerd` or `ours`.
+    pub(super) fn start(&mut self, kind: &str) {
         if let Some(mut ended) = self.daemon.take() {
             ended.wait().expect("an exit status");
         }

@@ -95,6 +95,15 @@ fn no_request_fails_and_no_row_is_lost() {
         wait_until(PATIENCE, "more rows", || (lines("rows").len() > written).then_some(()));
     }
 
+    for machine in &machines {
+        let log = fs::read_to_string(machine.path("daemon.log")).expect("a log");
+        assert!(
+            !log.lines().any(|line| line.contains("Node swarm-")
+                && line.contains("new incarnation")
+                && line.contains(&format!("/{}, is", machine.host().address()))),
+            "dockerd met our daemon at its own address"
+        );
+    }
     let pages = lines("pages").split_off(early);
     let failed: Vec<_> =
         pages.iter().enumerate().filter(|(_, page)| !page.contains("nginx on")).collect();
