@@ -149,8 +149,10 @@ check "a large encrypted download from the stock engine arrives intact" download
 vault_on_stock=$(stock inspect --format '{{.NetworkSettings.Networks.secret.IPAddress}}' secret-client)
 machine ip xfrm state flush
 check "without keys, the machine sends nothing" fails_with '' docker exec secret-client ping -c 2 -W 2 "$vault_on_stock"
-check "the network check finds and repairs that" shows 'a key for ESP' \
-  "$state/peer-package/usr/bin/swarm" network check --repair --host unix:///run/peer/api.sock
+# An emulated machine does not always answer a check in time.
+network_check=("$state/peer-package/usr/bin/swarm" network check --host unix:///run/peer/api.sock)
+check "the network check finds that" eventually fails_with 'a key for ESP' "${network_check[@]}"
+check "the network check repairs that" eventually shows '4 of 4' "${network_check[@]}" --repair
 check "the repair lets packets through again" docker exec secret-client ping -c 1 -W 20 "$vault_on_stock"
 check "the encrypted network's packets are ESP" grep -q ESP "$logs/$scenario.esp"
 check "none of them is in the clear" prints '' cat "$logs/$scenario.plain"
@@ -161,13 +163,13 @@ echoes() {
 }
 # A new key gives it the policy back.
 sends_in_the_clear() {
-  before=$(echoes)
   machine ip -netns stock xfrm policy flush
   stock exec secret-client ping -c 2 -W 2 "$(inspect secret-client .NetworkSettings.Networks.secret.IPAddress)" || true
   grep -q VXLAN "$logs/$scenario.plain"
 }
 machine nft delete table inet swarm-esp
 check "the machine restores its rules for ESP" eventually machine nft list table inet swarm-esp
+before=$(echoes)
 check "the stock engine sends in the clear" eventually sends_in_the_clear
 check "the machine accepts nothing in the clear" prints "$before" echoes
 
