@@ -164,8 +164,14 @@ impl Handover<'_> {
         let manager = manager(self.flags, &mut self.new, journal.is_manager)?;
         let mut evacuation = Evacuation { manager, journal };
         evacuation.await_node(side)?;
-        entrance::open(&journal.ports)?;
-        self.is_complete &= evacuation.restore(availability)?;
+        // Neither waits for the other: a port may need a task that returns, and a task may never return.
+        let (opened, restored) = std::thread::scope(|scope| {
+            let opening = scope.spawn(|| entrance::open_when_served(&journal.ports));
+            let restored = evacuation.restore(availability);
+            (opening.join(), restored)
+        });
+        opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        self.is_complete &= restored?;
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Plan {
     pub(crate) obstacles: Vec<String>,
     /// The services that have a task on this node.
     pub(crate) tenants: Vec<Tenant>,
-    /// The TCP ports of ingress, if clients can turn to another node.
+    /// The TCP ports of ingress that lead to tasks, if clients can turn to another node.
     pub(crate) ports: BTreeSet<u32>,
 }
 
@@ -75,7 +75,9 @@ impl Plan {
             );
         }
         if survey.nodes.len() > 1 {
-            let ports = survey.services.iter().flat_map(|service| &service.endpoint.ports);
+            let serving =
+                survey.services.iter().filter(|it| survey.running(&it.id).next().is_some());
+            let ports = serving.flat_map(|service| &service.endpoint.ports);
             let ingress = ports.filter(|port| port.protocol == "tcp" && port.mode != "host");
             plan.ports = ingress.map(|port| port.published).filter(|port| *port != 0).collect();
         }
