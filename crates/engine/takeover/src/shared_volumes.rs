@@ -23,7 +23,7 @@ use crate::volumes::{MOUNT_OPTIONS, encode_mount_options, mount_options};
 
 /// A file beside a moved volume's data that names its origin.
 pub(crate) const ORIGIN: &str = "taken-from";
-const OUTDATED: &str = "outdated";
+pub(crate) const OUTDATED: &str = "outdated";
 const DATA: &str = "_data";
 /// The next data while it is copied, and then the previous data while it is removed.
 const SPARE: &str = "_data.spare";
@@ -111,6 +111,8 @@ impl SharedVolumes<'_> {
                 )));
             }
             write(&ours.join(ORIGIN), theirs.as_os_str().as_encoded_bytes())?;
+            fs::create_dir_all(&theirs).map_err(io(theirs.display()))?;
+            write(&theirs.join(OUTDATED), b"")?;
             let options = self.options(Side::Ours, &name)?;
             if options.is_empty() {
                 replace_data(&ours, &theirs)?;

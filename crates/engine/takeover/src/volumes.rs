@@ -15,7 +15,7 @@ use super::bolt::{Bucket, BucketEntry, Database};
 use super::source::{Source, VOLUME_DATABASE};
 use super::tree::Tree;
 use crate::files::{children, file_name, parse_json, read_json};
-use crate::shared_volumes::{ORIGIN, replace_data};
+use crate::shared_volumes::{ORIGIN, OUTDATED, replace_data};
 use crate::step::{Step, Target, Work};
 
 pub(super) const KIND: &str = "volume";
@@ -43,10 +43,12 @@ pub(super) fn plan(source: &Source, target: &Target) -> Result<Vec<Step>> {
     let database = Database::read(&source.root.join(VOLUME_DATABASE))?;
     let entries = database.bucket(&["volumes"])?.map(Bucket::entries).transpose()?;
     let mut volumes = BTreeMap::new();
-    for (_, entry) in entries.unwrap_or_default() {
+    for (key, entry) in entries.unwrap_or_default() {
         if let BucketEntry::Value(text) = entry {
             let volume: DockerVolume = parse_json(text, VOLUME_DATABASE)?;
-            volumes.insert(volume.name.clone(), volume);
+            // The record has no name if dockerd has found the volume's directory by itself.
+            let name = String::from_utf8_lossy(key).into_owned();
+            volumes.insert(name.clone(), DockerVolume { name, ..volume });
         }
     }
     // The directories decide which local volumes exist; the database only adds labels.
@@ -96,7 +98,12 @@ fn local(volume: DockerVolume, source: &Source, target: &Target) -> Result<Optio
     let created = timestamp::format(u64::try_from(changed).unwrap_or(0) * 1_000_000_000);
     let DockerVolume { name, labels, .. } = volume;
     let request = CreateVolume { name, labels, options, ..CreateVolume::default() };
+    let is_shared = source.moves_membership;
     let fill = move |scratch: &Path| {
+        // dockerd's copy stays the current one until the membership has moved.
+        if is_shared {
+            fs::write(scratch.join(OUTDATED), "").map_err(io(OUTDATED))?;
+        }
         tree.map_or(Ok(()), |tree| tree.copy(&scratch.join("_data")))?;
         fs::write(scratch.join(ORIGIN), origin).map_err(io(ORIGIN))
     };

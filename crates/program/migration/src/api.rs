@@ -15,7 +15,9 @@ use crate::dialog::say;
 pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
 /// After this time, a wait says what it lacks.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(500);
+/// The pauses grow with the wait, since each attempt may be a login over SSH.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A connection that is opened when it is needed.
 pub(crate) struct Api {
@@ -97,7 +99,7 @@ pub(crate) fn until(
     limit: Duration,
     mut is_so: impl FnMut() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
     let mut report_at = Some(Instant::now() + SILENCE_MAX);
     loop {
         match is_so() {
@@ -105,7 +107,9 @@ pub(crate) fn until(
             Err(error) if report_at.take_if(|at| *at < Instant::now()).is_some() => {
                 say(&format!("Still waiting for {what}: {error:#}"))
             }
-            _ if Instant::now() < deadline => sleep(PAUSE),
+            _ if start.elapsed() < limit => {
+                sleep((start.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX))
+            }
             last => {
                 let late = || format!("{what} has taken more than {} s", limit.as_secs());
                 last.with_context(late)?;

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use swarm_client::objects::{Node, NodeState};
+use swarm_client::objects::{Node, NodeState, ServiceId, Task};
 use swarm_takeover::Side;
 
 use crate::api::{Api, PATIENCE, until};
@@ -29,13 +29,14 @@ pub(crate) struct Evacuation<'a> {
 }
 
 impl Evacuation<'_> {
-    /// Returns when no task runs on the node, and all that can run elsewhere do.
-    pub(crate) fn drain(&mut self, local: &mut Api) -> anyhow::Result<()> {
+    /// Ends when no task runs on the node, and all that can run elsewhere do. Returns whether no task had strayed.
+    pub(crate) fn drain(&mut self, local: &mut Api) -> anyhow::Result<bool> {
         let Journal { node, tenants, .. } = self.journal;
+        let strays = self.strays()?;
         if count_tasks(local)? > 0 {
             self.set_availability("pause")?;
         }
-        for tenant in tenants {
+        for tenant in tenants.iter().filter(|it| !strays.contains(&it.id)) {
             self.set_care(tenant, true)?;
         }
         self.await_all("the start of further replicas", |tenant, swarm| {
@@ -52,7 +53,31 @@ impl Evacuation<'_> {
             tenant.care == Care::Waits
                 || elsewhere + swarm.unplaceable(&tenant.id)
                     >= swarm.expected(&tenant.id, tenant.running)
-        })
+        })?;
+        Ok(strays.is_empty())
+    }
+
+    /// Warns of the services that have lost our constraint, and run without their data. Only the user knows whether that
+    /// was meant.
+    fn strays(&mut self) -> anyhow::Result<Vec<ServiceId>> {
+        let node = &self.journal.node;
+        let mut swarm = Survey::default();
+        until("a manager's answer", PATIENCE, || {
+            swarm = Survey::of_services(&mut self.manager)?;
+            Ok(true)
+        })?;
+        let is_elsewhere = |task: &Task| !task.node_id.0.is_empty() && task.node_id != *node;
+        let mut strays = Vec::new();
+        for Tenant { id, name, care, .. } in &self.journal.tenants {
+            if *care == Care::Pinned && swarm.tasks_of(id).iter().any(is_elsewhere) {
+                say(&format!(
+                    "warning: service {name} was changed meanwhile, and runs on another node WITHOUT ITS DATA; `docker service update --constraint-add {} {name}` brings it back, but not what it has written there",
+                    self.constraint()
+                ));
+                strays.push(id.clone());
+            }
+        }
+        Ok(strays)
     }
 
     /// Waits until the managers see the node with this daemon.
@@ -74,8 +99,10 @@ impl Evacuation<'_> {
         others.into_iter().try_for_each(|tenant| self.set_care(tenant, false))?;
         self.set_availability(availability)?;
         say("Waiting for the services");
+        let strays = self.strays()?;
         let is_here = |tenant: &Tenant, swarm: &Survey| {
             swarm.expected(&tenant.id, 1) == 0
+                || strays.contains(&tenant.id)
                 || swarm.tasks_of(&tenant.id).iter().any(|task| task.node_id == *node)
         };
         let returned = self.await_all("the return of the tasks", |tenant, swarm| {
@@ -98,7 +125,7 @@ impl Evacuation<'_> {
                 ));
             }
         }
-        Ok(returned.is_ok())
+        Ok(returned.is_ok() && strays.is_empty())
     }
 
     /// Neither change replaces a task that runs.

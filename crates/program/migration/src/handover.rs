@@ -20,6 +20,8 @@ use crate::daemon::{Daemon, Starter, name};
 use crate::dialog::{INCOMPLETE, say};
 use crate::evacuation::{Evacuation, count_tasks, task_filter};
 use crate::journal::Journal;
+use crate::plan::{Plan, merge};
+use crate::survey::Survey;
 use crate::{Flags, data, entrance, membership};
 
 struct Handover<'a> {
@@ -45,7 +47,10 @@ pub(crate) fn run(flags: &Flags, options: &Options) -> anyhow::Result<ExitCode> 
         Some(_) if flags.dry_run => {
             bail!("a takeover of this node has not finished; continue it without --dry-run")
         }
-        Some(journal) => journal,
+        Some(journal) => {
+            handover.require_manager(&journal)?;
+            journal
+        }
         None if has_moved => return handover.report_done(),
         None => match handover.begin()? {
             Some(journal) => journal,
@@ -81,13 +86,28 @@ impl Handover<'_> {
         Ok(None)
     }
 
+    /// Without this check, a worker would ask its own daemon until the time is over.
+    fn require_manager(&mut self, journal: &Journal) -> anyhow::Result<()> {
+        let is_promoted = |daemon: &mut Daemon| matches!(daemon.info(), Ok(Some(info)) if info.swarm.control_available);
+        let is_named = self.flags.manager.is_given() || std::env::var_os("DOCKER_HOST").is_some();
+        ensure!(
+            journal.availability.is_none()
+                || journal.is_manager
+                || is_named
+                || is_promoted(&mut self.old)
+                || is_promoted(&mut self.new),
+            "the unfinished takeover of this worker needs a manager: name one with -H, as before"
+        );
+        Ok(())
+    }
+
     fn carry_out(&mut self, mut journal: Journal, has_moved: bool) -> anyhow::Result<()> {
         if !has_moved {
             self.leave_old_daemon(&mut journal)?;
             let _lock = RootLock::for_command(&self.options.data_root)?;
             data::set_aside_orphans(self.options, self.new.side)?;
             match self.new.side {
-                Side::Ours => self.is_complete = data::take(self.options)?,
+                Side::Ours => self.is_complete &= data::take(self.options)?,
                 Side::Dockerd => data::give_back(self.options, &self.flags.exec_root)?,
             }
             membership::convert(self.options, self.new.side, &mut self.key)?;
@@ -110,8 +130,9 @@ impl Handover<'_> {
             self.old.start(journal.starter)?;
             self.old.await_membership(&mut self.key)?;
             if journal.availability.is_some() {
-                let manager = manager(self.flags, &mut self.old, journal.is_manager)?;
-                Evacuation { manager, journal }.drain(&mut self.old.api)?;
+                let mut manager = manager(self.flags, &mut self.old, journal.is_manager)?;
+                self.plan_again(&mut manager, journal)?;
+                self.is_complete &= Evacuation { manager, journal }.drain(&mut self.old.api)?;
             }
             ensure!(count_tasks(&mut self.old.api)? == 0, "tasks run on this node; drain it");
         }
@@ -137,6 +158,17 @@ impl Handover<'_> {
             ensure!(!self.has_containers(), "some still run; is --exec-root right?");
             Ok(true)
         })
+    }
+
+    /// Tasks may have come to the node since the journal was written.
+    fn plan_again(&self, manager: &mut Api, journal: &mut Journal) -> anyhow::Result<()> {
+        until("a manager's answer", PATIENCE, || {
+            let plan = Plan::of(&Survey::read(manager)?, &journal.node, self.new.side);
+            merge(&mut journal.tenants, plan.tenants);
+            journal.ports.extend(plan.ports);
+            Ok(true)
+        })?;
+        journal.save(&self.options.data_root)
     }
 
     /// Whether containers have outlived the old daemon, as only ours do.

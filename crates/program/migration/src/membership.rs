@@ -10,6 +10,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use swarm_base::file::sync_parent;
@@ -18,11 +19,13 @@ use swarm_node::offline;
 use swarm_stock_state::{Error as StockError, Membership};
 use swarm_takeover::{Options, Side};
 
+use crate::api::until;
 use crate::daemon::unlock_key;
 
 const CURRENT: &str = "swarm";
 const NEXT: &str = "swarm.next";
 const PREVIOUS: &str = "swarm.previous";
+const LIVE_READ_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) fn root(options: &Options, side: Side) -> &Path {
     match side {
@@ -84,6 +87,14 @@ pub(crate) fn convert(
     }
     nix::unistd::syncfs(File::open(&next)?)?;
     rename(&current, &path(options, to.other(), PREVIOUS))
+}
+
+/// Fails if the log of a dockerd that runs can't be read. It may not start again with such a log.
+pub(crate) fn check_stock_log(options: &Options, key: Option<&UnlockKey>) -> anyhow::Result<()> {
+    // A read may meet a record that is being written, or a file that is being replaced.
+    until("a whole read of dockerd's Raft log", LIVE_READ_MAX, || {
+        read(&path(options, Side::Dockerd, CURRENT), Side::Dockerd, key).map(|_| true)
+    })
 }
 
 /// Completes a move that is halfway to this side. The daemon must be stopped.

@@ -51,6 +51,24 @@ pub(crate) enum Care {
     Raised { replicas: usize },
 }
 
+impl Care {
+    /// Whether the service's spec is changed, and must be changed back.
+    pub(crate) fn changes_spec(self) -> bool {
+        matches!(self, Self::Pinned | Self::Raised { .. })
+    }
+}
+
+/// Brings the tenants of an earlier plan up to date. A change of a spec that it has planned may have been made.
+pub(crate) fn merge(earlier: &mut Vec<Tenant>, present: Vec<Tenant>) {
+    for tenant in present {
+        match earlier.iter_mut().find(|it| it.id == tenant.id) {
+            Some(known) if known.care.changes_spec() => {}
+            Some(known) => *known = tenant,
+            None => earlier.push(tenant),
+        }
+    }
+}
+
 impl Plan {
     pub(crate) fn of(survey: &Survey, own: &NodeId, to: Side) -> Self {
         let mut plan = Self { order: order(survey, to), ..Self::default() };
@@ -160,8 +178,9 @@ impl Plan {
             .map(|task| &task.node_id)
             .filter(|id| !id.0.is_empty())
             .collect();
-        let changes =
-            |id: &&NodeId| survey.nodes.iter().any(|node| node.id == **id && must_change(node, to));
+        let changes = |id: &&NodeId| {
+            *id == own || survey.nodes.iter().any(|node| node.id == **id && must_change(node, to))
+        };
         if service.job_status.is_some() || !nodes.iter().any(changes) {
             return;
         }

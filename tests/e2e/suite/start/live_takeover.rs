@@ -3,8 +3,11 @@
 mod machine;
 mod under_load;
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run};
-use swarm_testkit::{Engine, Lab, require_command, wait_until};
+use swarm_testkit::{Engine, Lab, Output, require_command, wait_until};
 
 use machine::{Machine, UNDO};
 
@@ -196,6 +199,22 @@ fn the_only_manager_and_its_worker_change_in_turn() {
     );
     std::fs::remove_dir_all(worker.path("ours")).expect("removed");
 
+    let log = std::fs::read_dir(manager.path("dockerd/swarm/raft/wal-v3-encrypted"))
+        .expect("a log")
+        .map(|file| file.expect("a file").path())
+        .find(|path| path.extension().is_some_and(|it| it == "wal"));
+    let log = File::options().read(true).write(true).open(log.expect("a file")).expect("the log");
+    let flip = || {
+        let mut byte = [0];
+        log.read_exact_at(&mut byte, 500)
+            .and_then(|()| log.write_all_at(&[!byte[0]], 500))
+            .expect("a change");
+    };
+    flip();
+    let refused = manager.try_plan(&[]);
+    assert!(!refused.success() && refused.stdout.contains("may not start again"), "{refused}");
+    flip();
+
     manager.change(&[]);
     assert_eq!(words(&worker), 1, "the worker's task runs on");
     worker.change(&[&host]);
@@ -203,4 +222,43 @@ fn the_only_manager_and_its_worker_change_in_turn() {
     manager.change(&[UNDO]);
     worker.change(&[&host, UNDO]);
     assert_eq!((settings(&manager), words(&worker)), (before, 3));
+}
+
+#[test]
+#[ignore = "long: three changes of daemons"]
+fn services_that_change_during_an_unfinished_takeover_keep_their_data_or_are_named() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = Machine::with_dockerd(&lab, "manager");
+    let mut worker = Machine::with_dockerd(&lab, "worker");
+    init(&manager, "");
+    join(&worker, &manager, "worker");
+    let host = format!("--host=unix://{}", manager.socket().display());
+
+    // The first run does not know the service.
+    worker.change_until(&[&host], Some("Waiting for the services"));
+    manager.docker_line("node update --availability pause manager").ok();
+    create_diary(&manager, "");
+    manager.docker_line("node update --availability active manager").ok();
+    assert!(Output::of(&mut worker.command(&[UNDO])).refused().contains("name one with -H"));
+    worker.change(&[&host, UNDO]);
+    assert_eq!(words(&worker), 2);
+
+    // `docker stack deploy` would remove the constraint too.
+    worker.docker_line("volume create gone").ok();
+    worker.change_until(&[&host], Some("moved volume pages"));
+    let id = manager.docker_line("node inspect --format {{.ID}} worker").ok();
+    manager
+        .docker_line(&format!("service update --detach --constraint-rm node.id=={id} diary"))
+        .ok();
+    assert_eq!(words(&manager), 1);
+    worker.start("dockerd");
+    wait_until(PATIENCE, "dockerd", || {
+        worker.docker_line("volume rm gone").success().then_some(())
+    });
+    let said = worker.change_until(&[&host], Some("Done"));
+    assert!(said.contains("diary was changed meanwhile, and runs on another node"), "{said}");
+    worker.docker_line("volume inspect gone").refused();
 }

@@ -20,8 +20,13 @@ use crate::{data, membership};
 impl Handover<'_> {
     /// On a node that has changed, the plan is only about the others.
     pub(super) fn report_done(&mut self) -> anyhow::Result<ExitCode> {
-        say(&format!("This node runs {} already.", name(self.new.side)));
-        if self.new.info()?.is_some_and(|info| info.swarm.control_available) {
+        let name = name(self.new.side);
+        let info = self
+            .new
+            .info()?
+            .with_context(|| format!("{name} has this node already, but does not run; start it"))?;
+        say(&format!("This node runs {name} already."));
+        if info.swarm.control_available {
             let plan =
                 Plan::of(&Survey::read(&mut self.new.api)?, &NodeId::default(), self.new.side);
             show(&plan);
@@ -126,6 +131,15 @@ impl Handover<'_> {
     fn check_machine(&mut self, plan: &mut Plan, starter: Starter) -> anyhow::Result<()> {
         let to = self.new.side;
         plan.obstacles.extend(data::obstacles(self.flags, self.options, to)?);
+        if to == Side::Ours
+            && let Err(error) =
+                membership::check_stock_log(self.options, self.old.read_unlock_key().as_ref())
+        {
+            plan.obstacles.push(format!(
+                "{}; dockerd may not start again, so add a manager and demote this one first",
+                error.root_cause()
+            ));
+        }
         if starter == Starter::Systemd && !self.new.has_unit() {
             plan.obstacles
                 .push(format!("systemd has no unit for {}; install its package", name(to)));
@@ -165,7 +179,7 @@ fn show(plan: &Plan) {
             Care::Raised { .. } => "one more replica",
         };
         say(&format!(
-            "note: service {} gets {change} meanwhile, which replaces its version for a rollback",
+            "note: service {} gets {change} meanwhile, which replaces its version for a rollback; don't deploy it until the node is back",
             tenant.name
         ));
     }
