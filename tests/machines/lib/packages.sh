@@ -39,7 +39,11 @@ build_package() {
   [ "$wanted" = "$host_architecture" ] || options+=(--arch "$wanted")
   "$checkout/dev" package "${options[@]}" >/dev/null
   # The next build may empty the directory of this one.
-  cp "${CARGO_TARGET_DIR:-$checkout/target}"/package/*_"$wanted".deb "$cache/packages/$wanted.deb"
+  local output=${CARGO_TARGET_DIR:-$checkout/target}/package machine=x86_64
+  [ "$wanted" = amd64 ] || machine=aarch64
+  cp "$output"/*_"$wanted".deb "$cache/packages/$wanted.deb"
+  cp "$output"/*."$machine".rpm "$cache/packages/$wanted.rpm"
+  cp "$output"/swarm_*_"$wanted".tar.gz "$cache/packages/$wanted.tar.gz"
   built+=("$wanted")
 }
 

@@ -91,3 +91,14 @@ start_socket_proxy() {
     --volume /var/run/docker.sock:/var/run/docker.sock localhost/nginx nginx -c /etc/nginx/socket-proxy.conf
   eventually prints OK get "http://$machine_address:$2/_ping"
 }
+
+# Starts the daemon of a package that was just installed, and runs a service on it.
+check_first_service() {
+  configure_node
+  check "systemd starts the daemon" machine systemctl enable --now swarm
+  eventually docker version
+  import_images docker nginx
+  form_swarm_of_one
+  create_service web --publish 8080:8080 --hostname web localhost/nginx
+  check "a service answers on its port" eventually prints web get "http://$machine_address:8080"
+}

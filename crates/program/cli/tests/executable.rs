@@ -162,7 +162,11 @@ fn writes_a_man_page_for_each_command() {
 
 #[test]
 fn accepts_the_configuration_files_of_the_package_and_every_key_of_dockerd() {
-    for file in ["debian/daemon.json", "debian/examples/daemon.json", "tests/dockerd.json"] {
+    for file in [
+        "../../../packaging/files/daemon.json",
+        "../../../packaging/files/examples/daemon.json",
+        "tests/dockerd.json",
+    ] {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/").to_owned() + file;
         let output = swarm(&["daemon", "--validate", "--config-file", &file]);
         assert!(output.status.success(), "{}", output_text(&output));

@@ -25,7 +25,7 @@ echo '{"debug": false}' | tee /etc/docker/daemon.json >/etc/swarm/daemon.json
 mkdir /run/guide/bin
 mount -o bind,ro "$(dirname "$executable")" /run/guide/bin
 ln -s "/run/guide/bin/$(basename "$executable")" /usr/bin/swarm
-cp "$(dirname "$0")"/shell.sh "$repository"/{tests/e2e/data/plugin.py,crates/program/cli/debian/swarm.service} /run/guide
+cp "$(dirname "$0")"/shell.sh "$repository"/{tests/e2e/data/plugin.py,packaging/files/swarm.service} /run/guide
 cp "$page" /run/guide/page.md
 for folder in /var/lib /var/log /mnt /srv /root; do
   mkdir -p "$here/files$folder"
