@@ -39,6 +39,8 @@ check_change() {
 
 # A stock engine starts many programs. With fixed addresses, the emulator need not translate them each time.
 machine sysctl -w kernel.randomize_va_space=0
+# Debian's policy denies dockerd what its own ingress needs.
+[ "$security" != selinux ] || machine setenforce 0
 admit_stock_engines
 start_stock_engine
 docker save localhost/nginx | stock load
