@@ -1,6 +1,7 @@
 //! The options of `swarm takeover`.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 /// What to take over.
 #[derive(Debug, Clone)]
@@ -15,4 +16,15 @@ pub struct Options {
     pub copies_layers: bool,
     /// Whether the node's membership moves too. Then volumes that have moved before are copied again.
     pub moves_membership: bool,
+}
+
+impl Options {
+    /// Whether the files of images are shared with dockerd by hard links, and so need no space.
+    pub fn links_layers(&self) -> bool {
+        let layers = self.from.join("overlay2");
+        let device = |path: &Path| path.metadata().map(|status| status.dev()).ok();
+        // Our store may not exist yet.
+        !self.copies_layers
+            && device(&layers) == self.data_root.join("image").ancestors().find_map(device)
+    }
 }

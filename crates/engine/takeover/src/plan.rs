@@ -1,9 +1,7 @@
 //! Plans all items, and moves them in order.
 
 use std::collections::{HashMap, HashSet};
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use swarm_base::error::{Result, io};
 use swarm_engine::EngineConfig;
@@ -37,13 +35,11 @@ impl Takeover {
     pub fn plan(options: &Options) -> Result<Self> {
         let source = Source::open(options)?;
         let root = &options.data_root;
-        let device = |path: &Path| fs::metadata(path).map(|status| status.dev()).ok();
         let target = Target {
             config: EngineConfig::new(root.clone(), PathBuf::new(), PathBuf::new()),
             images: ImageStore::open(&root.join("image"))?,
             volumes: VolumeStore::open(&root.join("volumes"))?,
-            links_layers: !options.copies_layers
-                && device(&source.root.join("overlay2")) == device(&root.join("image")),
+            links_layers: options.links_layers(),
         };
         let mut steps = images::plan(&source, &target);
         steps.extend(volumes::plan(&source, &target)?);

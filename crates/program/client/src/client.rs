@@ -8,8 +8,9 @@ use futures::TryStreamExt;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::request::Builder;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -17,7 +18,7 @@ use serde_json::Value;
 use swarm_http_client::{Sender, Stream, read_body, within};
 use tokio::io::AsyncRead;
 use tokio::process::Child;
-use tokio_util::io::StreamReader;
+use tokio_util::io::{ReaderStream, StreamReader};
 
 use crate::transport::{CertificateExpiry, Connection};
 use crate::{Endpoint, Error};
@@ -28,11 +29,12 @@ const TIMEOUT: Duration = Duration::from_secs(75);
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A list of 100,000 tasks has about a third of this.
 const BODY_BYTES_MAX: usize = 1 << 30;
+const UPLOAD_CHUNK_BYTES: usize = 256 << 10;
 
 /// A connection to a daemon.
 pub struct Client {
     endpoint: Endpoint,
-    sender: Sender<Full<Bytes>>,
+    sender: Sender<BoxBody<Bytes, io::Error>>,
     expiry: CertificateExpiry,
     is_used: bool,
     ssh: Option<Child>,
@@ -88,13 +90,21 @@ impl Client {
 
     /// Gets an answer that may never end, and so takes the whole connection.
     pub async fn stream(mut self, path: &str) -> Result<Streaming, Error> {
-        let body = self.send(Request::get(path), path, None).await?.into_body();
-        let chunks = TryStreamExt::map_err(body.into_data_stream(), move |error| {
-            // The stream owns the client, so that `ssh` keeps running.
-            let _client = &self;
-            io::Error::other(error)
-        });
-        Ok(Box::new(StreamReader::new(chunks)))
+        let response = self.send(Request::get(path), path, None).await?;
+        Ok(self.into_streaming(response))
+    }
+
+    /// Posts a tar archive of any size, without a time limit.
+    pub async fn upload(
+        mut self,
+        path: &str,
+        archive: impl AsyncRead + Send + Sync + 'static,
+    ) -> Result<Streaming, Error> {
+        let frames = ReaderStream::with_capacity(archive, UPLOAD_CHUNK_BYTES).map_ok(Frame::data);
+        let head = Request::post(path).header(CONTENT_TYPE, "application/x-tar");
+        let response = self.exchange(head, StreamBody::new(frames).boxed()).await;
+        let response = self.accept(path, response).await?;
+        Ok(self.into_streaming(response))
     }
 
     /// Turns the connection into a stream in both directions. The client must outlive the stream.
@@ -104,7 +114,15 @@ impl Client {
         upgraded.map(TokioIo::new).map_err(|error| self.invalid(path, io::Error::other(error)))
     }
 
-    /// Returns the response, unless it is a refusal.
+    fn into_streaming(self, response: Response<Incoming>) -> Streaming {
+        let chunks = TryStreamExt::map_err(response.into_body().into_data_stream(), move |error| {
+            // The stream owns the client, so that `ssh` keeps running.
+            let _client = &self;
+            io::Error::other(error)
+        });
+        Box::new(StreamReader::new(chunks))
+    }
+
     async fn send(
         &mut self,
         head: Builder,
@@ -115,7 +133,21 @@ impl Client {
         if std::mem::replace(&mut self.is_used, true) && self.sender.ready().await.is_err() {
             *self = Self { is_used: true, ..Self::connect(&self.endpoint).await? };
         }
+        let (head, body) = match body {
+            Some(body) => (head.header(CONTENT_TYPE, "application/json"), body.to_string().into()),
+            None => (head, Full::default()),
+        };
+        let body = body.map_err(|never| match never {}).boxed();
         let response = within(TIMEOUT, self.exchange(head, body)).await;
+        self.accept(path, response).await
+    }
+
+    /// Returns the response, unless it is a refusal.
+    async fn accept(
+        &mut self,
+        path: &str,
+        response: io::Result<Response<Incoming>>,
+    ) -> Result<Response<Incoming>, Error> {
         if response.is_err()
             && let Some(ssh) = &mut self.ssh
             && let Ok(status) = within(SSH_EXIT_TIMEOUT, ssh.wait()).await
@@ -139,16 +171,10 @@ impl Client {
     async fn exchange(
         &mut self,
         head: Builder,
-        body: Option<&Value>,
+        body: BoxBody<Bytes, io::Error>,
     ) -> io::Result<Response<Incoming>> {
         let head = head.header(HOST, self.endpoint.address.authority());
-        let request = match body {
-            Some(body) => {
-                head.header(CONTENT_TYPE, "application/json").body(body.to_string().into())
-            }
-            None => head.body(Full::default()),
-        };
-        let request = request.map_err(io::Error::other)?;
+        let request = head.body(body).map_err(io::Error::other)?;
         self.sender.ready().await.map_err(io::Error::other)?;
         self.sender.send_request(request).await.map_err(io::Error::other)
     }

@@ -3,10 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_client::{Client, Endpoint, Error};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::dialog::say;
@@ -50,6 +51,22 @@ impl Api {
             let mut file = tokio::fs::File::from_std(file);
             tokio::io::copy(&mut body, &mut file).await?;
             Ok(file.sync_all().await?)
+        })
+    }
+
+    /// Sends an archive. The daemon reports a failure in one of its lines of progress.
+    pub(crate) fn upload(&self, path: &str, archive: std::fs::File) -> anyhow::Result<()> {
+        self.runtime.block_on(async {
+            let client = Client::connect(&self.endpoint).await?;
+            let progress = client.upload(path, tokio::fs::File::from_std(archive)).await?;
+            let mut lines = BufReader::new(progress).lines();
+            while let Some(line) = lines.next_line().await? {
+                let message: Value = serde_json::from_str(&line).unwrap_or_default();
+                if let Some(error) = message["errorDetail"]["message"].as_str() {
+                    bail!("{error}");
+                }
+            }
+            Ok(())
         })
     }
 
@@ -113,7 +130,7 @@ pub(crate) fn until(
             last => {
                 let late = || format!("{what} has taken more than {} s", limit.as_secs());
                 last.with_context(late)?;
-                anyhow::bail!(late());
+                bail!(late());
             }
         }
     }

@@ -3,10 +3,9 @@
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, bail};
-use serde_json::Value;
+use anyhow::{Context as _, bail, ensure};
+use serde::Deserialize;
 use swarm_base::{file, terminal};
 use swarm_http::percent::encoded;
 use swarm_overlay::Overlays;
@@ -14,22 +13,54 @@ use swarm_takeover::{Item, Options, SharedVolumes, Side, Takeover, Verdict, imag
 
 use crate::Flags;
 use crate::api::Api;
+use crate::daemon::Daemon;
 use crate::dialog::{say, size};
 use crate::engine::planned;
+use crate::plan::Plan;
 
-/// Why the volumes can't go to this side.
-pub(crate) fn obstacles(flags: &Flags, options: &Options, to: Side) -> anyhow::Result<Vec<String>> {
+/// An entry in a daemon's list of images.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Image {
+    id: String,
+    repo_tags: Option<Vec<String>>,
+    size: u64,
+}
+
+/// Adds to the plan what keeps the volumes and images from going to this side.
+pub(crate) fn check(
+    plan: &mut Plan,
+    flags: &Flags,
+    options: &Options,
+    old: &mut Daemon,
+) -> anyhow::Result<()> {
+    let to = old.side.other();
     let volumes = SharedVolumes(options);
-    let mut obstacles = volumes.obstacles(to)?;
+    plan.obstacles.extend(volumes.obstacles(to)?);
     let (needed, free) = volumes.space(to)?;
     if needed > free && !flags.ignore_space {
-        obstacles.push(format!(
+        plan.obstacles.push(format!(
             "a copy of the volumes needs {}, and {} are free",
             size(needed),
             size(free)
         ));
     }
-    Ok(obstacles)
+    let copied = match to {
+        Side::Ours if options.links_layers() => Vec::new(),
+        Side::Ours => old.api.get("/images/json")?,
+        Side::Dockerd => images_that_dockerd_lacks(options, &mut old.api)?,
+    };
+    // Layers that images share count several times, so this is no obstacle.
+    let images: u64 = copied.iter().map(|image| image.size).sum();
+    let left = free.saturating_sub(needed);
+    if images > left {
+        plan.warnings.push(format!(
+            "a copy of the images needs up to {}, and the volumes leave {}; remove the images that this node does not need",
+            size(images),
+            size(left)
+        ));
+    }
+    Ok(())
 }
 
 /// Keeps volumes that the user has removed from coming back.
@@ -52,8 +83,16 @@ pub(crate) fn has_shims(options: &Options, exec_root: &Path) -> bool {
 }
 
 /// Moves the data of a stopped dockerd. Returns whether all has moved. A volume that stays is an error.
-pub(crate) fn take(options: &Options) -> anyhow::Result<bool> {
+pub(crate) fn take(flags: &Flags, options: &Options) -> anyhow::Result<bool> {
     let takeover = Takeover::plan(options)?;
+    let (needed, free) = takeover.space()?;
+    ensure!(
+        needed <= free || flags.ignore_space,
+        "not enough space in {}: {} needed, {} free",
+        options.data_root.display(),
+        size(needed),
+        size(free)
+    );
     let stays = |item: &Item| matches!(item.verdict, Verdict::Stays(_));
     let mut left: Vec<Item> = takeover.items().filter(|item| stays(item)).cloned().collect();
     takeover.run(|item| {
@@ -70,29 +109,36 @@ pub(crate) fn take(options: &Options) -> anyhow::Result<bool> {
     Ok(left.is_empty())
 }
 
+/// Our images, each with the tags that a stopped dockerd lacks.
+fn images_that_dockerd_lacks(options: &Options, ours: &mut Api) -> anyhow::Result<Vec<Image>> {
+    let known = image_tags(options)?;
+    let mut images: Vec<Image> = ours.get("/images/json")?;
+    images.retain_mut(|Image { id, repo_tags, .. }| {
+        let tags = repo_tags.get_or_insert_default();
+        tags.retain(|tag| !tag.starts_with('<') && known.get(tag) != Some(id));
+        !tags.is_empty()
+    });
+    Ok(images)
+}
+
 /// Saves the tagged images that a stopped dockerd lacks.
 pub(crate) fn save_images(options: &Options, ours: &mut Api) -> anyhow::Result<()> {
-    let known = image_tags(options)?;
-    let mut names = Vec::new();
-    for image in ours.get::<Vec<Value>>("/images/json")? {
-        let tags = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let is_new = |tag: &&str| {
-            !tag.starts_with('<') && known.get(*tag).is_none_or(|id| image["Id"] != **id)
-        };
-        names.extend(tags.filter(is_new).map(|tag| format!("names={}", encoded(tag))));
+    discard_images(options)?;
+    let images = images_that_dockerd_lacks(options, ours)?;
+    if images.is_empty() {
+        return Ok(());
     }
-    if !names.is_empty() {
-        say("Saving the images that dockerd lacks");
-        let archive = File::options()
-            .create(true)
-            .write(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(archive(options))?;
-        ours.download(&format!("/images/get?{}", names.join("&")), archive)
-            .context("saving images")?;
+    say("Saving the images that dockerd lacks");
+    let tags = images.iter().flat_map(|image| image.repo_tags.iter().flatten());
+    let names: Vec<String> = tags.map(|tag| format!("names={}", encoded(tag))).collect();
+    let path = archive(options);
+    let file = File::options().create_new(true).write(true).mode(0o600).open(&path)?;
+    let saved = ours.download(&format!("/images/get?{}", names.join("&")), file);
+    if saved.is_err() {
+        // A part of an archive is of no use, and may have filled the disk.
+        discard_images(options)?;
     }
-    Ok(())
+    saved.with_context(|| format!("saving images to {}", path.display()))
 }
 
 /// Copies the volumes to dockerd, and removes the tunnels and ingress ports of a daemon that was killed.
@@ -103,21 +149,20 @@ pub(crate) fn give_back(options: &Options, exec_root: &Path) -> anyhow::Result<(
 }
 
 /// Loads the saved images into dockerd. Returns whether it has all.
-pub(crate) fn load_images(options: &Options, socket: &Path) -> bool {
-    let archive = archive(options);
-    let mut load = Command::new("docker");
-    load.arg(format!("--host=unix://{}", socket.display()))
-        .args(["load", "--quiet", "--input"])
-        .arg(&archive);
-    let is_loaded =
-        !archive.exists() || load.stdin(Stdio::null()).status().is_ok_and(|it| it.success());
-    if !is_loaded {
-        say(&format!(
-            "warning: dockerd lacks images; run `docker load --input {}`",
-            archive.display()
-        ));
+pub(crate) fn load_images(options: &Options, dockerd: &Api) -> anyhow::Result<bool> {
+    let path = archive(options);
+    if !path.exists() {
+        return Ok(true);
     }
-    is_loaded && discard_images(options).is_ok()
+    if let Err(error) = dockerd.upload("/images/load?quiet=1", File::open(&path)?) {
+        say(&format!(
+            "warning: dockerd lacks images: {error:#}; run `docker load --input {}`",
+            path.display()
+        ));
+        return Ok(false);
+    }
+    discard_images(options)?;
+    Ok(true)
 }
 
 pub(crate) fn discard_images(options: &Options) -> std::io::Result<()> {

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use swarm_client::objects::{Node, NodeState, ServiceId, Task};
+use swarm_client::objects::{Node, NodeState, ServiceId};
 use swarm_takeover::Side;
 
 use crate::api::{Api, PATIENCE, until};
@@ -60,22 +60,15 @@ impl Evacuation<'_> {
     /// Warns of the services that have lost our constraint, and run without their data. Only the user knows whether that
     /// was meant.
     fn strays(&mut self) -> anyhow::Result<Vec<ServiceId>> {
-        let node = &self.journal.node;
-        let mut swarm = Survey::default();
-        until("a manager's answer", PATIENCE, || {
-            swarm = Survey::of_services(&mut self.manager)?;
-            Ok(true)
-        })?;
-        let is_elsewhere = |task: &Task| !task.node_id.0.is_empty() && task.node_id != *node;
+        let Journal { node, tenants, .. } = self.journal;
+        let swarm = Survey::patiently(&mut self.manager, Survey::of_services)?;
         let mut strays = Vec::new();
-        for Tenant { id, name, care, .. } in &self.journal.tenants {
-            if *care == Care::Pinned && swarm.tasks_of(id).iter().any(is_elsewhere) {
-                say(&format!(
-                    "warning: service {name} was changed meanwhile, and runs on another node WITHOUT ITS DATA; `docker service update --constraint-add {} {name}` brings it back, but not what it has written there",
-                    self.constraint()
-                ));
-                strays.push(id.clone());
-            }
+        for Tenant { id, name, .. } in tenants.iter().filter(|it| it.has_strayed(&swarm, node)) {
+            say(&format!(
+                "warning: service {name} was changed meanwhile, and runs on another node WITHOUT ITS DATA; `docker service update --constraint-add {} {name}` brings it back, but not what it has written there",
+                self.constraint()
+            ));
+            strays.push(id.clone());
         }
         Ok(strays)
     }
@@ -113,7 +106,7 @@ impl Evacuation<'_> {
             say(&format!("warning: {error:#}"));
         }
         // Without the constraint, a task that has no node yet could get any.
-        let swarm = Survey::of_services(&mut self.manager)?;
+        let swarm = Survey::patiently(&mut self.manager, Survey::of_services)?;
         for tenant in pinned {
             if returned.is_ok() || is_here(tenant, &swarm) {
                 self.set_care(tenant, false)?;

@@ -20,7 +20,7 @@ use crate::daemon::{Daemon, Starter, name};
 use crate::dialog::{INCOMPLETE, say};
 use crate::evacuation::{Evacuation, count_tasks, task_filter};
 use crate::journal::Journal;
-use crate::plan::{Plan, merge};
+use crate::plan::{Plan, merge, threat_to_quorum};
 use crate::survey::Survey;
 use crate::{Flags, data, entrance, membership};
 
@@ -107,7 +107,7 @@ impl Handover<'_> {
             let _lock = RootLock::for_command(&self.options.data_root)?;
             data::set_aside_orphans(self.options, self.new.side)?;
             match self.new.side {
-                Side::Ours => self.is_complete &= data::take(self.options)?,
+                Side::Ours => self.is_complete &= data::take(self.flags, self.options)?,
                 Side::Dockerd => data::give_back(self.options, &self.flags.exec_root)?,
             }
             membership::convert(self.options, self.new.side, &mut self.key)?;
@@ -160,14 +160,15 @@ impl Handover<'_> {
         })
     }
 
-    /// Tasks may have come to the node since the journal was written.
+    /// Since the journal was written, tasks may have come to the node, and another manager may have failed.
     fn plan_again(&self, manager: &mut Api, journal: &mut Journal) -> anyhow::Result<()> {
-        until("a manager's answer", PATIENCE, || {
-            let plan = Plan::of(&Survey::read(manager)?, &journal.node, self.new.side);
-            merge(&mut journal.tenants, plan.tenants);
-            journal.ports.extend(plan.ports);
-            Ok(true)
-        })?;
+        let swarm = Survey::patiently(manager, Survey::read)?;
+        if let Some(obstacle) = threat_to_quorum(&swarm, &journal.node) {
+            bail!(obstacle);
+        }
+        let plan = Plan::of(&swarm, &journal.node, self.new.side);
+        merge(&mut journal.tenants, plan.tenants);
+        journal.ports.extend(plan.ports);
         journal.save(&self.options.data_root)
     }
 
@@ -189,7 +190,7 @@ impl Handover<'_> {
         journal.is_evacuated = false;
         journal.save(&self.options.data_root)?;
         match side {
-            Side::Dockerd => self.is_complete &= data::load_images(self.options, &self.new.socket),
+            Side::Dockerd => self.is_complete &= data::load_images(self.options, &self.new.api)?,
             Side::Ours => data::discard_images(self.options)?,
         }
         let Some(availability) = &journal.availability else { return Ok(()) };

@@ -37,6 +37,14 @@ pub(crate) struct Tenant {
     pub(crate) care: Care,
 }
 
+impl Tenant {
+    /// Whether it has lost our constraint, and has a task on another node than the one with its data.
+    pub(crate) fn has_strayed(&self, survey: &Survey, home: &NodeId) -> bool {
+        let mut nodes = survey.tasks_of(&self.id).iter().map(|task| &task.node_id);
+        self.care == Care::Pinned && nodes.any(|node| !node.0.is_empty() && node != home)
+    }
+}
+
 /// What keeps a drain from harming a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -103,20 +111,13 @@ impl Plan {
     }
 
     fn check_managers(&mut self, survey: &Survey, own: &NodeId) {
-        let managers: Vec<&Node> =
-            survey.nodes.iter().filter(|node| node.manager_status.is_some()).collect();
-        let (lost, reachable): (Vec<&Node>, Vec<&Node>) =
-            managers.iter().partition(|node| node.is_unreachable_manager());
-        let keeps_quorum = reachable.len() > managers.len() / 2 + 1;
-        match lost.first() {
-            _ if keeps_quorum => {}
-            Some(node) if managers.iter().any(|node| node.id == *own) => self.obstacles.push(format!(
-                "manager {} is unreachable, so the swarm would lose its quorum; bring it back or demote it", node.name()
-            )),
-            _ => self.warnings.push(format!(
-                "the swarm has no quorum while a manager changes its daemon ({} of {} reachable): tasks on other nodes keep running, but nothing can be changed",
-                reachable.len(), managers.len()
-            )),
+        let managers @ Managers { all, reachable } = Managers::of(survey);
+        if let Some(obstacle) = threat_to_quorum(survey, own) {
+            self.obstacles.push(obstacle);
+        } else if !managers.can_spare_one() {
+            self.warnings.push(format!(
+                "the swarm has no quorum while a manager changes its daemon ({reachable} of {all} reachable): tasks on other nodes keep running, but nothing can be changed"
+            ));
         }
     }
 
@@ -230,6 +231,37 @@ impl Plan {
             });
         }
     }
+}
+
+/// The numbers of a swarm's managers.
+#[derive(Clone, Copy)]
+struct Managers {
+    all: usize,
+    reachable: usize,
+}
+
+impl Managers {
+    fn of(survey: &Survey) -> Self {
+        let managers = || survey.nodes.iter().filter(|node| node.manager_status.is_some());
+        let reachable = managers().filter(|node| !node.is_unreachable_manager()).count();
+        Self { all: managers().count(), reachable }
+    }
+
+    fn can_spare_one(self) -> bool {
+        self.reachable > self.all / 2 + 1
+    }
+}
+
+/// Why this manager must not stop: another one is away, and the quorum needs one of them.
+pub(crate) fn threat_to_quorum(survey: &Survey, own: &NodeId) -> Option<String> {
+    let votes = |node: &Node| node.manager_status.is_some() && !node.is_unreachable_manager();
+    let lost = survey.nodes.iter().find(|node| node.is_unreachable_manager())?;
+    let is_needed = survey.nodes.iter().any(|node| node.id == *own && votes(node))
+        && !Managers::of(survey).can_spare_one();
+    is_needed.then(|| format!(
+        "manager {} is unreachable, so the swarm would lose its quorum; bring it back or demote it",
+        lost.name()
+    ))
 }
 
 /// Workers first, since they are the easiest to give back. The leader comes last, which needs the fewest elections.

@@ -4,7 +4,7 @@ use serde_json::Value;
 use swarm_client::objects::{Node, Service, ServiceId, Task, TaskState};
 use swarm_takeover::Side;
 
-use crate::api::Api;
+use crate::api::{Api, PATIENCE, until};
 
 /// The objects on which the plan depends.
 #[derive(Default)]
@@ -27,6 +27,19 @@ impl Survey {
             networks: manager.get("/networks")?,
             ..Self::of_services(manager)?
         })
+    }
+
+    /// Reads until a manager answers, which it does not during an election.
+    pub(crate) fn patiently(
+        manager: &mut Api,
+        read: fn(&mut Api) -> Result<Self, swarm_client::Error>,
+    ) -> anyhow::Result<Self> {
+        let mut survey = Self::default();
+        until("a manager's answer", PATIENCE, || {
+            survey = read(manager)?;
+            Ok(true)
+        })?;
+        Ok(survey)
     }
 
     /// Only the services and their tasks.

@@ -138,12 +138,12 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
         assert_eq!((settings(node) == before, words(node)), (is_restored, expected));
     };
     for fatal in ["moved volume", "moved the membership"] {
-        node.change_until(&[], Some(fatal));
+        node.change_until(&[], fatal);
         node.change(&[UNDO]);
         check(&node, true);
     }
     // The user brings the node back by hand, and then goes back after all.
-    node.change_until(&[], Some("Start swarm daemon now"));
+    node.change_until(&[], "Start swarm daemon now");
     node.start("ours");
     wait_until(PATIENCE, "the unlocked manager", || {
         let line = format!(
@@ -153,7 +153,10 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
         );
         node.host().shell(&line).success().then_some(())
     });
-    node.docker_line("node update --availability active alone").ok();
+    // The node's registration changes its version too.
+    wait_until(PATIENCE, "the update", || {
+        node.docker_line("node update --availability active alone").success().then_some(())
+    });
     check(&node, false);
     assert!(node.change(&[UNDO]).contains("Draining"));
     check(&node, true);
@@ -165,7 +168,7 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
             "moved the membership",
             "Waiting for the services",
         ] {
-            node.change_until(flags, Some(fatal));
+            node.change_until(flags, fatal);
         }
         node.change(flags);
         check(&node, true);
@@ -238,7 +241,7 @@ fn services_that_change_during_an_unfinished_takeover_keep_their_data_or_are_nam
     let host = format!("--host=unix://{}", manager.socket().display());
 
     // The first run does not know the service.
-    worker.change_until(&[&host], Some("Waiting for the services"));
+    worker.change_until(&[&host], "Waiting for the services");
     manager.docker_line("node update --availability pause manager").ok();
     create_diary(&manager, "");
     manager.docker_line("node update --availability active manager").ok();
@@ -248,7 +251,7 @@ fn services_that_change_during_an_unfinished_takeover_keep_their_data_or_are_nam
 
     // `docker stack deploy` would remove the constraint too.
     worker.docker_line("volume create gone").ok();
-    worker.change_until(&[&host], Some("moved volume pages"));
+    worker.change_until(&[&host], "moved volume pages");
     let id = manager.docker_line("node inspect --format {{.ID}} worker").ok();
     manager
         .docker_line(&format!("service update --detach --constraint-rm node.id=={id} diary"))
@@ -258,7 +261,52 @@ fn services_that_change_during_an_unfinished_takeover_keep_their_data_or_are_nam
     wait_until(PATIENCE, "dockerd", || {
         worker.docker_line("volume rm gone").success().then_some(())
     });
-    let said = worker.change_until(&[&host], Some("Done"));
+    let said = worker.change_with_status(&[&host], 3);
     assert!(said.contains("diary was changed meanwhile, and runs on another node"), "{said}");
     worker.docker_line("volume inspect gone").refused();
+}
+
+#[test]
+#[ignore = "long: three managers and an election"]
+fn a_takeover_that_goes_on_after_the_loss_of_another_manager_keeps_the_quorum() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let [first, mut second, third] =
+        ["first", "second", "third"].map(|name| Machine::with_dockerd(&lab, name));
+    init(&first, "");
+    join(&second, &first, "manager");
+    join(&third, &first, "manager");
+    second.change_until(&[], "Draining");
+    third.host().cut_off();
+    wait_until(PATIENCE * 2, "the loss", || {
+        first.docker_line("node ls").stdout.contains("Unreachable").then_some(())
+    });
+    let said = second.change_with_status(&[], 1);
+    assert!(said.contains("manager third is unreachable"), "{said}");
+    first.docker_line("node demote third").ok();
+    second.change(&[]);
+}
+
+#[test]
+#[ignore = "long: two changes of daemons"]
+fn images_that_do_not_fit_stop_a_takeover_before_it_copies_anything() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "");
+    create_diary(&node, "");
+    let before = settings(&node);
+    let root = node.path("ours").display().to_string();
+    node.host().shell(&format!("mkdir {root} && mount -n -t tmpfs -o size=512k tmpfs {root}")).ok();
+
+    let plan = node.try_plan(&[]).ok();
+    assert!(plan.contains("a copy of the images needs up to"), "{plan}");
+    let said = node.change_with_status(&[], 1);
+    assert!(said.contains("not enough space in") && !said.contains("moved"), "{said}");
+    node.change(&[UNDO]);
+    assert_eq!((settings(&node), words(&node)), (before, 2));
 }

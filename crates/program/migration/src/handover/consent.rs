@@ -130,7 +130,7 @@ impl Handover<'_> {
 
     fn check_machine(&mut self, plan: &mut Plan, starter: Starter) -> anyhow::Result<()> {
         let to = self.new.side;
-        plan.obstacles.extend(data::obstacles(self.flags, self.options, to)?);
+        data::check(plan, self.flags, self.options, &mut self.old)?;
         if to == Side::Ours
             && let Err(error) =
                 membership::check_stock_log(self.options, self.old.read_unlock_key().as_ref())

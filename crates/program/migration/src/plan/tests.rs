@@ -71,6 +71,14 @@ fn a_task_that_is_still_starting_keeps_its_data_too() {
 }
 
 #[test]
+fn a_pinned_service_has_strayed_once_it_has_a_task_on_another_node() {
+    let spec = spec(1, &json!({ "Source": "data" }), "");
+    let tenant = plan(&spec, &["a"], Side::Ours).tenants.remove(0);
+    let has_strayed = |node| tenant.has_strayed(&survey(&spec, &[node]), &NodeId("a".into()));
+    assert_eq!(["a", "", "b"].map(has_strayed), [false, false, true]);
+}
+
+#[test]
 fn tasks_that_could_not_return_are_an_obstacle() {
     let mut spec = spec(1, &Value::Null, "");
     let mut survey = survey(&spec, &["a"]);
@@ -104,4 +112,5 @@ fn the_leader_comes_last_and_a_lost_manager_stops_the_others() {
     assert_eq!(plan("a").order, ["d (worker)", "b (manager)", "c (manager)", "a (leader)"]);
     assert!(plan("c").obstacles[0].starts_with("manager b is unreachable"));
     assert_eq!(plan("d").obstacles, [""; 0]);
+    assert_eq!(plan("b").obstacles, [""; 0], "the quorum does not depend on the lost manager");
 }

@@ -73,14 +73,27 @@ impl Machine {
     /// Runs the command to its end, and returns its output.
     #[track_caller]
     pub(super) fn change(&mut self, flags: &[&str]) -> String {
-        let said = self.change_until(flags, None);
+        let said = self.change_with_status(flags, 0);
         assert_eq!(self.runs_ours(), !flags.contains(&UNDO), "{said}");
+        said
+    }
+
+    /// Runs the command until it ends with this status, and returns its output and its errors.
+    #[track_caller]
+    pub(super) fn change_with_status(&mut self, flags: &[&str], status: i32) -> String {
+        let (said, code) = self.run(flags, None);
+        assert_eq!(code, Some(status), "{said}");
         said
     }
 
     /// Kills the command when it prints a line with `fatal`.
     #[track_caller]
-    pub(super) fn change_until(&mut self, flags: &[&str], fatal: Option<&str>) -> String {
+    pub(super) fn change_until(&mut self, flags: &[&str], fatal: &str) {
+        let (said, code) = self.run(flags, Some(fatal));
+        assert_eq!(code, None, "{said}");
+    }
+
+    fn run(&mut self, flags: &[&str], fatal: Option<&str>) -> (String, Option<i32>) {
         let errors = self.path("takeover.log");
         let mut command = self.command(flags);
         command.arg("--yes").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -95,7 +108,7 @@ impl Machine {
             println!("{}: {line}", self.host.name());
             if fatal.is_some_and(|fatal| line.contains(fatal)) {
                 child.kill().and_then(|()| child.wait()).expect("killed");
-                return said;
+                return (said, None);
             }
             match line.strip_prefix("Start ").and_then(|rest| rest.split_once(" now.")) {
                 Some(("dockerd", _)) => self.start("dockerd"),
@@ -103,13 +116,8 @@ impl Machine {
                 None => {}
             }
         }
-        let is_done = child.wait().expect("an exit status").success();
-        assert!(
-            is_done && fatal.is_none(),
-            "{said}{}",
-            fs::read_to_string(errors).unwrap_or_default()
-        );
-        said
+        let code = child.wait().expect("an exit status").code();
+        (said + &fs::read_to_string(errors).unwrap_or_default(), code)
     }
 
     /// Starts `dockerd` or `ours`.

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use swarm_e2e::{PATIENCE, await_running};
-use swarm_testkit::{Engine, Lab, Output, Software, wait_until};
+use swarm_testkit::{Engine, Host, Lab, Output, Software, require_command, wait_until};
 
 use super::machine::{Machine, UNDO};
 use super::{can_take_over, init, join};
@@ -19,11 +19,30 @@ use crate::support::traffic::Traffic;
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/live-takeover.yml");
 const SERVICES: [(&str, usize); 5] =
     [("web", 2), ("edge", 4), ("visitor", 2), ("db", 1), ("writer", 2)];
+const BALANCER: &str = "\
+listen web
+  bind :80
+  mode http
+  timeout connect 1s
+  timeout client 30s
+  timeout server 30s
+  option httpchk GET /
+  option redispatch 1
+";
 
-/// Asks the first node that accepts a connection, as a load balancer does.
-fn fetch(from: &Place, nodes: &[Ipv4Addr]) -> io::Result<()> {
-    let open = nodes.iter().find_map(|node| from.connect((*node, 8080)).ok());
-    let mut stream = open.ok_or_else(|| io::Error::other("no node accepts"))?.0;
+/// Starts HAProxy on port 80 of a host, with the settings that the guide shows.
+fn start_balancer(host: &Host, machines: &[Machine]) {
+    let servers = machines.iter().map(Machine::host).map(|node| {
+        format!("  server {} {}:8080 check inter 2s fall 2\n", node.name(), node.address())
+    });
+    let settings = BALANCER.to_owned() + &servers.collect::<String>();
+    let path = host.directory().join("haproxy.cfg");
+    fs::write(&path, settings).expect("a file");
+    Output::of(host.command("haproxy").args(["-D", "-f"]).arg(path)).ok();
+}
+
+fn fetch(balancer: &Place) -> io::Result<()> {
+    let mut stream = balancer.connect((Ipv4Addr::LOCALHOST, 80))?.0;
     let mut page = String::new();
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut page)?;
@@ -45,7 +64,7 @@ fn sql(machines: &[Machine], statement: &str) -> String {
 #[test]
 #[ignore = "long: eight changes of daemons under load"]
 fn no_request_fails_and_no_row_is_lost() {
-    if !(can_take_over() && Software::require_tools()) {
+    if !(can_take_over() && Software::require_tools() && require_command("haproxy")) {
         return;
     }
     let lab = Lab::new();
@@ -81,8 +100,10 @@ fn no_request_fails_and_no_row_is_lost() {
     });
     let early = lines("pages").len();
     let outside = lab.host("outside");
-    let (from, nodes) = (Place::host(&outside), machines.each_ref().map(|it| it.host().address()));
-    let balancer = Traffic::start(move || fetch(&from, &nodes));
+    start_balancer(&outside, &machines);
+    let balancer = Place::host(&outside);
+    wait_until(PATIENCE, "the load balancer", || fetch(&balancer).ok());
+    let visitors = Traffic::start(move || fetch(&balancer));
 
     let manager = format!("--host=unix://{}", first.socket().display());
     for flags in [&[manager.as_str()][..], &[&manager, UNDO]] {
@@ -124,7 +145,7 @@ fn no_request_fails_and_no_row_is_lost() {
     println!(
         "{} requests from tasks, {} from outside, {} rows",
         pages.len(),
-        balancer.end(),
+        visitors.end(),
         acknowledged.len()
     );
 }
