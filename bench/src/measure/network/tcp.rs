@@ -23,6 +23,8 @@ pub(crate) const NAME: &str = "overlay-tcp";
 const LAYOUT: Layout = Layout { managers: 1, workers: 1, spares: 0 };
 /// Many short rounds keep the paths of one round under the same noise.
 const ROUNDS: usize = 25;
+/// The paths between both kinds of node differ by less than the noise of a round.
+const MIXED_ROUNDS: usize = 51;
 const ROUND: Duration = Duration::from_millis(400);
 const BLOCK_BYTES: usize = 128 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,12 +74,23 @@ fn between_kinds() -> Result<Vec<Samples>> {
     let [ours, theirs] = between_tasks(&overlay)?;
     let other = overlay.start_one("other", 2)?;
     let paths = [[theirs.clone(), other], [ours.clone(), theirs.clone()], [theirs, ours]];
-    let rates = interleave(&paths, ROUNDS, megabits_per_second)?;
-    let of_stock = |figure, path: usize| share(figure, 0.95, &rates[path], &rates[0], "Mbit/s");
-    Ok(vec![
-        of_stock("TCP from our task to Docker's / between Docker's", 1),
-        of_stock("TCP from Docker's task to ours / between Docker's", 2),
-    ])
+    let measure = |figures: [&'static str; 2]| {
+        let rates = interleave(&paths, MIXED_ROUNDS, megabits_per_second)?;
+        let of_stock =
+            |path: usize| share(figures[path - 1], 0.95, &rates[path], &rates[0], "Mbit/s");
+        anyhow::Ok([of_stock(1), of_stock(2)])
+    };
+    let untracked = measure([
+        "TCP from our task to Docker's / between Docker's",
+        "TCP from Docker's task to ours / between Docker's",
+    ])?;
+    // From now on our router tracks all connections.
+    overlay.start("balanced", 0, 1, json!({ "Mode": "vip" }))?;
+    let tracked = measure([
+        "TCP from our task to Docker's, on a network with a virtual IP",
+        "TCP from Docker's task to ours, on a network with a virtual IP",
+    ])?;
+    Ok(untracked.into_iter().chain(tracked).collect())
 }
 
 fn between_tasks(overlay: &Overlay<'_>) -> Result<Path> {

@@ -125,7 +125,7 @@ impl Rules {
         // route_localnet lets the host reach published ports on 127.0.0.1. Containers must not reach the host's
         // loopback, nor pass for it.
         for side in ["daddr", "saddr"] {
-            script.rule("raw", &format!("iifname \"{}\" ip {side} 127.0.0.0/8 drop", self.bridge));
+            script.rule("raw", &format!("ip {side} 127.0.0.0/8 iifname \"{}\" drop", self.bridge));
         }
     }
 

@@ -5,6 +5,7 @@ mod ingress;
 mod names;
 mod own_routing;
 mod sctp;
+mod tracking;
 mod underlay;
 
 use std::net::{IpAddr, Ipv4Addr};

@@ -34,6 +34,8 @@ const ELEMENTS_PER_MESSAGE: usize = 256;
 pub enum Family {
     /// IPv4 and IPv6.
     Inet = 1,
+    /// IPv4 alone.
+    Ip = 2,
     /// The frames of single links.
     Netdev = 5,
 }

@@ -16,7 +16,8 @@ use crate::Result;
 use crate::definition::Definition;
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
-use crate::plan::{Holders, LostBackends, Plan, TUNNEL};
+use crate::plan::sets::{Set, UNTRACKED};
+use crate::plan::{Holders, LostBackends, Plan, TUNNEL, tracking};
 use crate::view::Part;
 
 /// A router that is set up. Dropping it leaves the kernel as it is.
@@ -35,6 +36,8 @@ pub(crate) struct Router {
     /// What the kernel has.
     entries: BTreeMap<Part, Vec<PlanEntry>>,
     holders: Holders,
+    /// The entries of [`tracking::exemptions`] that the kernel has.
+    exemptions: Entries,
 }
 
 impl Router {
@@ -44,9 +47,20 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let netlink = netlink?;
         let elements = elements?;
-        let (links, entries, holders) = Default::default();
+        let (links, entries, holders, exemptions) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
-        Ok(Self { netns, inode, definition, tunnel, netlink, elements, links, entries, holders })
+        Ok(Self {
+            netns,
+            inode,
+            definition,
+            tunnel,
+            netlink,
+            elements,
+            links,
+            entries,
+            holders,
+            exemptions,
+        })
     }
 
     /// Removes whatever exists of a router.
@@ -80,6 +94,13 @@ impl Router {
         self.entries.clear();
         let parts = plan.parts();
         let (_, planned) = self.replan(plan, &parts);
+        if !self.definition.is_ingress {
+            self.exemptions = self.read_set(UNTRACKED)?;
+            // A connection can outlast its virtual IP.
+            if !tracking::is_needed(&found) && !tracking::is_needed(&planned) {
+                self.set_exemptions(tracking::exemptions())?;
+            }
+        }
         self.replace(&found, &planned)?;
         // Only the kernel knows where the connections of an earlier daemon lead.
         self.holders = Holders::default();
@@ -139,12 +160,22 @@ impl Router {
             );
         }
         for set in ruleset::sets(&self.definition) {
-            self.elements.list(set.name(), |Element { key, key_end, value }| {
-                entries
-                    .insert(Key::Element(set, [key, key_end].concat()), Value::Bytes(value.into()));
-            })?;
+            entries.extend(self.read_set(set)?);
         }
         Ok(entries)
+    }
+
+    fn read_set(&mut self, set: Set) -> Result<Entries> {
+        let mut entries = Entries::new();
+        self.elements.list(set.name(), |Element { key, key_end, value }| {
+            entries.insert(Key::Element(set, [key, key_end].concat()), Value::Bytes(value.into()));
+        })?;
+        Ok(entries)
+    }
+
+    fn set_exemptions(&mut self, wanted: Entries) -> Result<()> {
+        let old = std::mem::replace(&mut self.exemptions, wanted.clone());
+        self.write(&old, &wanted)
     }
 
     fn read_links(&mut self) -> Result<HashMap<String, u32>> {
@@ -172,6 +203,9 @@ impl Router {
     }
 
     fn replace(&mut self, old: &Entries, new: &Entries) -> Result<()> {
+        if !self.exemptions.is_empty() && tracking::is_needed(new) {
+            self.set_exemptions(Entries::new())?;
+        }
         self.write(old, new)?;
         self.forget_flows(&LostBackends::between(old, new, &self.definition));
         Ok(())

@@ -18,7 +18,7 @@ use super::sets::{CLASHES, Field, MARKS, NODES, TARGETS, ZONES};
 use crate::local::Local;
 use crate::node_number::NodeNumber;
 
-const TCP: u8 = 6;
+pub(super) const TCP: u8 = 6;
 pub(super) const UDP: u8 = 17;
 const SCTP: u8 = 132;
 

@@ -17,7 +17,7 @@ use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, HAIRPINS, MARKS,
     NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SIZES, SOURCES, Set, TABLE, TARGETS,
-    ZONES,
+    UNTRACKED, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -77,9 +77,10 @@ pub(crate) fn router(definition: &Definition) -> String {
     // Nodes that briefly disagree about an address must not pass its packets back and forth.
     script.rule("forward", &format!("iifname \"{TUNNEL}*\" oifname \"{TUNNEL}*\" drop"));
     if definition.is_ingress {
-        script.ingress(definition)
+        script.ingress(definition);
     } else {
-        script.virtual_ips(definition)
+        script.virtual_ips(definition);
+        script.text += &format!("add table ip {TABLE}\n{}", UNTRACKED.declaration());
     }
     script.text
 }
@@ -105,6 +106,8 @@ pub(crate) fn arrivals(definition: &Definition) -> String {
 ///
 /// The router answers ARP with an Ethernet address that contains the next hop. It is a multicast address, since the kernel
 /// would drop a frame for a foreign unicast address before any rule of IP sees it.
+///
+/// The rule for [`UNTRACKED`] is in the same chain, because a chain of its own would cost much of what the rule saves.
 pub(crate) fn next_hops(definition: &Definition) -> String {
     let list = |show: fn(&Ipv4Net) -> String| {
         definition.gateways.iter().map(show).collect::<Vec<_>>().join(", ")
@@ -120,7 +123,7 @@ pub(crate) fn next_hops(definition: &Definition) -> String {
          @nh,64,16 set {NEXT_HOP_PREFIX} @nh,80,32 set @nh,112,32\n\
          add chain ip {TABLE} next_hop {{ type filter hook prerouting priority -300; policy accept; }}\n\
          flush chain ip {TABLE} next_hop\n\
-         add rule ip {TABLE} next_hop @ll,0,16 != {NEXT_HOP_PREFIX} accept\n\
+         add rule ip {TABLE} next_hop ip protocol @untracked notrack\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip daddr {{ {subnets} }} meta pkttype set host accept\n\
          add rule ip {TABLE} next_hop {has_next_hop} ip ttl > 1 jump {DUPLICATION_CHAIN}\n\
          add rule ip {TABLE} next_hop {has_next_hop} drop\n"

@@ -74,6 +74,9 @@ pub(crate) const RECIPIENTS: Set = Shape {
     ..Shape::new(["recipients"; 2], &[Type::Mac], &[Type::Mac])
 }
 .of(false);
+/// The protocols whose connections a router does not track. See [`super::tracking`].
+pub(crate) const UNTRACKED: Set =
+    Shape { family: Family::Ip, ..Shape::new(["untracked"; 2], &[Type::Protocol], &[]) }.of(false);
 /// In the host's namespace: the published ports.
 pub(crate) const PORTS: Set =
     Shape { table: HOST_TABLE, ..Shape::new(["ports"; 2], &[Type::Protocol, Type::Port], &[]) }
@@ -140,7 +143,11 @@ impl Set {
     /// The line of a script that creates the set unless it exists.
     pub(crate) fn declaration(self) -> String {
         let SetName { family, table, name } = self.name();
-        let family = if family == Family::Inet { "inet" } else { "netdev" };
+        let family = match family {
+            Family::Inet => "inet",
+            Family::Ip => "ip",
+            Family::Netdev => "netdev",
+        };
         let types = |types: &[Type]| {
             types.iter().map(|kind| kind.name(self.is_ipv6)).collect::<Vec<_>>().join(" . ")
         };

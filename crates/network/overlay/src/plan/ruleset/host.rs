@@ -31,7 +31,7 @@ pub(crate) fn host(entrance: IpAddr, has_ipv6: bool) -> String {
     // route_localnet lets the host reach published ports on 127.0.0.1. Tasks must not reach the host's loopback,
     // nor pass for it.
     for side in ["daddr", "saddr"] {
-        script.rule("raw", &format!("iifname \"{link}\" ip {side} 127.0.0.0/8 drop"));
+        script.rule("raw", &format!("ip {side} 127.0.0.0/8 iifname \"{link}\" drop"));
     }
     script.rule("postrouting", &format!("oifname \"{link}\" ip saddr 127.0.0.0/8 masquerade"));
     // The kernel can't forward packets for these addresses. A client that is refused on ::1 tries 127.0.0.1.
@@ -75,11 +75,18 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     // The port may carry tunnels of other programs too. The identifier follows the UDP header and four bytes.
     let vnis = vnis.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     let ours = format!("udp dport {port} @th,96,24 {{ {vnis} }}");
+    script.add("chain", "destination");
     if !local.is_unspecified() {
         // Nodes send to no other address.
-        script.rule("input", &format!("{ours} {ip} daddr != {local} counter drop"));
+        script.rule("destination", &format!("{ip} daddr != {local} counter drop"));
+        // Each rule takes its time from every packet. This one accepts the usual packet, as the others would.
+        if let Some(own) = interface {
+            let usual = format!("{ip} saddr @{name} {ip} daddr {local} iifname \"{own}\"");
+            script.rule("input", &format!("udp dport {port} {usual} accept"));
+        }
     }
-    script.rule("input", &format!("{ours} goto source"));
+    script.rule("input", &format!("{ours} goto destination"));
+    script.rule("destination", "goto source");
     // A container can forge a node's address. The data path's own interface may be a bridge with asymmetric routes.
     let not_own = interface.as_ref().map_or(String::new(), |own| format!("iifname != \"{own}\""));
     let forged =
@@ -96,8 +103,8 @@ pub(crate) fn vxlan(scope: &Scope, senders: impl Iterator<Item = IpAddr>) -> Str
     // A container's packet must not leave with this node's address, which the others trust. A node behind a NAT has
     // addresses that we don't know, so the destination says nothing.
     script.hook("masqueraded", "filter hook postrouting priority 110", "accept");
-    // The node's own packets, which are nearly all, skip the other rules. A tunnel's packet counts as coming from its
-    // device.
+    script.rule("masqueraded", "ct status & snat == 0 accept");
+    // The node's own packets may be translated. A tunnel's packet counts as coming from its device.
     script.rule("masqueraded", "meta iif 0 accept");
     script.rule("masqueraded", &format!("iifname \"{TUNNEL}*\" meta iifkind \"vxlan\" accept"));
     let as_node =

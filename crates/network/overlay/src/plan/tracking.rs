@@ -1,0 +1,19 @@
+//! Whether a router tracks connections.
+//!
+//! Only a connection to a virtual IP needs tracking, but nothing else tells its answers from other packets. So a router
+//! tracks everything from its network's first virtual IP on. Until then its packets are faster, and their connections
+//! take no room in the kernel's table.
+
+use super::entry::{Entries, Key};
+use super::ingress::{TCP, UDP};
+use super::sets::{Field, SIZES, UNTRACKED};
+
+/// The entries that turn tracking off. Without them a router tracks, which is always correct.
+pub(crate) fn exemptions() -> Entries {
+    [TCP, UDP].map(|protocol| UNTRACKED.element(&[Field::Protocol(protocol)], &[])).into()
+}
+
+/// Whether these entries of a router have a virtual IP.
+pub(crate) fn is_needed(entries: &Entries) -> bool {
+    entries.keys().any(|key| matches!(key, Key::Element(set, _) if *set.shape == SIZES))
+}
