@@ -16,7 +16,7 @@ use crate::Result;
 use crate::definition::Definition;
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
-use crate::plan::sets::{Set, UNTRACKED};
+use crate::plan::sets::{SHORTCUTS, Set};
 use crate::plan::{Holders, LostBackends, Plan, TUNNEL, tracking};
 use crate::view::Part;
 
@@ -95,7 +95,7 @@ impl Router {
         let parts = plan.parts();
         let (_, planned) = self.replan(plan, &parts);
         if !self.definition.is_ingress {
-            self.exemptions = self.read_set(UNTRACKED)?;
+            self.exemptions = self.read_sets(tracking::SETS)?;
             // A connection can outlast its virtual IP.
             if !tracking::is_needed(&found) && !tracking::is_needed(&planned) {
                 self.set_exemptions(tracking::exemptions())?;
@@ -159,17 +159,27 @@ impl Router {
                 link.map(|link| (Key::Route(destination.addr()), Value::Hop(link, gateway))),
             );
         }
-        for set in ruleset::sets(&self.definition) {
-            entries.extend(self.read_set(set)?);
+        for (key, mut value) in self.read_sets(ruleset::sets(&self.definition))? {
+            if let (Key::Element(set, _), Value::Bytes(index)) = (&key, &value)
+                && *set == SHORTCUTS
+                && let Some(link) =
+                    index.first_chunk().map(|it| u32::from_ne_bytes(*it)).and_then(name)
+            {
+                value = Value::Link(link);
+            }
+            entries.insert(key, value);
         }
         Ok(entries)
     }
 
-    fn read_set(&mut self, set: Set) -> Result<Entries> {
+    fn read_sets(&mut self, sets: impl IntoIterator<Item = Set>) -> Result<Entries> {
         let mut entries = Entries::new();
-        self.elements.list(set.name(), |Element { key, key_end, value }| {
-            entries.insert(Key::Element(set, [key, key_end].concat()), Value::Bytes(value.into()));
-        })?;
+        for set in sets {
+            self.elements.list(set.name(), |Element { key, key_end, value }| {
+                entries
+                    .insert(Key::Element(set, [key, key_end].concat()), Value::Bytes(value.into()));
+            })?;
+        }
         Ok(entries)
     }
 
@@ -217,11 +227,24 @@ impl Router {
         for (key, value) in &added {
             self.write_one(key, value, true)?;
         }
-        self.elements.change(&elements(&removed), &elements(&added))?;
+        let (old_links, new_links) = (self.link_indexes(&removed), self.link_indexes(&added));
+        let all = |plain, links| [elements(plain), elements(&Vec::from_iter(links))].concat();
+        self.elements.change(&all(&removed, &old_links), &all(&added, &new_links))?;
         for (key, value) in removed.iter().rev().filter(|(key, _)| !new.contains_key(key)) {
             self.write_one(key, value, false)?;
         }
         Ok(())
+    }
+
+    /// The elements that name links, as the kernel stores them. A link that its container has deleted has the index 0,
+    /// which leads nowhere.
+    fn link_indexes(&self, entries: &[(&Key, &Value)]) -> Entries {
+        let indexed = entries.iter().filter_map(|(key, value)| {
+            let Value::Link(name) = value else { return None };
+            let index = self.links.get(name).copied().unwrap_or_default();
+            Some(((*key).clone(), Value::Bytes(index.to_ne_bytes().into())))
+        });
+        indexed.collect()
     }
 
     /// Adds, replaces or removes an entry that is not an element.

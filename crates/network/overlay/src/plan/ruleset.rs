@@ -16,8 +16,8 @@ use super::balancing::INDEX_BITS_MAX;
 use super::recipients::{NEXT_HOP_PREFIX, PUBLISHED_PREFIX};
 use super::sets::{
     ANSWERS_TABLE, ARRIVALS_TABLE, BACKENDS, BALANCERS, CLASHES, DEPARTURES_TABLE, HAIRPINS, MARKS,
-    NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SIZES, SOURCES, Set, TABLE, TARGETS,
-    UNTRACKED, ZONES,
+    NODES, PORT_BACKENDS, PORT_SIZES, RECIPIENTS, REDIRECTS, SHORTCUTS, SIZES, SOURCES, Set, TABLE,
+    TARGETS, UNROUTED, UNTRACKED, ZONES,
 };
 use super::{HostLink, TUNNEL};
 use crate::definition::Definition;
@@ -50,7 +50,7 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
             &[ZONES, MARKS, NODES, REDIRECTS, SOURCES, BALANCERS],
         )
     } else {
-        (&[&SIZES, &BACKENDS, &HAIRPINS], &[])
+        (&[&SIZES, &BACKENDS, &HAIRPINS], &[SHORTCUTS])
     };
     let pairs =
         pairs.iter().flat_map(|shape| definition.families().map(|is_ipv6| shape.of(is_ipv6)));
@@ -61,8 +61,8 @@ pub(crate) fn sets(definition: &Definition) -> Vec<Set> {
 pub(crate) fn router(definition: &Definition) -> String {
     let mut script = Script::new(
         TABLE,
-        // These two maps belong to tables of the family `netdev`, which `return_path` and `arrivals` create.
-        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS].contains(set)),
+        // These maps belong to tables of the family `netdev`, which `return_path` and `arrivals` create.
+        sets(definition).into_iter().filter(|set| ![NODES, RECIPIENTS, SHORTCUTS].contains(set)),
     );
     // The ingress router is reachable from outside the swarm, so it forwards only what its rules accept.
     let policy = if definition.is_ingress { "drop" } else { "accept" };
@@ -85,19 +85,26 @@ pub(crate) fn router(definition: &Definition) -> String {
     script.text
 }
 
-/// The rule that accepts the frames for this node's containers. The kernel drops other frames that do not have the
+/// The rules that accept the frames for this node's containers. The kernel drops other frames that do not have the
 /// tunnel's own address. The tunnels must exist.
 pub(crate) fn arrivals(definition: &Definition) -> String {
     let table = format!("netdev {ARRIVALS_TABLE}");
     let mut script =
         format!("add table {table}\nflush table {table}\n{}", RECIPIENTS.declaration());
+    // The forwarding chain must see a SYN to limit the size of segments, and fragments must all take the same way.
+    let shortcut = (!definition.is_ingress).then(|| {
+        script += &(UNROUTED.declaration() + &SHORTCUTS.declaration());
+        "ip protocol @unrouted ip frag-off & 0x3fff == 0 tcp flags & syn == 0 \
+         fwd ip to ip daddr device ether daddr . ip daddr map @shortcuts"
+    });
+    let acceptance = "ether daddr set ether daddr map @recipients meta pkttype set host";
     let further = definition.further_tunnels().map(|(name, _)| (format!("arrivals_{name}"), name));
     for (chain, device) in [("arrivals".to_owned(), TUNNEL.to_owned())].into_iter().chain(further) {
-        let _ = write!(
-            script,
-            "add chain {table} {chain} {{ type filter hook ingress device \"{device}\" priority 0; policy accept; }}\n\
-             add rule {table} {chain} ether daddr set ether daddr map @recipients meta pkttype set host\n"
-        );
+        let hook = format!("type filter hook ingress device \"{device}\" priority 0");
+        let _ = writeln!(script, "add chain {table} {chain} {{ {hook}; policy accept; }}");
+        for rule in shortcut.into_iter().chain([acceptance]) {
+            let _ = writeln!(script, "add rule {table} {chain} {rule}");
+        }
     }
     script
 }

@@ -1,16 +1,21 @@
 //! Whether a router tracks connections.
 //!
 //! Only a connection to a virtual IP needs tracking, but nothing else tells its answers from other packets. So a router
-//! tracks everything from its network's first virtual IP on. Until then its packets are faster, and their connections
-//! take no room in the kernel's table.
+//! tracks everything from its network's first virtual IP on. Until then connections take no room in the kernel's table,
+//! and TCP from other nodes goes from the tunnel straight to its container's link.
 
 use super::entry::{Entries, Key};
 use super::ingress::{TCP, UDP};
-use super::sets::{Field, SIZES, UNTRACKED};
+use super::sets::{Field, SIZES, Set, UNROUTED, UNTRACKED};
+
+/// The sets that hold the [`exemptions`].
+pub(crate) const SETS: [Set; 2] = [UNTRACKED, UNROUTED];
 
 /// The entries that turn tracking off. Without them a router tracks, which is always correct.
 pub(crate) fn exemptions() -> Entries {
-    [TCP, UDP].map(|protocol| UNTRACKED.element(&[Field::Protocol(protocol)], &[])).into()
+    [(UNTRACKED, TCP), (UNTRACKED, UDP), (UNROUTED, TCP)]
+        .map(|(set, protocol)| set.element(&[Field::Protocol(protocol)], &[]))
+        .into()
 }
 
 /// Whether these entries of a router have a virtual IP.

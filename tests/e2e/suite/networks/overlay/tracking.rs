@@ -7,14 +7,24 @@ use swarm_testkit::{Daemon, Engine};
 use super::{await_addresses, client, serve};
 use crate::support::probe::swarm;
 
-/// The number of connections that a node's router of the network `net` tracks.
-fn tracked(node: &Daemon) -> usize {
+/// Reads a file of `/proc` in a node's router of the network `net`.
+fn read_in_router(node: &Daemon, path: &str) -> String {
     let id = node.docker_line("network inspect --format {{.Id}} net").ok();
     let directory = node.host().directory().display();
     let router = format!("/proc/{}/root{directory}/exec/routers/{id}/netns", node.pid());
-    let count = || std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_count");
-    let count = netns::run_in(router, count).expect("the router").expect("a setting");
+    netns::run_in(router, || std::fs::read_to_string(path)).expect("the router").expect("a file")
+}
+
+fn tracked(node: &Daemon) -> usize {
+    let count = read_in_router(node, "/proc/sys/net/netfilter/nf_conntrack_count");
     count.trim().parse().expect("a number")
+}
+
+/// The counter `ForwDatagrams`.
+fn routed(node: &Daemon) -> usize {
+    let counters = read_in_router(node, "/proc/thread-self/net/snmp");
+    let counter = counters.lines().nth(1).and_then(|ip| ip.split(' ').nth(6));
+    counter.expect("a counter").parse().expect("a number")
 }
 
 #[test]
@@ -31,7 +41,11 @@ fn the_first_virtual_ip_turns_tracking_on_and_breaks_no_connection() {
     let task = (await_addresses(&from, "direct", 1)[0], 80);
     from.await_answer(task);
     let direct = from.connect(task).expect("a connection");
-    direct.ask(1).expect("an answer");
+    let before = routed(&cluster[0]);
+    for _ in 0..100 {
+        direct.ask(1).expect("an answer");
+    }
+    assert!((100..200).contains(&(routed(&cluster[0]) - before)), "only the requests are routed");
     assert_eq!(tracked(&cluster[0]), 0);
 
     serve(&cluster[0], "balanced", 1, remote);
