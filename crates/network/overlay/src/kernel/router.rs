@@ -96,8 +96,8 @@ impl Router {
         let (_, planned) = self.replan(plan, &parts);
         if !self.definition.is_ingress {
             self.exemptions = self.read_sets(tracking::SETS)?;
-            // A connection can outlast its virtual IP.
-            if !tracking::is_needed(&found) && !tracking::is_needed(&planned) {
+            // Only a new router has no connection that has outlasted its virtual IP.
+            if found.is_empty() && !tracking::is_needed(&planned) {
                 self.set_exemptions(tracking::exemptions())?;
             }
         }

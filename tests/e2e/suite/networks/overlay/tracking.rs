@@ -1,8 +1,8 @@
 //! A router tracks connections only once its network has a virtual IP.
 
-use swarm_e2e::{allow_slow_restarts, assert_networks_agree, can_run};
+use swarm_e2e::{PATIENCE, allow_slow_restarts, assert_networks_agree, can_run};
 use swarm_network::netns;
-use swarm_testkit::{Daemon, Engine};
+use swarm_testkit::{Daemon, Engine, wait_until};
 
 use super::{await_addresses, client, serve};
 use crate::support::probe::swarm;
@@ -48,13 +48,21 @@ fn the_first_virtual_ip_turns_tracking_on_and_breaks_no_connection() {
     assert!((100..200).contains(&(routed(&cluster[0]) - before)), "only the requests are routed");
     assert_eq!(tracked(&cluster[0]), 0);
 
-    serve(&cluster[0], "balanced", 1, remote);
+    // The task ignores this signal, and so outlasts its service.
+    serve(
+        &cluster[0],
+        "balanced",
+        1,
+        &format!("{remote} --stop-signal WINCH --stop-grace-period 5m"),
+    );
     let virtual_ip = (await_addresses(&from, "balanced", 1)[0], 80);
     from.await_answer(virtual_ip);
     let balanced = from.connect(virtual_ip).expect("a connection");
     assert_ne!(tracked(&cluster[0]), 0);
     direct.download(1 << 20).expect("the older connection");
 
+    cluster[0].docker_line("service rm balanced").ok();
+    wait_until(PATIENCE, "the end of the name", || from.resolve("balanced").err());
     assert_eq!(cluster[0].stop(), 0);
     cluster[0].restart();
     assert_networks_agree(&cluster[0]);
