@@ -71,15 +71,16 @@ pub(crate) fn set_aside_orphans(options: &Options, to: Side) -> anyhow::Result<(
     Ok(())
 }
 
-/// Whether a container of our daemon runs, which it can do without the daemon.
-pub(crate) fn has_shims(options: &Options, exec_root: &Path) -> bool {
+/// The process IDs of the shims of our daemon's containers, which run without the daemon too.
+pub(crate) fn shims(options: &Options, exec_root: &Path) -> Vec<String> {
     let is_own = |argument: &str| {
         [exec_root, &options.data_root].iter().any(|root| Path::new(argument).starts_with(root))
     };
-    std::fs::read_dir("/proc").into_iter().flatten().flatten().any(|process| {
+    let shims = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter(|process| {
         let read = |name| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
         read("comm").trim() == "swarm-shim" && read("cmdline").split('\0').any(is_own)
-    })
+    });
+    shims.map(|process| process.file_name().display().to_string()).collect()
 }
 
 /// Moves the data of a stopped dockerd. Returns whether all has moved. A volume that stays is an error.

@@ -126,7 +126,7 @@ impl Handover<'_> {
         // be awaited.
         let works =
             self.old.info()?.is_some_and(|it| it.swarm.local_node_state == Membership::Active);
-        if !journal.is_evacuated || works || self.has_containers() {
+        if !journal.is_evacuated || works || !self.shims().is_empty() {
             self.old.start(journal.starter)?;
             self.old.await_membership(&mut self.key)?;
             if journal.availability.is_some() {
@@ -155,7 +155,11 @@ impl Handover<'_> {
         say(&format!("Stopping {}", name(self.old.side)));
         self.old.stop(journal.starter)?;
         until("the end of the containers", PATIENCE, || {
-            ensure!(!self.has_containers(), "some still run; is --exec-root right?");
+            let shims = self.shims().join(", ");
+            ensure!(
+                shims.is_empty(),
+                "their shims still run as the processes {shims}; is --exec-root right?"
+            );
             Ok(true)
         })
     }
@@ -172,9 +176,12 @@ impl Handover<'_> {
         journal.save(&self.options.data_root)
     }
 
-    /// Whether containers have outlived the old daemon, as only ours do.
-    fn has_containers(&self) -> bool {
-        self.old.side == Side::Ours && data::has_shims(self.options, &self.flags.exec_root)
+    /// The shims of the containers that have outlived the old daemon, as only ours do.
+    fn shims(&self) -> Vec<String> {
+        match self.old.side {
+            Side::Ours => data::shims(self.options, &self.flags.exec_root),
+            Side::Dockerd => Vec::new(),
+        }
     }
 
     fn enter_new_daemon(&mut self, journal: &mut Journal) -> anyhow::Result<()> {

@@ -13,6 +13,10 @@ use crate::daemon::Starter;
 use crate::plan::Tenant;
 
 pub(crate) const FORMAT_VERSION: u32 = 1;
+/// A file that keeps room for the journal's next version, so that a node with a full disk can still go back.
+const RESERVE: &str = "takeover.reserve";
+/// For services that come to the node later.
+const RESERVE_EXTRA_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Journal {
@@ -46,12 +50,25 @@ impl Journal {
     }
 
     pub(crate) fn save(&self, data_root: &Path) -> anyhow::Result<()> {
-        let path = path(data_root);
-        file::replace(&path, &serde_json::to_vec_pretty(self)?, 0o600, Durability::Synced)
-            .with_context(|| format!("writing {}", path.display()))
+        let (path, reserve) = (path(data_root), data_root.join(RESERVE));
+        let bytes = serde_json::to_vec_pretty(self)?;
+        let write = |path, bytes| file::replace(path, bytes, 0o600, Durability::Synced);
+        let filling = vec![b' '; bytes.len() + RESERVE_EXTRA_BYTES];
+        let written = if path.exists() {
+            write(&path, &bytes).or_else(|error| match error.kind() {
+                ErrorKind::StorageFull => {
+                    file::remove(&reserve).and_then(|()| write(&path, &bytes))
+                }
+                _ => Err(error),
+            })
+        } else {
+            write(&reserve, &filling).and_then(|()| write(&path, &bytes))
+        };
+        written.with_context(|| format!("writing {}", path.display()))
     }
 
     pub(crate) fn remove(data_root: &Path) -> std::io::Result<()> {
+        file::remove(&data_root.join(RESERVE))?;
         file::remove(&path(data_root))?;
         file::sync_parent(&path(data_root))
     }

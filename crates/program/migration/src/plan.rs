@@ -185,12 +185,13 @@ impl Plan {
         if service.job_status.is_some() || !nodes.iter().any(changes) {
             return;
         }
+        let home = survey.nodes.iter().find(|node| node.id == *nodes[0]).map_or("", Node::name);
         let has_data = has_local_data(template);
         let is_tied = service.spec.labels.contains_key("swarm.volumes") || names_its_node(template);
         let care = match service.spec.mode.replicated.as_ref().map(|mode| mode.replicas) {
             None => Care::Waits,
             Some(1) if has_data => {
-                warn("has one replica with local data, and pauses until its node is back");
+                warn(&format!("has one replica with local data, and pauses while {home} changes"));
                 if is_tied { Care::Moves } else { Care::Pinned }
             }
             Some(1) if !is_tied => {
@@ -198,7 +199,7 @@ impl Plan {
                 Care::Moves
             }
             Some(_) if is_tied && nodes.iter().all(|node| *node == nodes[0]) => {
-                warn("runs on one node only, and pauses until that node is back");
+                warn(&format!("runs on one node only, and pauses while {home} changes"));
                 Care::Moves
             }
             Some(replicas) => {

@@ -291,7 +291,7 @@ fn a_takeover_that_goes_on_after_the_loss_of_another_manager_keeps_the_quorum() 
 
 #[test]
 #[ignore = "long: two changes of daemons"]
-fn images_that_do_not_fit_stop_a_takeover_before_it_copies_anything() {
+fn images_that_do_not_fit_stop_a_takeover_and_a_full_disk_lets_it_go_back() {
     if !can_take_over() {
         return;
     }
@@ -307,6 +307,7 @@ fn images_that_do_not_fit_stop_a_takeover_before_it_copies_anything() {
     assert!(plan.contains("a copy of the images needs up to"), "{plan}");
     let said = node.change_with_status(&[], 1);
     assert!(said.contains("not enough space in") && !said.contains("moved"), "{said}");
+    node.host().shell(&format!("cat /dev/zero >{root}/filling")).refused();
     node.change(&[UNDO]);
     assert_eq!((settings(&node), words(&node)), (before, 2));
 }

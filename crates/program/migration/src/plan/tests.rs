@@ -6,7 +6,7 @@ use super::*;
 
 fn node(name: &str, manager: Option<(bool, &str)>) -> Node {
     let status = manager.map(|(leads, state)| json!({ "Leader": leads, "Reachability": state }));
-    from_value(json!({ "ID": name, "ManagerStatus": status, "Status": { "State": "ready" } }))
+    from_value(json!({ "ID": name, "Description": { "Hostname": name }, "ManagerStatus": status, "Status": { "State": "ready" } }))
         .expect("a node")
 }
 
@@ -40,10 +40,15 @@ fn each_service_gets_the_care_that_keeps_its_data_and_its_requests() {
     let read_only = json!({ "Type": "bind", "Source": "/srv", "ReadOnly": true });
     let any = "node.role==manager";
     for (spec, nodes, care, warning) in [
-        (spec(1, &volume, any), &["a"][..], Some(Care::Pinned), "pauses until its node is back"),
-        (spec(1, &directory, any), &["a"], Some(Care::Pinned), "pauses until its node is back"),
-        (spec(1, &volume, "node.hostname == a"), &["a"], Some(Care::Moves), "pauses until"),
-        (spec(1, &volume, any), &["b"], None, "pauses until its node is back"),
+        (spec(1, &volume, any), &["a"][..], Some(Care::Pinned), "pauses while a changes"),
+        (spec(1, &directory, any), &["a"], Some(Care::Pinned), "pauses while a changes"),
+        (
+            spec(1, &volume, "node.hostname == a"),
+            &["a"],
+            Some(Care::Moves),
+            "pauses while a changes",
+        ),
+        (spec(1, &volume, any), &["b"], None, "pauses while b changes"),
         (spec(1, &nfs, any), &["a"], Some(Care::Moves), "pauses while it moves"),
         (spec(1, &socket, any), &["a"], Some(Care::Moves), "pauses while it moves"),
         (spec(2, &read_only, any), &["a", "b"], Some(Care::Moves), ""),
