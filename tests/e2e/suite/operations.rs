@@ -23,4 +23,5 @@ mod split_swarms;
 mod status;
 mod stock_engines;
 mod suspended_managers;
+mod upgrade;
 mod worker_connections;

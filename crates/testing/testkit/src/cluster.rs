@@ -1,8 +1,10 @@
 //! Several daemons of ours on the hosts of one lab.
 
 use std::ops::{Index, IndexMut};
+use std::path::Path;
 
-use crate::{Daemon, Engine, Lab};
+use crate::swarm::UMASK;
+use crate::{Daemon, Engine, Lab, swarm_binary};
 
 /// Daemons `node1`, `node2` and so on; `cluster[0]` is the first.
 #[derive(Debug)]
@@ -14,13 +16,14 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `count` daemons that do not form a swarm yet.
     pub fn start(count: usize) -> Self {
-        Self::start_with(count, &[])
+        Self::start_from(&swarm_binary(), count, &[])
     }
 
-    fn start_with(count: usize, flags: &[&str]) -> Self {
+    fn start_from(executable: &Path, count: usize, flags: &[&str]) -> Self {
         let lab = Lab::new();
         let daemons = (1..=count)
-            .map(|number| Daemon::start(lab.host(&format!("node{number}")), flags))
+            .map(|number| lab.host(&format!("node{number}")))
+            .map(|host| Daemon::start_from(executable.into(), host, UMASK, flags))
             .collect();
         Self { daemons, lab }
     }
@@ -37,7 +40,12 @@ impl Cluster {
 
     /// Like [`Cluster::swarm_of`], with these flags for each daemon.
     pub fn swarm_with(managers: usize, workers: usize, flags: &[&str]) -> Self {
-        let cluster = Self::start_with(managers + workers, flags);
+        Self::swarm_from(&swarm_binary(), managers, workers, flags)
+    }
+
+    /// Like [`Cluster::swarm_with`], with another executable than the one under test.
+    pub fn swarm_from(executable: &Path, managers: usize, workers: usize, flags: &[&str]) -> Self {
+        let cluster = Self::start_from(executable, managers + workers, flags);
         let manager = cluster[0].host().address().to_string();
         cluster[0].docker(&["swarm", "init", "--advertise-addr", &manager]).ok();
         let token = |role: &str| cluster[0].docker(&["swarm", "join-token", "--quiet", role]).ok();

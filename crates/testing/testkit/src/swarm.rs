@@ -13,6 +13,7 @@ use crate::{Engine, Host, wait_closely, wait_until};
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const UMASK: u32 = 0o022;
 
 /// The executable under test: `SWARM_BIN`, or the one that was built next to the test.
 pub fn swarm_binary() -> PathBuf {
@@ -58,14 +59,18 @@ impl Daemon {
     /// Starts the daemon on a host, with additional flags, and waits for its API. Its directories and its cgroup parent are set
     /// already.
     pub fn start(host: Host, flags: &[&str]) -> Self {
-        Self::start_with_umask(host, 0o022, flags)
+        Self::start_with_umask(host, UMASK, flags)
     }
 
     /// Like [`Daemon::start`], but from a shell with this umask.
     pub fn start_with_umask(host: Host, umask: u32, flags: &[&str]) -> Self {
+        Self::start_from(swarm_binary(), host, umask, flags)
+    }
+
+    pub(crate) fn start_from(executable: PathBuf, host: Host, umask: u32, flags: &[&str]) -> Self {
         let flags = flags.iter().map(ToString::to_string).collect();
         let umask = format!("{umask:03o}");
-        let mut daemon = Self { host, executable: swarm_binary(), flags, umask, child: None };
+        let mut daemon = Self { host, executable, flags, umask, child: None };
         daemon.launch();
         daemon
     }

@@ -1,0 +1,111 @@
+//! The nodes of a release are upgraded one by one while clients use their services. `./dev upgrade` builds the release.
+
+#![expect(clippy::print_stdout, reason = "figures for runs with --nocapture")]
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use swarm_e2e::{PATIENCE, assert_networks_agree, await_output, await_running, can_run, processes};
+use swarm_testkit::{Cluster, Daemon, Engine, optional, swarm_binary, wait_until};
+
+use super::managers::leader;
+use crate::support::probe::{IMAGE, Place, image_tar};
+use crate::support::traffic::Traffic;
+
+const MANAGERS: usize = 3;
+const NODES: usize = 4;
+/// Each service has a network of its own name with these options, and a task on every node.
+const SERVICES: [(&str, &str, u16); 2] = [("plain", "", 8080), ("sealed", "--opt encrypted", 8081)];
+/// Three seconds of each client's requests.
+const REQUESTS_BETWEEN_STEPS: usize = 30;
+
+fn create_services(cluster: &Cluster) {
+    let manager = &cluster[0];
+    for (name, options, port) in SERVICES {
+        manager
+            .docker_line(&format!("network create -d overlay --attachable {options} {name}"))
+            .ok();
+        let create = format!(
+            "service create --detach --name {name} --mode global --network {name} --publish {port}:80 \
+             --hostname {{{{.Node.Hostname}}}} --health-interval 1s --health-cmd"
+        );
+        let rest = vec!["probe --check 80", IMAGE, "probe", "--tcp", "80"];
+        manager.docker(&[create.split_whitespace().collect(), rest].concat()).ok();
+        await_running(manager, name, NODES);
+    }
+}
+
+/// Starts clients of each service that use this node: from outside through ingress, and from a container through the
+/// virtual IP.
+fn start_clients(node: &Daemon, outside: &Place) -> Vec<Traffic> {
+    let mut clients = Vec::new();
+    for (name, _, port) in SERVICES {
+        let client = format!("{name}-client");
+        node.docker_line(&format!("run -d --name {client} --network {name} {IMAGE} sleep 1000"))
+            .ok();
+        let inside = Place::container(node, &client);
+        // The resolver is part of the daemon, so clients keep the address while the daemon restarts.
+        let virtual_ip = wait_until(PATIENCE, "the name", || inside.resolve(name).ok()?.pop());
+        let ingress = (node.host().address(), port);
+        for (from, to) in [(inside, (virtual_ip, 80)), (outside.clone(), ingress)] {
+            let mut hosts = BTreeSet::new();
+            wait_until(PATIENCE, "an answer of every task", || {
+                hosts.insert(from.await_answer(to).host);
+                (hosts.len() == NODES).then_some(())
+            });
+            clients.push(Traffic::start(move || from.ask(to).map(drop)));
+        }
+    }
+    clients
+}
+
+fn await_healthy_nodes(manager: &Daemon) {
+    let states = ["node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}"];
+    await_output(manager, &states, |states| {
+        states.matches("Ready").count() == NODES && !states.contains("Unreachable")
+    });
+}
+
+/// The steps are those of `docs/guide/operations/upgrade.md`.
+#[test]
+#[ignore = "long: needs the executable of a release"]
+fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
+    let released = std::env::var_os("RELEASED_BIN").map(PathBuf::from);
+    if !(can_run() && optional(released.is_some(), "needs RELEASED_BIN; use ./dev upgrade")) {
+        return;
+    }
+    let mut cluster =
+        Cluster::swarm_from(&released.expect("a path"), MANAGERS, NODES - MANAGERS, &[]);
+    cluster.load(&image_tar());
+    create_services(&cluster);
+    let outside = cluster.lab().host("outside");
+    let from = Place::host(&outside);
+    let clients: Vec<Traffic> =
+        cluster.daemons().iter().flat_map(|node| start_clients(node, &from)).collect();
+    let containers =
+        |cluster: &Cluster| cluster.daemons().iter().map(processes).collect::<Vec<_>>();
+    let before = containers(&cluster);
+
+    cluster[0].docker_line("swarm update --dispatcher-heartbeat 1m").ok();
+    let leader = leader(&cluster, 0);
+    let mut order: Vec<usize> = (0..NODES).collect();
+    order.sort_by_key(|node| (*node >= MANAGERS, *node == leader));
+    for node in order {
+        assert_eq!(cluster[node].stop(), 0);
+        cluster[node].restart_from(swarm_binary());
+        await_healthy_nodes(&cluster[node.min(MANAGERS - 1)]);
+        clients[0].await_more(REQUESTS_BETWEEN_STEPS);
+    }
+    cluster[0].docker_line("swarm update --dispatcher-heartbeat 5s").ok();
+    clients[0].await_more(REQUESTS_BETWEEN_STEPS);
+    assert_eq!(containers(&cluster), before);
+    assert_networks_agree(&cluster[0]);
+
+    // The new daemons must also be able to replace what the old ones have started.
+    for (name, ..) in SERVICES {
+        let update = "service update --force --update-order start-first --update-monitor 1s";
+        cluster[0].docker_line(&format!("{update} --update-parallelism 2 --quiet {name}")).ok();
+    }
+    let requests: usize = clients.into_iter().map(Traffic::end).sum();
+    println!("none of {requests} requests failed");
+}
