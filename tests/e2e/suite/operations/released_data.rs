@@ -95,6 +95,11 @@ fn every_container_of_a07f7e5b_starts() {
     check_recording("released/a07f7e5b.tar.gz", Counts { containers: 53, tasks: 5 });
 }
 
+#[test]
+fn every_container_of_bbc6ac3e_starts() {
+    check_recording("released/bbc6ac3e.tar.gz", Counts { containers: 53, tasks: 6 });
+}
+
 /// a07f7e5b rewrote the records that it found, so they no longer look like those of the first release.
 #[test]
 #[ignore = "long: a variant of the test for 098b326"]
