@@ -96,8 +96,7 @@ impl Router {
         let (_, planned) = self.replan(plan, &parts);
         if !self.definition.is_ingress {
             self.exemptions = self.read_sets(tracking::SETS)?;
-            // Only a new router has no connection that has outlasted its virtual IP.
-            if found.is_empty() && !tracking::is_needed(&planned) {
+            if tracking::may_stop(&found, &planned) {
                 self.set_exemptions(tracking::exemptions())?;
             }
         }

@@ -11,6 +11,11 @@ use super::sets::{Field, SIZES, Set, UNROUTED, UNTRACKED};
 /// The sets that hold the [`exemptions`].
 pub(crate) const SETS: [Set; 2] = [UNTRACKED, UNROUTED];
 
+/// Whether a router may stop tracking. Only a new one has no connection that has outlasted its virtual IP.
+pub(crate) fn may_stop(found: &Entries, planned: &Entries) -> bool {
+    found.is_empty() && !is_needed(planned)
+}
+
 /// The entries that turn tracking off. Without them a router tracks, which is always correct.
 pub(crate) fn exemptions() -> Entries {
     [(UNTRACKED, TCP), (UNTRACKED, UDP), (UNROUTED, TCP)]
