@@ -1,6 +1,10 @@
 //! The kernel's network settings, in the namespace of the calling thread.
+//!
+//! Looking up a setting takes longer with every namespace of the machine, so a change does it only once.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use crate::{Error, Result};
@@ -9,16 +13,24 @@ const ROOT: &str = "/proc/sys/net";
 
 /// Changes a setting such as `ipv4/ip_forward`. If it has the value already, it need not be writable.
 pub fn set(name: &str, value: &str) -> Result<()> {
-    if has(name, value) {
-        return Ok(());
-    }
     let path = Path::new(ROOT).join(name);
-    fs::write(&path, value).map_err(|source| Error::Setting { path, source })
+    match change(&path, value) {
+        Err(source) if !has(name, value) => Err(Error::Setting { path, source }),
+        _ => Ok(()),
+    }
 }
 
 /// Like [`set`], but does nothing if the kernel lacks the setting, as a kernel without IPv6 does.
 pub fn set_if_present(name: &str, value: &str) -> Result<()> {
-    if exists(name) { set(name, value) } else { Ok(()) }
+    set(name, value).or_else(|error| if exists(name) { Err(error) } else { Ok(()) })
+}
+
+/// Writes only a different value, since writing some settings resets others.
+fn change(path: &Path, value: &str) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(path)?;
+    let mut present = String::new();
+    file.read_to_string(&mut present)?;
+    if present.trim() == value { Ok(()) } else { file.write_all_at(value.as_bytes(), 0) }
 }
 
 /// Whether a setting has this value.
