@@ -14,7 +14,7 @@ pub(crate) const MANAGER: &str = "manager at rest, resident";
 pub(crate) const WORKER: &str = "worker at rest, resident";
 pub(crate) const SHIM_PRIVATE: &str = "a container's shim, private";
 /// How long the daemons are idle before their memory is measured.
-const REST: Duration = Duration::from_secs(5);
+const REST: Duration = Duration::from_secs(15);
 
 /// Measures the idle daemons of a swarm without services: a manager and a worker.
 pub(super) fn at_rest(side: &mut Side) -> Result<Vec<Samples>> {

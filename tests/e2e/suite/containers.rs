@@ -8,3 +8,4 @@ mod exec;
 mod listing;
 mod log_drivers;
 mod lost_shim;
+mod spawner;

@@ -212,7 +212,6 @@ impl Bundles {
             ends_with_attachers: attachers == Attachers::Owner,
             mount_label: record.selinux.as_ref().map(|labels| labels.mount.clone()),
             stop: Some(stop_settings(record, &self.machine.current_config())),
-            host_executable: Some(self.machine.executable.original().clone()),
             ..ShimConfig::default()
         })
     }

@@ -26,6 +26,7 @@ use swarm_oci::spec::user::ProcessUser;
 use swarm_oci::spec::{capabilities, process, user};
 use swarm_shim::{
     CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LaunchReply, ShimConfig,
+    ShimRequest,
 };
 use tokio::net::unix::OwnedWriteHalf;
 
@@ -158,7 +159,7 @@ impl Execs {
             return Err((launch_error("Cwd must be an absolute path", 126), 126));
         }
         write_directory(exec, container, directory, size, detach).map_err(system)?;
-        let reply = self.machine.launch_shim("exec", directory);
+        let reply = self.machine.launch_shim(ShimRequest::Exec(directory.to_owned()));
         let pid = match reply.await.map_err(system)? {
             LaunchReply { pid: Some(pid), .. } => pid,
             LaunchReply { error, exit_code, .. } => {

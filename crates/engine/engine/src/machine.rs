@@ -1,6 +1,7 @@
 //! [`Machine`]: what all parts of the engine know about the machine that they run on.
 
 mod applets;
+mod shims;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ pub(crate) struct Machine {
     pub(crate) config: EngineConfig,
     reloaded: Mutex<Arc<EngineConfig>>,
     pub(crate) executable: ReadOnlyExecutable,
+    spawner: tokio::sync::Mutex<Option<shims::Spawner>>,
     pub(crate) cgroups: CgroupLayout,
     pub(crate) limit_support: LimitSupport,
 }
@@ -29,7 +31,8 @@ impl Machine {
         let cgroups = CgroupLayout::detect().map_err(io_error("reading cgroup mounts"))?;
         let limit_support = LimitSupport::detect(&cgroups);
         let reloaded = Mutex::new(Arc::new(config.clone()));
-        Ok(Self { config, reloaded, executable, cgroups, limit_support })
+        let spawner = tokio::sync::Mutex::default();
+        Ok(Self { config, reloaded, executable, spawner, cgroups, limit_support })
     }
 
     /// The settings after the last reload.

@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 use swarm_log_drivers::Forwarding;
 use swarm_oci::cgroup::{BlockIoLimits, CgroupLayout};
 
-use crate::executable::HostFile;
-
 /// The file in the bundle that holds the [`ShimConfig`].
 pub const CONFIG_FILE: &str = "shim.json";
 /// The shim's socket in the bundle.
@@ -20,6 +18,8 @@ pub const SOCKET_FILE: &str = "shim.sock";
 pub const EXEC_DIRECTORY: &str = "exec";
 /// The file in such a directory that holds the [`ExecCommand`].
 pub const EXEC_FILE: &str = "exec.json";
+/// The shim's standard error.
+pub const SHIM_LOG_FILE: &str = "shim.log";
 /// The bundle's seccomp filters in the kernel's format, one after another, each with its length.
 pub const SECCOMP_FILE: &str = "seccomp.bpf";
 
@@ -60,7 +60,7 @@ pub struct ShimConfig {
     /// The host's hierarchies. Without them, each exec and health check reads the mounts of all containers.
     #[serde(default)]
     pub cgroup_layout: Option<CgroupLayout>,
-    /// cgroups (directories) that the shim itself moves to once the container runs.
+    /// The cgroups (directories) of shims and proxies.
     pub shim_cgroups: Vec<PathBuf>,
     /// The container's cgroup (a directory) if cgroup v2, which has no devices controller, needs a program instead.
     #[serde(default)]
@@ -104,9 +104,6 @@ pub struct ShimConfig {
     pub stop: Option<StopSettings>,
     /// Whether to bring the loopback interface up.
     pub loopback: bool,
-    /// The executable that the monitor runs from: this one, under a name that keeps the file busy.
-    #[serde(default)]
-    pub host_executable: Option<HostFile>,
 }
 
 /// How a container is stopped.

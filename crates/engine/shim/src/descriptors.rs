@@ -18,8 +18,7 @@ pub(super) fn close_inherited() {
     close_all_but(&[]);
 }
 
-/// Closes every file except the standard streams and `kept`. The caller must not use or drop any other afterwards, so it
-/// must end in an exec or an exit.
+/// Closes every file except the standard streams and `kept`. The caller must not use or drop any other afterwards.
 ///
 /// Close-on-exec is not enough: until the exec, a path of the container can lead through `/proc/self/fd` into any
 /// directory that is open.

@@ -27,9 +27,9 @@ use super::{runtime, sys, terminal};
 /// The container's bundle, seen from the directory.
 const BUNDLE: &str = "../..";
 
-/// Runs the program of a directory. On success, the process continues as its monitor and never returns from here.
-pub(super) fn run(directory: &str) -> i32 {
-    supervise(directory, launch(Path::new(directory)))
+/// Runs the program of a directory, and monitors it until it ends.
+pub(super) fn run(directory: &Path) -> i32 {
+    supervise(directory, launch(directory))
 }
 
 fn launch(directory: &Path) -> Result<(ShimConfig, Launched, UnixListener), Failure> {

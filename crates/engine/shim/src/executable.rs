@@ -8,14 +8,13 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, OFlag, ResolveFlag, SealFlag, fcntl};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use serde::{Deserialize, Serialize};
 use swarm_base::error::{Result, io as io_error};
 use swarm_files::overlay::{escape, is_mount_point};
 use swarm_files::root::open_resolved;
@@ -52,11 +51,17 @@ impl ReadOnlyExecutable {
     }
 }
 
+impl AsFd for ReadOnlyExecutable {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+}
+
 /// A file on the host that may have been replaced since.
 ///
 /// Processes that run from the protected file do not keep the original busy, so it could be overwritten in place while
-/// they run. Processes that outlive the daemon therefore run from the original.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// they run. The keeper prevents that for shims. Other processes that outlive the daemon run from the original.
+#[derive(Debug)]
 pub struct HostFile {
     path: PathBuf,
     device: u64,

@@ -1,59 +1,53 @@
 //! The shim's first half: creates and starts the container, replies to the daemon and becomes the monitor.
 
-use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
-use super::bundle::{CONFIG_FILE, EXEC_FILE, LaunchReply, SOCKET_FILE, ShimConfig};
+use super::bundle::{CONFIG_FILE, LaunchReply, SOCKET_FILE, ShimConfig};
 use super::failure::{Failure, internal};
+use super::mount_stage::EmptyNamespace;
 use super::streams::Launched;
-use super::{keyring, logger, monitor, runtime, sys};
-use crate::executable::HostFile;
+use super::{descriptors, keyring, logger, monitor, runtime, sys};
 
-/// How long to wait for a command to end before executing the monitor, which takes about as long.
-const SHORT_RUN: Duration = Duration::from_millis(3);
-const SHORT_RUN_POLL_INTERVAL: Duration = Duration::from_micros(100);
-
-/// Launches the bundle's container. On success, the process continues as the monitor and never returns from here.
-pub(super) fn run(bundle: &str) -> i32 {
-    supervise(bundle, launch(Path::new(bundle)))
+/// Launches the bundle's container, and monitors it until it ends.
+pub(super) fn run(bundle: &Path, empty: Option<EmptyNamespace>) -> i32 {
+    supervise(bundle, launch(bundle, empty))
 }
 
 /// Replies to the daemon, and becomes the monitor of what was launched.
 pub(super) fn supervise(
-    bundle: &str,
+    bundle: &Path,
     launched: Result<(ShimConfig, Launched, UnixListener), Failure>,
 ) -> i32 {
-    match launched {
-        Ok((config, launched, listener)) => {
-            reply(&LaunchReply { pid: Some(launched.pid), error: None, exit_code: 0 });
-            let error = become_monitor(bundle, &config, &launched, &listener);
-            // Without a monitor, nothing would supervise the container.
-            let _ = nix::sys::signal::kill(
-                nix::unistd::Pid::from_raw(launched.pid),
-                nix::sys::signal::Signal::SIGKILL,
-            );
-            let _ = writeln!(io::stderr(), "shim: cannot execute itself: {error}");
-            1
-        }
+    let (config, launched, listener) = match launched {
+        Ok(launched) => launched,
         Err(failure) => {
-            reply(&LaunchReply {
-                pid: None,
-                error: Some(failure.message),
-                exit_code: failure.exit_code,
-            });
-            1
+            refuse(io::stdout(), failure);
+            return 1;
         }
-    }
+    };
+    let pid = launched.pid;
+    reply(io::stdout(), &LaunchReply { pid: Some(pid), error: None, exit_code: 0 });
+    let monitored = std::env::set_current_dir(bundle)
+        .and_then(|()| close_other_files(&launched, &listener))
+        .and_then(|()| monitor::run(config, launched, listener));
+    let Err(error) = monitored else { return 0 };
+    // Without a monitor, nothing would supervise the container.
+    let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+    let _ = writeln!(io::stderr(), "shim: cannot monitor the container: {error}");
+    1
 }
 
-fn launch(bundle: &Path) -> Result<(ShimConfig, Launched, UnixListener), Failure> {
+fn launch(
+    bundle: &Path,
+    empty: Option<EmptyNamespace>,
+) -> Result<(ShimConfig, Launched, UnixListener), Failure> {
     let _ = nix::unistd::setsid();
     sys::set_name(c"swarm-shim");
     sys::become_subreaper().map_err(|e| internal("subreaper", e))?;
@@ -68,7 +62,7 @@ fn launch(bundle: &Path) -> Result<(ShimConfig, Launched, UnixListener), Failure
         None => {
             keyring::join(&config.id).map_err(|e| internal("session keyring", e))?;
             enter_cgroups(&config).map_err(|e| internal("cgroups", e))?;
-            runtime::libcontainer(&config)?
+            runtime::libcontainer(&config, empty)?
         }
         Some(path) => runtime::external(path, &config)?,
     };
@@ -85,95 +79,24 @@ fn enter_cgroups(config: &ShimConfig) -> io::Result<()> {
     Ok(())
 }
 
-/// Executes the same program again, which frees the heap and every page that the first half touched.
-fn become_monitor(
-    bundle: &str,
-    config: &ShimConfig,
-    launched: &Launched,
-    listener: &UnixListener,
-) -> io::Error {
-    // The monitor inherits these descriptors, and finds their numbers in its arguments.
-    let fds = [
-        Some(&launched.stdout),
-        launched.stderr.as_ref(),
-        launched.stdin.as_ref(),
-        launched.logger.as_ref(),
-    ];
-    let number = |fd: Option<&OwnedFd>| fd.map_or(-1, AsRawFd::as_raw_fd);
-    let mut keep: Vec<RawFd> = fds.iter().flatten().map(|fd| fd.as_raw_fd()).collect();
-    keep.push(listener.as_raw_fd());
-    for fd in keep {
-        if let Err(error) = sys::set_cloexec(fd, false) {
-            return error;
-        }
-    }
-    if let Err(error) = close_standard_streams() {
-        return error;
-    }
-
-    let arguments = [
-        "swarm".to_owned(),
-        "shim".to_owned(),
-        "monitor".to_owned(),
-        bundle.to_owned(),
-        config.id.clone(),
-        launched.pid.to_string(),
-        listener.as_raw_fd().to_string(),
-        number(Some(&launched.stdout)).to_string(),
-        number(launched.stderr.as_ref()).to_string(),
-        number(launched.stdin.as_ref()).to_string(),
-        number(launched.logger.as_ref()).to_string(),
-    ];
-
-    if config.attachers > 0 && Path::new(bundle).join(EXEC_FILE).exists() && ends_soon(launched.pid)
-    {
-        // A client waits for an exec that is over, so its memory is not worth freeing. The monitor owns the files.
-        std::process::exit(monitor::run(&arguments[3..], false));
-    }
-
-    let arguments: Result<Vec<CString>, _> = arguments.into_iter().map(CString::new).collect();
-    match arguments {
-        Ok(arguments) => execute_monitor(config, &arguments),
-        Err(error) => error.into(),
-    }
-}
-
-/// Whether a child ends within [`SHORT_RUN`]. Does not reap it.
-fn ends_soon(pid: i32) -> bool {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    let deadline = Instant::now() + SHORT_RUN;
-    loop {
-        match waitid(Id::Pid(nix::unistd::Pid::from_raw(pid)), flags) {
-            Ok(WaitStatus::StillAlive) if Instant::now() < deadline => {
-                std::thread::sleep(SHORT_RUN_POLL_INTERVAL)
-            }
-            status => return matches!(status, Ok(WaitStatus::Exited(..))),
-        }
-    }
-}
-
-/// Executes the monitor from a file that nobody can write to, since the monitor lives as long as its container.
-fn execute_monitor(config: &ShimConfig, arguments: &[CString]) -> io::Error {
-    if let Some(file) = config.host_executable.as_ref().and_then(HostFile::open)
-        && let Ok(path) = CString::new(format!("/proc/self/fd/{}", file.as_raw_fd()))
-    {
-        sys::execve(&path, arguments, &[]);
-    }
-    sys::execve(c"/proc/self/exe", arguments, &[])
-}
-
-/// Replaces the standard streams with /dev/null, since the monitor must not keep the daemon's pipe open.
-fn close_standard_streams() -> io::Result<()> {
-    let null = File::options().read(true).write(true).open("/dev/null")?;
-    nix::unistd::dup2_stdin(&null)?;
-    nix::unistd::dup2_stdout(&null)?;
+/// Closes the daemon's pipe, and whatever libcontainer has left open.
+fn close_other_files(launched: &Launched, listener: &UnixListener) -> io::Result<()> {
+    nix::unistd::dup2_stdout(File::options().write(true).open("/dev/null")?)?;
+    let Launched { pid: _, stdout, stderr, stdin, logger } = launched;
+    let optional = [stderr, stdin, logger].into_iter().flatten().map(AsRawFd::as_raw_fd);
+    let kept: Vec<_> = optional.chain([stdout.as_raw_fd(), listener.as_raw_fd()]).collect();
+    descriptors::close_all_but(&kept);
     Ok(())
 }
 
-fn reply(reply: &LaunchReply) {
+/// Tells the daemon that nothing was launched.
+pub(super) fn refuse(pipe: impl Write, Failure { message, exit_code }: Failure) {
+    reply(pipe, &LaunchReply { pid: None, error: Some(message), exit_code });
+}
+
+fn reply(mut pipe: impl Write, reply: &LaunchReply) {
     let Ok(mut line) = serde_json::to_vec(reply) else { return };
     line.push(b'\n');
     // If the daemon has died in the meantime, the next one finds the container by its socket.
-    let _ = io::stdout().write_all(&line);
-    let _ = io::stdout().flush();
+    let _ = pipe.write_all(&line).and_then(|()| pipe.flush());
 }

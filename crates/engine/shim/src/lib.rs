@@ -1,7 +1,7 @@
 //! The shim: one small process per container, which remains the container's parent.
 //!
-//! `swarm shim run <bundle>` creates and starts the container, writes a one-line reply to its standard output, and then
-//! executes itself again as `swarm shim monitor`, which frees all memory that creating the container took. The monitor
+//! The spawner forks a shim for each container, which `ps` shows as `swarm shim run <bundle>`. The shim creates and
+//! starts the container, writes a one-line reply to its standard output, and then becomes the monitor. The monitor
 //! copies the container's output to its json-file log, serves a unix socket (kill, status, attach, exit), reaps
 //! children, and leaves an exit record on disk. It does not depend on a daemon: it has its own session, cgroups and
 //! socket. So a daemon may die at any time, and the next one finds the same container under the same PID.
@@ -16,8 +16,8 @@
 //!
 //! Nothing here uses tokio, and only the logger starts a thread, since libcontainer forks.
 //!
-//! The executable calls [`main`]. A daemon launches it from a [`ReadOnlyExecutable`], and shares only a bundle with it:
-//! it writes a [`ShimConfig`] or an [`ExecCommand`] there, and gets a [`LaunchReply`] and later an [`ExitRecord`].
+//! The executable calls [`main`]. Shims run from a [`ReadOnlyExecutable`]. A daemon writes a [`ShimConfig`] or an
+//! [`ExecCommand`] into a bundle, sends a [`ShimRequest`], and gets a [`LaunchReply`] and later an [`ExitRecord`].
 
 mod applets;
 mod attached;
@@ -33,6 +33,7 @@ mod failure;
 pub mod home;
 mod init;
 mod json_log;
+mod keeper;
 mod keyring;
 mod labels;
 mod late_mounts;
@@ -49,6 +50,7 @@ mod propagation;
 mod proxy;
 mod runtime;
 mod sidecar;
+mod spawner;
 mod start_hooks;
 mod streams;
 mod sys;
@@ -60,9 +62,10 @@ mod working_dir;
 pub use applets::main;
 pub use bundle::{
     CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LOGGER_FAILURE_FILE,
-    LaunchReply, SECCOMP_FILE, SOCKET_FILE, ShimConfig, StopSettings,
+    LaunchReply, SECCOMP_FILE, SHIM_LOG_FILE, SOCKET_FILE, ShimConfig, StopSettings,
 };
 pub use executable::{HostFile, ReadOnlyExecutable};
 pub use proxy::hand_over;
+pub use spawner::ShimRequest;
 pub use swarm_oci::cgroup::BlockIoLimits;
-pub use sys::{forget_code, receive_file, send_file};
+pub use sys::{receive_file, send_file};

@@ -14,7 +14,7 @@ use swarm_log_drivers::{Buffer, Message, OPEN_FAILED, Partial, Sink, random_id};
 
 use super::bundle::{CONFIG_FILE, LOGGER_FAILURE_FILE, ShimConfig};
 use super::failure::Failure;
-use super::{log_feed, monitor, sys};
+use super::{log_feed, sys};
 
 /// Starts the logger of the bundle in the current directory, and waits until it has reached its receiver.
 pub(super) fn launch() -> Result<OwnedFd, Failure> {
@@ -45,8 +45,7 @@ pub(super) fn run() -> i32 {
     let report = opened.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let _ = writeln!(feed, "{}", report.replace('\n', " "));
     let Ok((mut sink, buffer)) = opened else { return 1 };
-    sys::trim_heap();
-    sys::forget_code();
+    swarm_base::memory::release();
     let messages = messages(BufReader::new(feed));
     match buffer {
         Some(buffer) => send_all(&mut *sink, buffered(messages, buffer)),
@@ -61,7 +60,6 @@ fn open() -> io::Result<(Box<dyn Sink>, Option<Buffer>)> {
     super::termination::signals().thread_block()?;
     sys::set_name(c"swarm-logger");
     let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE)?)?;
-    monitor::leave_daemon_cgroups(&config.shim_cgroups);
     let forwarding = config.log_forwarding.ok_or(io::ErrorKind::InvalidInput)?;
     Ok((forwarding.destination.open(&forwarding.origin)?, forwarding.buffer))
 }

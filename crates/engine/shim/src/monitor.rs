@@ -22,10 +22,11 @@ use swarm_docker_values::timestamp;
 use swarm_files::record_file;
 
 use super::attached::{Attached, Wanted};
-use super::bundle::{CONFIG_FILE, ExitRecord, SOCKET_FILE, ShimConfig};
+use super::bundle::{ExitRecord, SOCKET_FILE, ShimConfig};
 use super::json_log::{JsonLog, Stream};
 use super::line_splitter::LineSplitter;
 use super::log_feed::LogFeed;
+use super::streams::Launched;
 use super::sys;
 use super::termination::{self, Termination};
 
@@ -43,30 +44,28 @@ const LOST_LINES_MILLISECONDS: u16 = 1000;
 const ATTACHERS_NANOS_MAX: u64 = 10_000_000_000;
 /// How often to check for them.
 const ATTACHERS_MILLISECONDS: u16 = 100;
+/// How long after the launch or a request the monitor releases memory. Most execs end before, and save that work.
+const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Protects the shim from the OOM killer; libcontainer left it with the container's own score.
 const OOM_SCORE: &str = "-998";
 /// How many bytes are read from a pipe at a time. A pipe holds up to 64 KiB; a quarter of that keeps the shim small.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Runs the monitor with the arguments from the launcher. One that may live long first releases what memory it can.
-pub(super) fn run(args: &[String], lives_long: bool) -> i32 {
-    match Monitor::open(args) {
-        Some(mut monitor) => {
-            if lives_long {
-                sys::trim_heap();
-                sys::forget_code();
-            }
-            monitor.serve();
-            let feed = monitor.feed.take();
-            // Clients must not wait for the log's receiver.
-            drop(monitor);
-            if let Some(mut feed) = feed {
-                feed.finish(DELIVERY_MAX);
-            }
-            0
-        }
-        None => 2,
+/// Monitors what was launched until it has ended. The bundle must be the current directory.
+pub(super) fn run(
+    config: ShimConfig,
+    launched: Launched,
+    listener: UnixListener,
+) -> io::Result<()> {
+    let mut monitor = Monitor::open(config, launched, listener)?;
+    monitor.serve();
+    let feed = monitor.feed.take();
+    // Clients must not wait for the log's receiver.
+    drop(monitor);
+    if let Some(mut feed) = feed {
+        feed.finish(DELIVERY_MAX);
     }
+    Ok(())
 }
 
 struct Output {
@@ -91,50 +90,46 @@ struct Monitor {
     termination: Termination,
     /// The sockets of the API that the container has mounted, with their keys.
     api_sockets: Vec<(String, OwnedFd)>,
+    /// When to release the memory that the launch or a request has used.
+    release_at: Option<Instant>,
 }
 
 impl Monitor {
-    fn open(args: &[String]) -> Option<Self> {
-        let [bundle, _id, pid, listener, stdout, stderr, stdin, logger] = args else { return None };
-        sys::set_name(c"swarm-shim");
-        std::env::set_current_dir(bundle).ok()?;
+    fn open(config: ShimConfig, launched: Launched, listener: UnixListener) -> io::Result<Self> {
+        let Launched { pid, stdout, stderr, stdin, logger } = launched;
+        let pid = Pid::from_raw(pid);
 
         // Signals only arrive through a signalfd while they are blocked.
         let mut mask = termination::signals();
         mask.add(Signal::SIGCHLD);
-        mask.thread_block().ok()?;
-        let signals =
-            SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK).ok()?;
+        mask.thread_block()?;
+        let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
 
-        let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE).ok()?).ok()?;
-        leave_daemon_cgroups(&config.shim_cgroups);
+        if !config.container_cgroups.is_empty() {
+            enter_shim_cgroups(&config.shim_cgroups);
+        }
         evade_oom_killer();
 
         let log = config.log_path.as_deref().and_then(|path| open_log(path, &config));
-        let feed = inherited(logger).map(LogFeed::new).transpose().ok()?;
-        let listener = UnixListener::from(inherited(listener)?);
-        listener.set_nonblocking(true).ok()?;
-
-        let output = |stream, fd: &str| {
-            let pipe = inherited(fd).map(File::from);
-            Output { stream, pipe, splitter: LineSplitter::new() }
-        };
-        let outputs = [output(Stream::Stdout, stdout), output(Stream::Stderr, stderr)];
-        let pid = Pid::from_raw(pid.parse().ok()?);
+        let feed = logger.map(LogFeed::new).transpose()?;
+        listener.set_nonblocking(true)?;
 
         // A terminal has one descriptor for both directions.
-        let input = match (config.tty, &outputs[0].pipe) {
-            (true, Some(terminal)) => terminal.try_clone().ok(),
-            _ => inherited(stdin).map(File::from),
-        };
+        let input = if config.tty { stdout.try_clone().ok() } else { stdin }.map(File::from);
         if let Some(input) = &input {
-            sys::set_nonblocking(input).ok()?;
+            sys::set_nonblocking(input)?;
         }
+        let output = |stream, pipe: Option<OwnedFd>| Output {
+            stream,
+            pipe: pipe.map(File::from),
+            splitter: LineSplitter::new(),
+        };
+        let outputs = [output(Stream::Stdout, Some(stdout)), output(Stream::Stderr, stderr)];
         let attached = Attached::new(input, config.stdin_once && !config.tty);
 
         let hold_until = timestamp::now_nanos() + ATTACHERS_NANOS_MAX;
         let clients = Vec::new();
-        Some(Self {
+        Ok(Self {
             pid,
             config,
             listener,
@@ -148,6 +143,7 @@ impl Monitor {
             is_over: false,
             termination: Termination::default(),
             api_sockets: Vec::new(),
+            release_at: Some(Instant::now() + RELEASE_DELAY),
         })
     }
 
@@ -168,6 +164,9 @@ impl Monitor {
             }
             if !self.wait_and_handle(self.timeout()) {
                 self.report_lost_lines();
+            }
+            if self.release_at.take_if(|at| *at <= Instant::now()).is_some() {
+                swarm_base::memory::release();
             }
         };
 
@@ -193,8 +192,13 @@ impl Monitor {
         if self.log.as_ref().is_some_and(|log| log.lost_lines() > 0) {
             return LOST_LINES_MILLISECONDS.into();
         }
-        match self.termination.time_left(Instant::now()) {
-            Some(left) => PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX),
+        let now = Instant::now();
+        let release = self.release_at.map(|at| at.saturating_duration_since(now));
+        match self.termination.time_left(now).or(release) {
+            // `poll` rounds down, and would return at once during the last millisecond.
+            Some(left) => {
+                PollTimeout::try_from(left + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
+            }
             None => PollTimeout::NONE,
         }
     }
@@ -232,14 +236,11 @@ impl Monitor {
         for source in ready {
             match source {
                 Source::Signal => self.read_signals(),
-                Source::Listener => {
-                    self.accept();
-                    sys::forget_code();
-                }
+                Source::Listener => self.accept(),
                 Source::Output(index) => self.copy(index),
                 Source::Client(fd) => {
                     self.answer(fd);
-                    sys::forget_code();
+                    self.release_at.get_or_insert_with(|| Instant::now() + RELEASE_DELAY);
                 }
                 Source::Attached(fd, ready) => self.attached.handle(fd, ready),
                 Source::Feed => {}
@@ -481,16 +482,6 @@ fn write_line(log: &mut Option<JsonLog>, feed: &mut Option<LogFeed>, stream: Str
     }
 }
 
-fn inherited(number: &str) -> Option<OwnedFd> {
-    let fd: i32 = number.parse().ok()?;
-    if fd < 0 {
-        return None;
-    }
-    let owned = sys::adopt_fd(fd);
-    sys::set_cloexec(fd, true).ok()?;
-    Some(owned)
-}
-
 fn open_log(path: &Path, config: &ShimConfig) -> Option<JsonLog> {
     let mut log = JsonLog::open(path, config.log_size_bytes_max, config.log_files_max).ok()?;
     log.attributes.clone_from(&config.log_attributes);
@@ -498,8 +489,8 @@ fn open_log(path: &Path, config: &ShimConfig) -> Option<JsonLog> {
     Some(log)
 }
 
-/// A service manager that stops the daemon kills everything in its cgroup, so the shim must leave it.
-pub(super) fn leave_daemon_cgroups(cgroups: &[std::path::PathBuf]) {
+/// A service manager that stops the daemon kills everything in its cgroup, so shims have their own.
+pub(super) fn enter_shim_cgroups(cgroups: &[std::path::PathBuf]) {
     for cgroup in cgroups {
         let _ = fs::create_dir_all(cgroup);
         let _ = fs::write(cgroup.join("cgroup.procs"), "0");

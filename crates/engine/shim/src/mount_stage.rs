@@ -1,24 +1,58 @@
 //! A mount namespace that has only the paths which libcontainer needs to create one container.
 //!
 //! libcontainer parses the list of all mounts: once, and again for each controller of cgroups version 1 that the host
-//! lacks. Every container adds mounts to the host, so on a full node that would be most of a start.
+//! lacks. Every container adds mounts to the host, so on a full node that would be most of a start. Even
+//! copying those mounts takes milliseconds, so each stage is a copy of an [`EmptyNamespace`].
 //!
 //! The stage only saves time. If it can't show every path as the host does, the container is created without it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use libcontainer::oci_spec::runtime::{Hooks, Spec};
+use nix::fcntl::{OFlag, openat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::stat::Mode;
 use nix::unistd::pivot_root;
 
 use super::propagation;
 
 const KERNEL_PATHS: [&str; 3] = ["/dev", "/proc", "/sys"];
+
+/// Where a new root is mounted before it replaces the old one. The host and an [`EmptyNamespace`] have this directory.
+const NEW_ROOT: &str = "/proc";
+
+/// A mount namespace that has nothing but its root. The spawner makes one for all its shims.
+pub(super) struct EmptyNamespace(OwnedFd);
+
+impl EmptyNamespace {
+    /// Returns `None` if the host does not allow it. Changes the current directory to the root.
+    pub(super) fn create() -> io::Result<Option<Self>> {
+        let way_back = MountStage::new(Path::new("/"))?;
+        let create = || -> io::Result<Self> {
+            let process = File::open("/proc/thread-self")?;
+            unshare(CloneFlags::CLONE_NEWNS)?;
+            let namespace = openat(process, "ns/mnt", OFlag::O_CLOEXEC, Mode::empty())?;
+            propagation::set(Path::new("/"), MsFlags::MS_PRIVATE | MsFlags::MS_REC)?;
+            replace_root()?;
+            fs::create_dir(NEW_ROOT)?;
+            Ok(Self(namespace))
+        };
+        let created = create().ok();
+        way_back.leave().map(|()| created)
+    }
+}
+
+impl AsRawFd for EmptyNamespace {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_raw_fd()
+    }
+}
 
 /// The way back from the stage.
 pub(super) struct MountStage {
@@ -28,18 +62,24 @@ pub(super) struct MountStage {
 
 impl MountStage {
     /// Moves this process to a stage, if the container can have one. The bundle stays the current directory.
-    pub(super) fn enter(spec: &Spec, bundle: &Path) -> io::Result<Option<Self>> {
-        let Some(paths) = needed_paths(spec, bundle) else { return Ok(None) };
+    pub(super) fn enter(
+        empty: Option<EmptyNamespace>,
+        spec: &Spec,
+        bundle: &Path,
+    ) -> io::Result<Option<Self>> {
+        let Some((empty, paths)) = empty.zip(needed_paths(spec, bundle)) else { return Ok(None) };
         let identities = || paths.iter().map(|path| identity(path)).collect::<Vec<_>>();
         let on_host = identities();
-        let stage =
-            Self { host_namespace: File::open("/proc/self/ns/mnt")?, bundle: bundle.to_owned() };
-        unshare(CloneFlags::CLONE_NEWNS)?;
+        let stage = Self::new(bundle)?;
         // A link below one of the paths may lead to a place that the stage lacks.
-        if keep_only(&outermost(&paths), bundle).is_ok() && identities() == on_host {
+        if keep_only(empty, &outermost(&paths), bundle).is_ok() && identities() == on_host {
             return Ok(Some(stage));
         }
         stage.leave().map(|()| None)
+    }
+
+    fn new(bundle: &Path) -> io::Result<Self> {
+        Ok(Self { host_namespace: File::open("/proc/self/ns/mnt")?, bundle: bundle.to_owned() })
     }
 
     pub(super) fn leave(self) -> io::Result<()> {
@@ -82,10 +122,8 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     Some((metadata.dev(), metadata.ino()))
 }
 
-/// Replaces the root of a new namespace with a tmpfs that has binds of these paths.
-fn keep_only(paths: &[&Path], bundle: &Path) -> io::Result<()> {
-    // Nothing here may reach the host, but the host's later mounts must still reach the container's slave binds.
-    propagation::set(Path::new("/"), MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
+/// Enters a new namespace whose root is a tmpfs with binds of these paths.
+fn keep_only(empty: EmptyNamespace, paths: &[&Path], bundle: &Path) -> io::Result<()> {
     // A link such as `/etc/mtab` must lead to the container's `/proc/self`, not to this process's.
     let leads_into_proc = |path: &&Path| {
         path.canonicalize().is_ok_and(|real| real != *path && real.starts_with("/proc"))
@@ -96,10 +134,9 @@ fn keep_only(paths: &[&Path], bundle: &Path) -> io::Result<()> {
     let trees = paths.iter().map(|path| Ok((path.is_dir(), propagation::clone_mounts(path)?)));
     let trees = trees.collect::<io::Result<Vec<_>>>()?;
 
-    mount(Some("tmpfs"), bundle, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
-    std::env::set_current_dir(bundle)?;
-    pivot_root(".", ".")?;
-    umount2(".", MntFlags::MNT_DETACH)?;
+    setns(empty.0, CloneFlags::CLONE_NEWNS)?;
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    replace_root()?;
 
     for (path, (is_directory, tree)) in paths.iter().zip(trees) {
         let mount_point = if is_directory {
@@ -111,7 +148,17 @@ fn keep_only(paths: &[&Path], bundle: &Path) -> io::Result<()> {
         };
         propagation::attach(&tree, &mount_point)?;
     }
+    // Nothing here may reach the host, but the host's later mounts must still reach the container's slave binds.
+    propagation::set(Path::new("/"), MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
     std::env::set_current_dir(bundle)
+}
+
+/// Replaces all mounts of this process's namespace with a new tmpfs.
+fn replace_root() -> io::Result<()> {
+    mount(Some("tmpfs"), NEW_ROOT, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
+    std::env::set_current_dir(NEW_ROOT)?;
+    pivot_root(".", ".")?;
+    Ok(umount2(".", MntFlags::MNT_DETACH)?)
 }
 
 #[cfg(test)]
@@ -155,6 +202,9 @@ mod tests {
         if !swarm_testkit::require_root() {
             return;
         }
+        // A thread that shares its root with others can't change its namespace.
+        unshare(CloneFlags::CLONE_FS).expect("unshare");
+        let empty = || EmptyNamespace::create().expect("a namespace");
         let directory = tempfile::tempdir().expect("a directory");
         let [bundle, file, link, inner_link] =
             ["bundle", "file", "link", "bundle/link"].map(|name| directory.path().join(name));
@@ -162,7 +212,7 @@ mod tests {
         fs::write(&file, "text").expect("a file");
         for (source, is_staged) in [(&link, true), (&inner_link, false)] {
             symlink(&file, source).expect("a link");
-            let stage = MountStage::enter(&spec(&[source]), &bundle).expect("enter");
+            let stage = MountStage::enter(empty(), &spec(&[source]), &bundle).expect("enter");
             assert_eq!(fs::read_to_string(source).expect("the source"), "text");
             assert_eq!(file.exists(), !is_staged);
             stage.map(MountStage::leave).transpose().expect("leave");
@@ -170,6 +220,6 @@ mod tests {
         }
         let mtab = directory.path().join("mtab");
         symlink("/proc/self/mounts", &mtab).expect("a link");
-        assert!(MountStage::enter(&spec(&[&mtab]), &bundle).expect("enter").is_none());
+        assert!(MountStage::enter(empty(), &spec(&[&mtab]), &bundle).expect("enter").is_none());
     }
 }

@@ -68,7 +68,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
     sys::set_name(c"swarm-proxy");
     std::env::set_current_dir(bundle)?;
     let config: ShimConfig = serde_json::from_slice(&fs::read(CONFIG_FILE)?)?;
-    monitor::leave_daemon_cgroups(&config.shim_cgroups);
+    monitor::enter_shim_cgroups(&config.shim_cgroups);
     monitor::evade_oom_killer();
     allow_open_files();
     let (ports, lock) = take_over(io::stdin())?;
@@ -77,8 +77,7 @@ fn serve_bundle(bundle: &Path) -> io::Result<()> {
     let Ok(container) = UnixStream::connect(SOCKET_FILE) else { return Ok(()) };
     // From here on, the process needs only its sockets.
     sys::limit_capabilities(0)?;
-    sys::trim_heap();
-    sys::forget_code();
+    swarm_base::memory::release();
     let served = serve(ports, container);
     // The ports are free now.
     drop(lock);

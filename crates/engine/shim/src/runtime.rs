@@ -15,7 +15,7 @@ use super::cgroup_view::CgroupView;
 use super::executor::ContainerExecutor;
 use super::failure::{Failure, internal, read_failure};
 use super::late_mounts::LateMounts;
-use super::mount_stage::MountStage;
+use super::mount_stage::{EmptyNamespace, MountStage};
 use super::propagation::Propagation;
 use super::start_hooks::StartHooks;
 use super::streams::{CONSOLE_SOCKET, Launched, Output, Pipes, Streams, pipe};
@@ -26,8 +26,11 @@ use super::{device_filter, home, trace};
 const STATE_DIR: &str = "state";
 
 /// Creates and starts the container in the current directory with libcontainer.
-pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
-    trace::collect().map_err(|e| internal("trace", e))?;
+pub(super) fn libcontainer(
+    config: &ShimConfig,
+    empty: Option<EmptyNamespace>,
+) -> Result<Launched, Failure> {
+    let _collecting = trace::collect().map_err(|e| internal("trace", e))?;
     let streams = Streams::open(config)?;
     let (failure_read, failure_write) = pipe()?;
     fs::create_dir_all(STATE_DIR).map_err(|e| internal(STATE_DIR, e))?;
@@ -69,7 +72,8 @@ pub(super) fn libcontainer(config: &ShimConfig) -> Result<Launched, Failure> {
         }
     };
 
-    let stage = MountStage::enter(&spec, &bundle).map_err(|e| internal("mount namespace", e))?;
+    let stage =
+        MountStage::enter(empty, &spec, &bundle).map_err(|e| internal("mount namespace", e))?;
     let mut container = builder
         .as_init(&bundle)
         .with_systemd(false)

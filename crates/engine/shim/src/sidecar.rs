@@ -20,12 +20,12 @@ pub(super) fn run(
 ) -> i32 {
     let _ = nix::unistd::setsid();
     sys::set_name(name);
-    monitor::leave_daemon_cgroups(&cgroups.iter().map(PathBuf::from).collect::<Vec<_>>());
+    monitor::enter_shim_cgroups(&cgroups.iter().map(PathBuf::from).collect::<Vec<_>>());
     monitor::evade_oom_killer();
     proxy::allow_open_files();
     let serve = || {
         sys::limit_capabilities(CAPABILITIES)?;
-        sys::forget_code();
+        swarm_base::memory::release();
         serve(io::stdin().as_fd().try_clone_to_owned()?.into())
     };
     serve().inspect_err(|error| drop(writeln!(io::stderr(), "{error}"))).map_or(1, |()| 0)

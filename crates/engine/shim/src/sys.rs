@@ -23,6 +23,12 @@ pub(super) fn become_subreaper() -> io::Result<()> {
     check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }.into()).map(drop)
 }
 
+/// Chooses whether children that have ended stay until this process waits for them.
+pub(super) fn keep_ended_children(keep: bool) {
+    // SAFETY: neither action is a handler.
+    unsafe { libc::signal(libc::SIGCHLD, if keep { libc::SIG_DFL } else { libc::SIG_IGN }) };
+}
+
 /// Sets the process's name for `ps`.
 pub(super) fn set_name(name: &CStr) {
     // SAFETY: the pointer is to a NUL-terminated string that outlives the call.
@@ -69,13 +75,6 @@ fn argument_memory(status: &str) -> Option<(usize, usize)> {
     (start > 0).then_some((start, size))
 }
 
-/// Sets or clears close-on-exec.
-pub(super) fn set_cloexec(fd: RawFd, on: bool) -> io::Result<()> {
-    let flags = if on { libc::FD_CLOEXEC } else { 0 };
-    // SAFETY: F_SETFD takes an integer and touches no memory.
-    check(unsafe { libc::fcntl(fd, libc::F_SETFD, flags) }.into()).map(drop)
-}
-
 /// Makes reads and writes non-blocking, for all processes that share the open file.
 pub(super) fn set_nonblocking(file: &impl AsFd) -> io::Result<()> {
     let flags = OFlag::from_bits_retain(fcntl(file, FcntlArg::F_GETFL)?);
@@ -92,9 +91,9 @@ pub(super) fn resize(terminal: &impl AsFd, rows: u16, columns: u16) -> io::Resul
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Takes ownership of a descriptor that was inherited under a known number.
+/// Takes ownership of a descriptor that is known by its number.
 pub(super) fn adopt_fd(fd: RawFd) -> OwnedFd {
-    // SAFETY: the launcher passed this descriptor to us and nothing else in this process uses it.
+    // SAFETY: the descriptor is open, and nothing else in this process uses it afterwards.
     unsafe { OwnedFd::from_raw_fd(fd) }
 }
 
@@ -313,45 +312,6 @@ pub(super) fn loopback_up() -> io::Result<()> {
     request.ifr_ifru.ifru_flags = libc::c_short::try_from(flags).unwrap_or(0);
     // SAFETY: SIOCSIFFLAGS reads one ifreq, which lives until after the call.
     check(unsafe { libc::ioctl(socket, libc::SIOCSIFFLAGS as _, &request) }.into()).map(drop)
-}
-
-/// Releases the pages of code and read-only data that only start-up needed. They stay in the page cache, shared by all
-/// processes, and are mapped again when they are accessed.
-pub fn forget_code() {
-    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    let ranges: Vec<(usize, usize)> = maps.lines().filter_map(code_range).collect();
-    // Do nothing else in this loop, since code that runs is mapped again.
-    for (start, length) in ranges {
-        // SAFETY: the range is a private mapping of a file that was never written to, so its pages are read from the
-        // file again.
-        unsafe { libc::madvise(start as *mut libc::c_void, length, libc::MADV_DONTNEED) };
-    }
-}
-
-/// The start and length of a mapping of code or constants, from its line in /proc/self/maps.
-fn code_range(line: &str) -> Option<(usize, usize)> {
-    let mut fields = line.split_ascii_whitespace();
-    let range = fields.next()?;
-    let rights = fields.next()?;
-    let offset = fields.next()?;
-    // Relocated data is read-only too, but never at the start of its file; it could not be read again.
-    let is_code = rights == "r-xp" || (rights == "r--p" && offset.bytes().all(|b| b == b'0'));
-    if !is_code || !fields.nth(2)?.starts_with('/') {
-        return None;
-    }
-    let (start, end) = range.split_once('-')?;
-    let start = usize::from_str_radix(start, 16).ok()?;
-    let end = usize::from_str_radix(end, 16).ok()?;
-    end.checked_sub(start).map(|length| (start, length))
-}
-
-/// Returns unused heap memory to the kernel.
-pub(super) fn trim_heap() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: malloc_trim has no preconditions.
-    unsafe {
-        libc::malloc_trim(0);
-    }
 }
 
 /// Sends a signal by number, for the real-time signals that have no name.

@@ -9,17 +9,16 @@ use std::io::{self, Write as _};
 
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
+use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Level, Metadata, Subscriber};
 
 /// The file in the bundle for the messages.
 const FILE: &str = "trace.log";
 
-/// Starts collecting error messages of this process and the processes that it forks.
-pub(super) fn collect() -> io::Result<()> {
+/// Collects error messages of this process and the processes that it forks, until the guard is dropped.
+pub(super) fn collect() -> io::Result<DefaultGuard> {
     let file = File::options().append(true).create(true).open(FILE)?;
-    // Only a test can have set a subscriber before, and it may keep that one.
-    let _ = tracing::subscriber::set_global_default(ErrorFile { file });
-    Ok(())
+    Ok(tracing::subscriber::set_default(ErrorFile { file }))
 }
 
 /// The first message, which is closest to the cause.

@@ -236,7 +236,6 @@ async fn serve(
     tasks.spawn(Server::serve_visitors(visitors, state.clone()));
     tasks.spawn(Server::serve_tunnels(tunnels, state.clone(), flags.allow_service_privileged));
     swarm_base::memory::keep_trimmed();
-    swarm_shim::forget_code();
     info!(version = env!("CARGO_PKG_VERSION"), "daemon has completed initialization");
     tasks.spawn(systemd::notify_ready(node.clone()));
     let mut is_handover = false;

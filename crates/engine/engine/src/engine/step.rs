@@ -18,6 +18,7 @@ use futures::StreamExt;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_blocking::aside;
 use swarm_network::netns;
+use swarm_shim::ShimRequest;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -130,7 +131,7 @@ impl Engine {
         output: mpsc::Sender<(LogSource, Bytes)>,
         cancel: &CancellationToken,
     ) -> Result<StepExit> {
-        let reply = self.inner.machine.launch_shim("run", bundle).await?;
+        let reply = self.inner.machine.launch_shim(ShimRequest::Run(bundle.to_owned())).await?;
         if reply.pid.is_none() {
             let message =
                 format!("unable to start container process: {}\n", reply.error.unwrap_or_default());

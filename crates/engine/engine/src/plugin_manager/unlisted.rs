@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, Shared};
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_blocking::aside;
 use swarm_oci::spec::NetworkNamespace;
+use swarm_shim::ShimRequest;
 
 use crate::bundle::{Attachers, Bundles};
 use crate::container::{Container, ContainerId, Record};
@@ -63,7 +64,7 @@ impl Unlisted {
             fs::write(&path, "").map_err(io_error(path.display()))?;
         }
         aside(|| self.bundles.write(&container, &record, rootfs, network, Attachers::Count(0)))?;
-        let reply = machine.launch_shim("run", &self.bundle).await?;
+        let reply = machine.launch_shim(ShimRequest::Run(self.bundle.clone())).await?;
         if let Some(run) = self.clone().adopt().await {
             container.share_api_sockets(&machine.config.api_sockets).await;
             return Ok(run);

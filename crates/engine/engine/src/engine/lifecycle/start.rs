@@ -10,7 +10,7 @@ use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_blocking::aside;
 use swarm_docker_values::timestamp;
-use swarm_shim::LaunchReply;
+use swarm_shim::{LaunchReply, ShimRequest};
 
 use crate::bundle::Attachers;
 use crate::container::health::{Health, HealthCheck};
@@ -98,8 +98,8 @@ impl Engine {
         let system = |error| (error, 128);
         let attachers = container.take_attachers();
         let sandbox = self.prepare(container, attachers.len()).await.map_err(system)?;
-        let reply =
-            self.inner.machine.launch_shim("run", &container.bundle).await.map_err(system)?;
+        let request = ShimRequest::Run(container.bundle.clone());
+        let reply = self.inner.machine.launch_shim(request).await.map_err(system)?;
 
         self.inner.mounts.unpin_subpaths(&container.id);
         let pid = match reply {

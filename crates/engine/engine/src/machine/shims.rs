@@ -1,0 +1,79 @@
+//! Launches shims through the spawner, which starts with the first of them.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::process::Stdio;
+
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
+use swarm_base::error::{Error, Result, io as io_error};
+use swarm_shim::{LaunchReply, SHIM_LOG_FILE, ShimRequest, send_file};
+use tokio::io::{AsyncBufReadExt as _, BufReader, Interest};
+use tokio::net::UnixDatagram;
+use tokio::net::unix::pipe;
+
+use super::Machine;
+
+/// The daemon's end of a spawner's socket. The spawner ends when this is dropped.
+pub(super) struct Spawner(UnixDatagram);
+
+impl Machine {
+    /// Launches a shim, and waits for its reply.
+    pub(crate) async fn launch_shim(&self, request: ShimRequest) -> Result<LaunchReply> {
+        let log = request.directory().join(SHIM_LOG_FILE);
+        File::create(&log).map_err(io_error(log.display()))?;
+        let reply = self.request_shim(&request).await;
+        let reply = reply.map_err(io_error(self.config.shim_exe.display()))?;
+        let mut text = String::new();
+        let read = BufReader::new(reply).read_line(&mut text).await;
+        read.map_err(io_error("reading the shim's reply"))?;
+        serde_json::from_str(&text).map_err(|error| {
+            let message = match fs::read_to_string(log).unwrap_or_default().trim() {
+                "" => "the shim ended without an answer".to_owned(),
+                log => format!("the shim did not answer: {log}"),
+            };
+            Error::system(message).with_source(error)
+        })
+    }
+
+    /// Returns the pipe for the reply. Replaces a spawner that has ended.
+    async fn request_shim(&self, request: &ShimRequest) -> io::Result<pipe::Receiver> {
+        let request = serde_json::to_string(request)?;
+        let (theirs, ours) = pipe::pipe()?;
+        let theirs = theirs.into_blocking_fd()?;
+        let mut spawner = self.spawner.lock().await;
+        if let Some(running) = &*spawner
+            && running.send(&request, &theirs).await.is_ok()
+        {
+            return Ok(ours);
+        }
+        spawner.insert(self.start_spawner()?).send(&request, &theirs).await?;
+        Ok(ours)
+    }
+
+    fn start_spawner(&self) -> io::Result<Spawner> {
+        let (ours, theirs) =
+            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
+        send_file(&ours, "executable", self.executable.as_fd())?;
+        // Log drivers write the daemon's local time.
+        let time_zone = ["TZ", "TZDIR"].map(|name| Some((name, std::env::var_os(name)?)));
+        let mut keeper = self.spawn_applet("keeper", |command| {
+            command
+                .args(self.cgroups.tracking(&self.config.cgroup("shims")))
+                .envs(time_zone.into_iter().flatten())
+                .stdin(theirs)
+                .stderr(Stdio::null())
+        })?;
+        tokio::spawn(async move { keeper.wait().await });
+
+        let ours = std::os::unix::net::UnixDatagram::from(ours);
+        ours.set_nonblocking(true)?;
+        UnixDatagram::from_std(ours).map(Spawner)
+    }
+}
+
+impl Spawner {
+    async fn send(&self, request: &str, reply: &OwnedFd) -> io::Result<()> {
+        self.0.async_io(Interest::WRITABLE, || send_file(&self.0, request, reply)).await
+    }
+}

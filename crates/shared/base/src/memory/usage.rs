@@ -1,0 +1,124 @@
+//! What a process uses, and when releasing some of it is worth the time.
+
+use std::fs;
+
+/// Trimming takes milliseconds, so it happens at most once in this many observations.
+const TRIM_PAUSE: u32 = 10;
+/// A heap is trimmed when it has grown by a sixteenth, or by this much.
+const GROWTH_KB_MAX: u64 = 32 << 10;
+/// A process is idle if it has used at most this many hundredths of a second since the last observation.
+const IDLE_TICKS_MAX: u64 = 2;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Usage {
+    /// Resident memory without files.
+    pub(super) heap_kb: u64,
+    /// Resident pages of the executable and its libraries.
+    code_kb: u64,
+    /// All processor time so far, in hundredths of a second.
+    ticks: u64,
+}
+
+impl Usage {
+    pub(super) fn read() -> Option<Self> {
+        let status = fs::read_to_string("/proc/self/status").ok()?;
+        let kb = |name| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+            line.trim().trim_end_matches("kB").trim().parse().ok()
+        };
+        // The times are fields 14 and 15 of proc_pid_stat(5). The second field is a name, which may contain anything.
+        let stat = fs::read_to_string("/proc/self/stat").ok()?;
+        let times = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11).take(2);
+        let ticks = times.map(|time| time.parse::<u64>().ok()).sum::<Option<u64>>()?;
+        Some(Self { heap_kb: kb("RssAnon:")?, code_kb: kb("RssFile:")?, ticks })
+    }
+}
+
+/// What to return to the kernel now.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Release {
+    pub(super) heap: bool,
+    pub(super) code: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    ticks: u64,
+    /// The smallest heap that was seen since the last trim.
+    least_heap_kb: Option<u64>,
+    /// The observations until the next trim is allowed.
+    pause: u32,
+    code: Code,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+enum Code {
+    /// The process has worked, and may have mapped code that it does not need again.
+    #[default]
+    Used,
+    /// The next observation shows what the idle process needs.
+    Released,
+    Resting {
+        kb: u64,
+    },
+}
+
+impl Watch {
+    pub(super) fn observe(&mut self, usage: Usage) -> Release {
+        Release { heap: self.observe_heap(usage.heap_kb), code: self.observe_code(usage) }
+    }
+
+    fn observe_heap(&mut self, kb: u64) -> bool {
+        let least = self.least_heap_kb.map_or(kb, |least| least.min(kb));
+        self.pause = self.pause.saturating_sub(1);
+        let is_due = self.pause == 0 && kb > least + (least / 16).min(GROWTH_KB_MAX);
+        self.least_heap_kb = (!is_due).then_some(least);
+        if is_due {
+            self.pause = TRIM_PAUSE;
+        }
+        is_due
+    }
+
+    /// A busy process keeps its code, since it would map the same pages again at once.
+    fn observe_code(&mut self, usage: Usage) -> bool {
+        let earlier = std::mem::replace(&mut self.ticks, usage.ticks);
+        self.code = match self.code {
+            _ if usage.ticks > earlier + IDLE_TICKS_MAX => Code::Used,
+            Code::Used => Code::Released,
+            Code::Released => Code::Resting { kb: usage.code_kb },
+            Code::Resting { kb } if usage.code_kb > kb + kb / 2 => Code::Released,
+            resting @ Code::Resting { .. } => resting,
+        };
+        matches!(self.code, Code::Released)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn code_is_released_once_when_the_work_is_over() {
+        let mut watch = Watch::default();
+        for (ticks, code_kb, expected) in [
+            (50, 30_000, false),
+            (90, 33_000, false),
+            (91, 33_000, true),
+            (91, 10_000, false),
+            (92, 12_000, false),
+            // Work that was too short to notice.
+            (93, 20_000, true),
+            (93, 10_000, false),
+        ] {
+            let release = watch.observe(Usage { heap_kb: 5000, code_kb, ticks });
+            assert_eq!((release.code, release.heap), (expected, false), "{ticks} {code_kb}");
+        }
+    }
+
+    #[test]
+    fn a_growing_heap_is_trimmed_with_pauses() {
+        let mut watch = Watch::default();
+        let mut trims = |step: &u64| watch.observe_heap(10_000 + step * 1000);
+        assert_eq!((0..25).filter(&mut trims).collect::<Vec<_>>(), [1, 11, 21]);
+    }
+}
