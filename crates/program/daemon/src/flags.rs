@@ -252,6 +252,9 @@ impl Flags {
     }
 
     fn checked(mut self) -> anyhow::Result<Self> {
+        // Shims have other working directories.
+        self.data_root = std::path::absolute(&self.data_root).context("invalid --data-root")?;
+        self.exec_root = std::path::absolute(&self.exec_root).context("invalid --exec-root")?;
         self.registry_mirrors = mirror::checked(&self.registry_mirrors)?;
         self.insecure_registries = crate::insecure_registry::checked(&self.insecure_registries)?;
         self.foreign.check()?;

@@ -30,6 +30,22 @@ fn the_default_bridge_gets_the_servers_behind_systemd_resolved() {
 }
 
 #[test]
+fn the_roots_may_be_relative_paths() {
+    if !can_run() {
+        return;
+    }
+    let host = Lab::new().host("relative");
+    let here = host.strict_shell("pwd").ok();
+    let relative = |name: &str| {
+        format!(".{}{}/{name}", "/..".repeat(here.matches('/').count()), host.directory().display())
+    };
+    let flags = ["--data-root", &relative("data"), "--exec-root", &relative("exec")];
+    let daemon = Daemon::start(host, &flags);
+    load_image(&daemon);
+    assert_eq!(daemon.docker(&["run", "--rm", IMAGE, "echo", "hello"]).ok(), "hello");
+}
+
+#[test]
 fn an_old_kernel_is_refused_before_anything_is_created() {
     if !(can_run() && require_command("setarch")) {
         return;
