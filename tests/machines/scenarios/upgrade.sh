@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The upgrade from the last release, whose socket ends with its daemon. Only the tasks that hold that socket are replaced.
+# The upgrade from a release whose socket ends with its daemon. Only the tasks that hold that socket are replaced.
 
 restore_snapshot booted
 install_node released.deb
