@@ -30,7 +30,7 @@ pub(super) fn libcontainer(
     config: &ShimConfig,
     empty: Option<EmptyNamespace>,
 ) -> Result<Launched, Failure> {
-    let _collecting = trace::collect().map_err(|e| internal("trace", e))?;
+    let _collection = trace::Collection::start().map_err(|e| internal("trace", e))?;
     let streams = Streams::open(config)?;
     let (failure_read, failure_write) = pipe()?;
     fs::create_dir_all(STATE_DIR).map_err(|e| internal(STATE_DIR, e))?;

@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::PathBuf;
+use std::process::Stdio;
 
 use serde::{Deserialize, Serialize};
 
@@ -43,11 +44,11 @@ impl ShimRequest {
     }
 }
 
-/// Starts a spawner that inherits this process's standard input.
+/// Starts a spawner that inherits this process's standard input and standard error.
 pub(super) fn start(executable: &OwnedFd) -> io::Result<()> {
     let mut command = process::applet_of(executable, "spawner");
     command.arg(" ".repeat(COMMAND_LINE_BYTES));
-    command.stdin(std::process::Stdio::inherit()).spawn().map(drop)
+    command.stdin(Stdio::inherit()).stderr(Stdio::inherit()).spawn().map(drop)
 }
 
 /// Runs the applet. Returns in the spawner, and in each shim.

@@ -6,19 +6,38 @@
 use std::fmt::{Debug, Write as _};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
-use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Level, Metadata, Subscriber};
 
 /// The file in the bundle for the messages.
 const FILE: &str = "trace.log";
 
-/// Collects error messages of this process and the processes that it forks, until the guard is dropped.
-pub(super) fn collect() -> io::Result<DefaultGuard> {
-    let file = File::options().append(true).create(true).open(FILE)?;
-    Ok(tracing::subscriber::set_default(ErrorFile { file }))
+/// The open [`FILE`]. A static has no destructor, so a fork that has closed all its files can still exit.
+static OPEN: Mutex<Option<File>> = Mutex::new(None);
+
+/// Collects the error messages of this process and the processes that it forks, until it is dropped.
+pub(super) struct Collection(());
+
+impl Collection {
+    pub(super) fn start() -> io::Result<Self> {
+        *open_file() = Some(File::options().append(true).create(true).open(FILE)?);
+        // Only a test can have set a subscriber before, and it may keep that one.
+        let _ = tracing::subscriber::set_global_default(ErrorFile);
+        Ok(Self(()))
+    }
+}
+
+impl Drop for Collection {
+    fn drop(&mut self) {
+        *open_file() = None;
+    }
+}
+
+fn open_file() -> MutexGuard<'static, Option<File>> {
+    OPEN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The first message, which is closest to the cause.
@@ -55,9 +74,7 @@ fn length_of_fields(text: &str) -> Option<usize> {
     None
 }
 
-struct ErrorFile {
-    file: File,
-}
+struct ErrorFile;
 
 impl Subscriber for ErrorFile {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -69,7 +86,9 @@ impl Subscriber for ErrorFile {
         event.record(&mut line);
         line.0 = line.0.replace('\n', " ");
         line.0.push('\n');
-        let _ = (&self.file).write_all(line.0.as_bytes());
+        if let Some(file) = &mut *open_file() {
+            let _ = file.write_all(line.0.as_bytes());
+        }
     }
 
     fn new_span(&self, _attributes: &Attributes<'_>) -> Id {

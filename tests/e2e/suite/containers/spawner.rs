@@ -15,12 +15,14 @@ fn a_lost_spawner_or_keeper_harms_no_container() {
     for generations in [1, 2] {
         let running = daemon.docker(&["run", "--detach", IMAGE, "sleep", "1000"]).ok();
         let lost = (0..generations).fold(shim_of(&daemon, &running), |child, _| parent(child));
-        let expected = ["swarm-spawner\n", "swarm-keeper\n"][generations - 1];
-        assert_eq!(fs::read_to_string(format!("/proc/{lost}/comm")).expect("a name"), expected);
+        let expected = ["swarm-spawner", "swarm-keeper"][generations - 1];
+        assert_eq!(name(lost), expected);
         kill(lost, Signal::SIGKILL).expect("kill");
         wait_until(PATIENCE, "its end", || kill(lost, None).err());
         assert_eq!(daemon.docker(&["exec", &container, "echo", "alive"]).ok(), "alive");
     }
+    let later = daemon.docker(&["run", "--detach", IMAGE, "sleep", "1000"]).ok();
+    assert_eq!(name(parent(parent(shim_of(&daemon, &later)))), "swarm-keeper");
     daemon.docker(&["kill", &container]).ok();
     assert_eq!(daemon.docker(&["wait", &container]).ok(), "137");
 }
@@ -54,7 +56,7 @@ fn a_shim_has_no_file_of_the_spawner() {
     };
     let shim = shim_of(&daemon, &container);
     let of_spawner = files(parent(shim));
-    assert_eq!(of_spawner.len(), 2, "a socket and a namespace: {of_spawner:?}");
+    assert_eq!(of_spawner.len(), 3, "a socket, a log and a namespace: {of_spawner:?}");
     assert!(!files(shim).iter().any(|file| of_spawner.contains(file)));
 }
 
@@ -70,6 +72,10 @@ fn process_of(daemon: &Daemon, container: &str) -> Pid {
 
 fn shim_of(daemon: &Daemon, container: &str) -> Pid {
     parent(process_of(daemon, container))
+}
+
+fn name(process: Pid) -> String {
+    fs::read_to_string(format!("/proc/{process}/comm")).expect("a process").trim_end().to_owned()
 }
 
 fn parent(process: Pid) -> Pid {

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::process::Stdio;
+use std::path::PathBuf;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use swarm_base::error::{Error, Result, io as io_error};
@@ -11,11 +11,16 @@ use swarm_shim::{LaunchReply, SHIM_LOG_FILE, ShimRequest, send_file};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Interest};
 use tokio::net::UnixDatagram;
 use tokio::net::unix::pipe;
+use tokio::task::JoinHandle;
 
 use super::Machine;
 
 /// The daemon's end of a spawner's socket. The spawner ends when this is dropped.
-pub(super) struct Spawner(UnixDatagram);
+pub(super) struct Spawner {
+    socket: UnixDatagram,
+    /// Waits for the end of its keeper.
+    keeper: JoinHandle<()>,
+}
 
 impl Machine {
     /// Launches a shim, and waits for its reply.
@@ -28,21 +33,24 @@ impl Machine {
         let read = BufReader::new(reply).read_line(&mut text).await;
         read.map_err(io_error("reading the shim's reply"))?;
         serde_json::from_str(&text).map_err(|error| {
-            let message = match fs::read_to_string(log).unwrap_or_default().trim() {
-                "" => "the shim ended without an answer".to_owned(),
-                log => format!("the shim did not answer: {log}"),
+            let logs =
+                [log, self.spawner_log()].map(|log| fs::read_to_string(log).unwrap_or_default());
+            let message = match logs.iter().map(|log| log.trim()).find(|log| !log.is_empty()) {
+                None => "the shim ended without an answer".to_owned(),
+                Some(log) => format!("the shim did not answer: {log}"),
             };
             Error::system(message).with_source(error)
         })
     }
 
-    /// Returns the pipe for the reply. Replaces a spawner that has ended.
+    /// Returns the pipe for the reply. Replaces a spawner that has ended or lost its keeper.
     async fn request_shim(&self, request: &ShimRequest) -> io::Result<pipe::Receiver> {
         let request = serde_json::to_string(request)?;
         let (theirs, ours) = pipe::pipe()?;
         let theirs = theirs.into_blocking_fd()?;
         let mut spawner = self.spawner.lock().await;
         if let Some(running) = &*spawner
+            && !running.keeper.is_finished()
             && running.send(&request, &theirs).await.is_ok()
         {
             return Ok(ours);
@@ -57,23 +65,35 @@ impl Machine {
         send_file(&ours, "executable", self.executable.as_fd())?;
         // Log drivers write the daemon's local time.
         let time_zone = ["TZ", "TZDIR"].map(|name| Some((name, std::env::var_os(name)?)));
+        let log = File::create(self.spawner_log())?;
         let mut keeper = self.spawn_applet("keeper", |command| {
             command
                 .args(self.cgroups.tracking(&self.config.cgroup("shims")))
                 .envs(time_zone.into_iter().flatten())
                 .stdin(theirs)
-                .stderr(Stdio::null())
+                .stderr(log)
         })?;
-        tokio::spawn(async move { keeper.wait().await });
+        let keeper = tokio::spawn(async move {
+            if let Ok(status) = keeper.wait().await
+                && !status.success()
+            {
+                tracing::warn!(%status, "the shims' keeper has ended; the next container starts another");
+            }
+        });
 
         let ours = std::os::unix::net::UnixDatagram::from(ours);
         ours.set_nonblocking(true)?;
-        UnixDatagram::from_std(ours).map(Spawner)
+        Ok(Spawner { socket: UnixDatagram::from_std(ours)?, keeper })
+    }
+
+    /// The standard error of the keeper, the spawner, and a shim that has not opened its own yet.
+    fn spawner_log(&self) -> PathBuf {
+        self.config.exec_root.join("spawner.log")
     }
 }
 
 impl Spawner {
     async fn send(&self, request: &str, reply: &OwnedFd) -> io::Result<()> {
-        self.0.async_io(Interest::WRITABLE, || send_file(&self.0, request, reply)).await
+        self.socket.async_io(Interest::WRITABLE, || send_file(&self.socket, request, reply)).await
     }
 }
