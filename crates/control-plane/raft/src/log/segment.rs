@@ -21,8 +21,11 @@ use super::frame;
 pub(super) const HEADER_BYTES: usize = 64;
 
 const MAGIC: &[u8; 8] = b"swarmwal";
-/// The size of the writes that fill a segment with zeros.
+/// How many zeros are flushed at a time while a segment is filled.
 const FILL_BYTES: usize = 1 << 20;
+/// The size of the writes that fill a segment. The page cache keeps a large write in one folio, and each later append
+/// would examine all blocks of that folio.
+const FILL_WRITE_BYTES: usize = 16 << 10;
 
 /// A segment's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,7 +185,7 @@ pub(super) fn fill(path: &Path, size: u64) -> io::Result<()> {
         let mut left = size;
         while left > 0 {
             let part = usize::try_from(left).map_or(FILL_BYTES, |left| left.min(FILL_BYTES));
-            file.write_all(&zeros[..part])?;
+            zeros[..part].chunks(FILL_WRITE_BYTES).try_for_each(|chunk| file.write_all(chunk))?;
             // Flushed in parts, like snapshots, because the log is written at the same time.
             file.sync_data()?;
             left -= part as u64;
