@@ -56,8 +56,12 @@ enum Code {
     /// The process has worked, and may have mapped code that it does not need again.
     #[default]
     Used,
-    /// The next observation shows what the idle process needs.
+    /// The next observation shows what the idle process needs, unless it does work that is too short to notice.
     Released,
+    /// So there is a second observation, and the smaller one counts.
+    ReleasedAgain {
+        kb: u64,
+    },
     Resting {
         kb: u64,
     },
@@ -85,11 +89,12 @@ impl Watch {
         self.code = match self.code {
             _ if usage.ticks > earlier + IDLE_TICKS_MAX => Code::Used,
             Code::Used => Code::Released,
-            Code::Released => Code::Resting { kb: usage.code_kb },
+            Code::Released => Code::ReleasedAgain { kb: usage.code_kb },
+            Code::ReleasedAgain { kb } => Code::Resting { kb: kb.min(usage.code_kb) },
             Code::Resting { kb } if usage.code_kb > kb + kb / 2 => Code::Released,
             resting @ Code::Resting { .. } => resting,
         };
-        matches!(self.code, Code::Released)
+        matches!(self.code, Code::Released | Code::ReleasedAgain { .. })
     }
 }
 
@@ -98,20 +103,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn code_is_released_once_when_the_work_is_over() {
+    fn code_is_released_when_the_work_is_over() {
         let mut watch = Watch::default();
         for (ticks, code_kb, expected) in [
             (50, 30_000, false),
             (90, 33_000, false),
             (91, 33_000, true),
+            (91, 10_000, true),
             (91, 10_000, false),
             (92, 12_000, false),
             // Work that was too short to notice.
             (93, 20_000, true),
+            (93, 10_000, true),
             (93, 10_000, false),
         ] {
             let release = watch.observe(Usage { heap_kb: 5000, code_kb, ticks });
             assert_eq!((release.code, release.heap), (expected, false), "{ticks} {code_kb}");
+        }
+    }
+
+    #[test]
+    fn the_code_of_short_work_is_released_whenever_that_work_happens() {
+        for work_at in 0..6 {
+            let mut watch = Watch::default();
+            let mut code_kb = 20_000;
+            for step in 0..10 {
+                if step == work_at {
+                    code_kb = 28_000;
+                }
+                if watch.observe_code(Usage { heap_kb: 5000, code_kb, ticks: 0 }) {
+                    code_kb = 10_000;
+                }
+            }
+            assert_eq!(code_kb, 10_000, "work before observation {work_at}");
         }
     }
 
