@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use bollard_stubs::models::{ExecConfig, ExecInspectResponse, ProcessConfig};
 use futures::future::BoxFuture;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use oci_spec::runtime::Spec;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -205,6 +207,9 @@ impl Execs {
             None => None,
         };
         let record = record.or_else(|| read_json::<ExitRecord>(&directory.join("exit.json")).ok());
+        if record.is_none() {
+            kill_orphan(exec);
+        }
         let exit_code = record.map_or(LOST, |record| record.exit_code);
         exec.end(exit_code);
         exec.publish(&self.events, container, "exec_die", Some(exit_code));
@@ -312,6 +317,16 @@ impl Execs {
 
     fn with_execs<T>(&self, work: impl FnOnce(&mut HashMap<String, Arc<Exec>>) -> T) -> T {
         work(&mut self.by_id.lock())
+    }
+}
+
+/// Kills the process of an exec that has lost its shim, since the exec is about to be reported as ended.
+fn kill_orphan(exec: &Exec) {
+    let ExecState::Running { pid: pid @ 1.. } = *exec.state.borrow() else { return };
+    if swarm_shim::check_pid(pid, exec.container.as_str()).is_ok() {
+        tracing::warn!(container.id = %exec.container, exec.id = exec.id, "the exec's shim was lost");
+        // The process may have ended in the meantime.
+        let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
     }
 }
 

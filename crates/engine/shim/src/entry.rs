@@ -98,7 +98,7 @@ impl ContainerEntry {
 
 /// Checks that the process belongs to the container, since the PID of an ended process may be reused. Files of the process
 /// must be opened before this check.
-pub(super) fn check_pid(pid: i32, id: &str) -> io::Result<()> {
+pub fn check_pid(pid: i32, id: &str) -> io::Result<()> {
     let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup"));
     if cgroups.is_ok_and(|cgroups| cgroups.contains(id)) {
         Ok(())

@@ -64,6 +64,7 @@ pub use bundle::{
     CONFIG_FILE, EXEC_DIRECTORY, EXEC_FILE, ExecCommand, ExitRecord, LOGGER_FAILURE_FILE,
     LaunchReply, SECCOMP_FILE, SHIM_LOG_FILE, SOCKET_FILE, ShimConfig, StopSettings,
 };
+pub use entry::check_pid;
 pub use executable::{HostFile, ReadOnlyExecutable};
 pub use proxy::hand_over;
 pub use spawner::ShimRequest;

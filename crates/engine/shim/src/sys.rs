@@ -99,9 +99,22 @@ pub(super) fn adopt_fd(fd: RawFd) -> OwnedFd {
 
 /// Resets signals to their default action (Rust ignores SIGPIPE, and ignored signals survive exec).
 pub(super) fn reset_signals() {
+    // The kernel's `sigaction`: the default handler, without flags, restorer or mask.
+    let action = [0_u64; 4];
+    let no_old_action = std::ptr::null_mut::<u64>();
+    let mask_bytes = size_of::<u64>();
+    // The C library's `posix_spawn` leaves its two internal signals ignored, and its `signal` refuses to change them.
     for signal in 1..=64 {
-        // SAFETY: installing the default handler; calls for SIGKILL, SIGSTOP and unused numbers fail harmlessly.
-        unsafe { libc::signal(signal, libc::SIG_DFL) };
+        // SAFETY: the kernel only reads the action. The calls for SIGKILL and SIGSTOP fail harmlessly.
+        unsafe {
+            libc::syscall(
+                libc::SYS_rt_sigaction,
+                signal,
+                action.as_ptr(),
+                no_old_action,
+                mask_bytes,
+            )
+        };
     }
     // SAFETY: the set is initialised by sigemptyset before it is used.
     unsafe {

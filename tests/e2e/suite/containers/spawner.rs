@@ -60,6 +60,33 @@ fn a_shim_has_no_file_of_the_spawner() {
     assert!(!files(shim).iter().any(|file| of_spawner.contains(file)));
 }
 
+#[test]
+fn programs_start_without_ignored_signals() {
+    let Some(daemon) = start() else { return };
+    let container = daemon.docker(&["run", "--detach", IMAGE, "sleep", "1000"]).ok();
+    for status in ["/proc/1/status", "/proc/self/status"] {
+        let ignored = daemon.docker(&["exec", &container, "grep", "SigIgn", status]).ok();
+        assert_eq!(ignored, "SigIgn:\t0000000000000000", "{status}");
+    }
+}
+
+#[test]
+fn an_exec_ends_with_its_shim() {
+    let Some(daemon) = start() else { return };
+    let container = daemon.docker(&["run", "--detach", IMAGE, "sleep", "1000"]).ok();
+    daemon.docker(&["exec", "--detach", &container, "sleep", "2000"]).ok();
+    let find_exec = || {
+        let processes = daemon.docker(&["top", &container]).ok();
+        let line = processes.lines().find(|line| line.ends_with("sleep 2000"))?;
+        line.split_whitespace().nth(1)?.parse().ok().map(Pid::from_raw)
+    };
+    let shim = parent(wait_until(PATIENCE, "the exec", find_exec));
+    assert_eq!(name(shim), "swarm-shim");
+    kill(shim, Signal::SIGKILL).expect("kill");
+    wait_until(PATIENCE, "its end", || find_exec().is_none().then_some(()));
+    assert_eq!(daemon.inspect(&container, "{{.State.Status}}"), "running");
+}
+
 fn start() -> Option<Daemon> {
     let daemon = can_run().then(|| Daemon::start(Lab::new().host("node"), &[]))?;
     load_image(&daemon);
