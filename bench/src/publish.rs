@@ -50,7 +50,7 @@ pub(crate) fn write(table: &Table) -> Result<()> {
 }
 
 fn summary(highlights: &[Comparison]) -> String {
-    let head = "| on one machine ([all figures and their method](docs/BENCHMARKS.md)) | swarm | Docker |\n|---|---|---|\n";
+    let head = "| on one machine ([more figures, versions and method](docs/BENCHMARKS.md)) | swarm | Docker |\n|---|---|---|\n";
     let rows =
         highlights.iter().map(|it| format!("| {} | {} | {} |\n", it.caption, it.ours, it.docker));
     rows.fold(head.to_owned(), |text, row| text + &row)

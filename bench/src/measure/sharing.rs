@@ -80,12 +80,16 @@ pub(crate) fn from_one_registry() -> Result<Vec<Samples>> {
         Samples {
             note,
             ..Samples::new(
-                "many nodes need an image: the registry serves",
+                "many nodes need an image: copies that the registry serves",
                 Goal::TimesAtMost(1.5),
                 served,
             )
         },
-        Samples::new("the most that a node sends", Goal::TimesAtMost(4.0), vec![most / unpacked]),
+        Samples::new(
+            "the most copies that a node sends",
+            Goal::TimesAtMost(4.0),
+            vec![most / unpacked],
+        ),
     ])
 }
 

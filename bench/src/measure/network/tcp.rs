@@ -87,8 +87,8 @@ fn between_kinds() -> Result<Vec<Samples>> {
     // From now on our router tracks all connections.
     overlay.start("balanced", 0, 1, json!({ "Mode": "vip" }))?;
     let tracked = measure([
-        "TCP from our task to Docker's, on a network with a virtual IP",
-        "TCP from Docker's task to ours, on a network with a virtual IP",
+        "with a virtual IP: TCP from our task to Docker's / between Docker's",
+        "with a virtual IP: TCP from Docker's task to ours / between Docker's",
     ])?;
     Ok(untracked.into_iter().chain(tracked).collect())
 }
