@@ -48,6 +48,8 @@ pub(super) struct Watch {
     least_heap_kb: Option<u64>,
     /// The observations until the next trim is allowed.
     pause: u32,
+    /// The last trim followed growth, so it may have come before that memory was freed. Freeing changes no size.
+    needs_second_trim: bool,
     code: Code,
 }
 
@@ -75,10 +77,12 @@ impl Watch {
     fn observe_heap(&mut self, kb: u64) -> bool {
         let least = self.least_heap_kb.map_or(kb, |least| least.min(kb));
         self.pause = self.pause.saturating_sub(1);
-        let is_due = self.pause == 0 && kb > least + (least / 16).min(GROWTH_KB_MAX);
+        let has_grown = kb > least + (least / 16).min(GROWTH_KB_MAX);
+        let is_due = self.pause == 0 && (has_grown || self.needs_second_trim);
         self.least_heap_kb = (!is_due).then_some(least);
         if is_due {
             self.pause = TRIM_PAUSE;
+            self.needs_second_trim = has_grown;
         }
         is_due
     }
@@ -137,6 +141,14 @@ mod tests {
             }
             assert_eq!(code_kb, 10_000, "work before observation {work_at}");
         }
+    }
+
+    #[test]
+    fn a_trim_at_a_peak_is_followed_by_one_more() {
+        let mut watch = Watch::default();
+        watch.observe_heap(10_000);
+        let trims = (1..50).filter(|_| watch.observe_heap(500_000));
+        assert_eq!(trims.collect::<Vec<_>>(), [1, 11]);
     }
 
     #[test]
