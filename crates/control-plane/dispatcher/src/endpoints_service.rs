@@ -105,7 +105,7 @@ impl Endpoints for Calls {
         &self,
         request: Request<CheckRequest>,
     ) -> Result<Response<CheckResponse>, Status> {
-        let leadership = self.0.for_manager(&request)?;
+        let leadership = self.0.for_manager(&request).await?;
         let nodes = check::run(&leadership, request.get_ref().repairs).await?;
         Ok(Response::new(CheckResponse { nodes }))
     }

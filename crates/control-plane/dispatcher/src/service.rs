@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
 use swarm_ca::Role;
 use swarm_heartbeat::{Listener, SECRET_BYTES};
@@ -23,6 +22,7 @@ use swarm_proto::v1::{
     UpdateVolumeStatusResponse,
 };
 use swarm_store::{Error, Store, Tables};
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use crate::SessionError;
@@ -43,6 +43,8 @@ use crate::stream::{
 
 /// How long a returning node waits for the control loops to react to its return.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// How long a manager's call waits for the dispatcher of a new leader, which gets calls before its duties have started.
+const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The Dispatcher service. Clones share its state. Calls are refused unless [`Dispatcher::run`] is running.
 #[derive(Clone)]
@@ -54,7 +56,7 @@ struct Shared {
     store: Store,
     config: Config,
     peers: Peers,
-    leadership: Mutex<Option<Arc<Leadership>>>,
+    leadership: watch::Sender<Option<Arc<Leadership>>>,
     heartbeats: Heartbeats,
     stream_last: AtomicU64,
 }
@@ -79,7 +81,7 @@ struct TermGuard<'a>(&'a Dispatcher, Arc<Leadership>);
 
 impl Drop for TermGuard<'_> {
     fn drop(&mut self) {
-        *self.0.slot() = None;
+        self.0.shared.leadership.send_replace(None);
         self.1.end();
     }
 }
@@ -91,7 +93,7 @@ impl Dispatcher {
             store,
             config,
             peers,
-            leadership: Mutex::default(),
+            leadership: watch::Sender::new(None),
             heartbeats: Heartbeats::default(),
             stream_last: AtomicU64::new(0),
         };
@@ -163,7 +165,7 @@ impl Dispatcher {
             seed,
         );
         drop((tables, published));
-        *self.slot() = Some(leadership.clone());
+        self.shared.leadership.send_replace(Some(leadership.clone()));
         let _term = TermGuard(self, leadership.clone());
         tracing::info!("dispatcher starting");
         tokio::select! {
@@ -172,12 +174,8 @@ impl Dispatcher {
         }
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<Arc<Leadership>>> {
-        self.shared.leadership.lock()
-    }
-
     fn leadership(&self) -> Result<Arc<Leadership>, SessionError> {
-        self.slot().clone().ok_or(SessionError::Stopped)
+        self.shared.leadership.borrow().clone().ok_or(SessionError::Stopped)
     }
 
     /// The caller and the current term, for a call within a session.
@@ -205,8 +203,14 @@ impl Dispatcher {
     }
 
     /// The current term, for a call that only managers may make.
-    pub(crate) fn for_manager<T>(&self, request: &Request<T>) -> Result<Arc<Leadership>, Status> {
+    pub(crate) async fn for_manager<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<Arc<Leadership>, Status> {
         authorizer(&self.shared.store.view())?.require_caller(request, &[Role::Manager])?;
+        let mut term = self.shared.leadership.subscribe();
+        // If no term has begun by then, the next line says so.
+        let _ = tokio::time::timeout(START_WAIT_MAX, term.wait_for(Option::is_some)).await;
         Ok(self.leadership()?)
     }
 

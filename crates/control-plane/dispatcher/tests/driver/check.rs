@@ -44,6 +44,23 @@ async fn only_managers_may_check() {
 }
 
 #[tokio::test]
+async fn a_check_waits_for_the_dispatcher_of_a_new_leader() {
+    let (mut fixture, mut session, _) = start().await;
+    drop(fixture.stop.take());
+    while let Ok(Some(_)) = session.message().await {}
+    let removed = fixture.store.update::<_, Error>(|tx| tx.delete::<Node>("n1"));
+    removed.await.expect("written");
+
+    let mut manager = endpoints(&fixture, "n2", Role::Manager);
+    let mut check = std::pin::pin!(manager.check(CheckRequest { repairs: false }));
+    assert!(tokio::time::timeout(Duration::from_millis(50), &mut check).await.is_err());
+    let answered = async {
+        assert_eq!(check.await.expect("an answer").into_inner().nodes.len(), 1);
+    };
+    fixture.dispatcher.run(answered).await;
+}
+
+#[tokio::test]
 async fn only_lasting_differences_are_reported_and_repaired() {
     let (fixture, _session, session_id) = start().await;
     let mut node = endpoints(&fixture, "n1", Role::Worker);
