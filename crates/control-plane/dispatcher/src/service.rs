@@ -202,14 +202,13 @@ impl Dispatcher {
         Ok(self.in_session(request, session_id)?.0.node_id)
     }
 
-    /// The current term, for a call that only managers may make.
+    /// The current term, or one that begins within [`START_WAIT_MAX`], for a call that only managers may make.
     pub(crate) async fn for_manager<T>(
         &self,
         request: &Request<T>,
     ) -> Result<Arc<Leadership>, Status> {
         authorizer(&self.shared.store.view())?.require_caller(request, &[Role::Manager])?;
         let mut term = self.shared.leadership.subscribe();
-        // If no term has begun by then, the next line says so.
         let _ = tokio::time::timeout(START_WAIT_MAX, term.wait_for(Option::is_some)).await;
         Ok(self.leadership()?)
     }

@@ -26,8 +26,7 @@ pub(super) struct IncompleteLogs {
 pub(super) struct Registry {
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
     listeners: BTreeMap<NodeId, ListenerId>,
-    /// Whether nodes are still reconnecting after a change of the leader. Until then, clients that follow don't get
-    /// reports about missing nodes.
+    /// Whether nodes are still reconnecting after a change of the leader. Meanwhile, no node counts as missing.
     is_gathering: bool,
 }
 
@@ -71,7 +70,7 @@ impl Registry {
     /// Ends the reconnection phase. Nodes that are not connected by now are missing.
     pub(super) fn gathered(&mut self) {
         self.is_gathering = false;
-        for subscription in self.subscriptions.values_mut().filter(|s| s.follows()) {
+        for subscription in self.subscriptions.values_mut() {
             subscription.miss(&self.listeners);
         }
     }
@@ -87,7 +86,7 @@ impl Registry {
             message,
         };
         subscription.select(tables);
-        if !(self.is_gathering && subscription.follows()) {
+        if !self.is_gathering {
             subscription.miss(&self.listeners);
         }
         self.subscriptions.insert(subscription.message.id.as_str().into(), subscription);

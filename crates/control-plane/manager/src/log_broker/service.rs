@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use swarm_ca::Role;
 use swarm_dispatcher::{Messages, authorizer, channel, standing};
 use swarm_proto::id::new_id;
@@ -15,7 +15,7 @@ use swarm_proto::v1::{
 };
 use swarm_store::{Kind, Store};
 use swarm_transport::Admission;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -27,6 +27,8 @@ use super::term::Term;
 /// The maximum number of messages that wait in a stream for a slow reader. Others wait in the outbox, whose size is
 /// known.
 const STREAM_MESSAGES_WAITING_MAX: usize = 1;
+/// How long a client waits for the broker of a new leader, which gets calls before its duties have started.
+const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Both services. Clones share them. Calls are refused unless [`LogBroker::run`] is running.
 #[derive(Clone)]
@@ -36,7 +38,7 @@ pub struct LogBroker {
 
 struct Shared {
     store: Store,
-    term: Mutex<Option<Arc<Term>>>,
+    term: watch::Sender<Option<Arc<Term>>>,
     listener_last: AtomicU64,
 }
 
@@ -45,7 +47,7 @@ struct TermGuard<'a>(&'a LogBroker, Arc<Term>);
 
 impl Drop for TermGuard<'_> {
     fn drop(&mut self) {
-        *self.0.slot() = None;
+        self.0.shared.term.send_replace(None);
         self.1.end();
     }
 }
@@ -53,7 +55,8 @@ impl Drop for TermGuard<'_> {
 impl LogBroker {
     /// A broker for this store.
     pub fn new(store: Store) -> Self {
-        let shared = Shared { store, term: Mutex::default(), listener_last: AtomicU64::new(0) };
+        let shared =
+            Shared { store, term: watch::Sender::new(None), listener_last: AtomicU64::new(0) };
         Self { shared: Arc::new(shared) }
     }
 
@@ -61,7 +64,7 @@ impl LogBroker {
     pub async fn run(&self, shutdown: impl Future<Output = ()>) {
         let watch = self.shared.store.watch(&[Kind::Task, Kind::Node]);
         let term = Arc::new(Term::new());
-        *self.slot() = Some(term.clone());
+        self.shared.term.send_replace(Some(term.clone()));
         let _term = TermGuard(self, term.clone());
         tokio::select! {
             () = term.run(watch) => {}
@@ -69,12 +72,15 @@ impl LogBroker {
         }
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<Arc<Term>>> {
-        self.shared.term.lock()
+    /// The current term, or one that begins within [`START_WAIT_MAX`].
+    async fn await_term(&self) -> Result<Arc<Term>, Status> {
+        let mut term = self.shared.term.subscribe();
+        let _ = tokio::time::timeout(START_WAIT_MAX, term.wait_for(Option::is_some)).await;
+        self.term()
     }
 
     pub(super) fn term(&self) -> Result<Arc<Term>, Status> {
-        self.slot().clone().ok_or_else(stopped)
+        self.shared.term.borrow().clone().ok_or_else(stopped)
     }
 
     /// The ID of the calling node, if it has one of the roles.
@@ -107,7 +113,7 @@ impl logs_server::Logs for LogBroker {
         let caller = self.caller(&request, &[Role::Manager])?;
         let SubscribeLogsRequest { selector, options } = request.into_inner();
         check_selector(selector.as_ref())?;
-        let term = self.term()?;
+        let term = self.await_term().await?;
         let id = new_id();
         let message = SubscriptionMessage { id: id.clone(), selector, options, close: false };
         let outbox = term.subscribe(message, &self.shared.store.view());

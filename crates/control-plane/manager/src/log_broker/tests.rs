@@ -19,15 +19,16 @@ use swarm_transport::local_as;
 use tonic::{Code, Status, Streaming};
 
 use super::LogBroker;
+use super::registry::Registry;
 
-/// A running broker, and a store in which task `t<i>` of service `s` runs on node `n<i>`.
+/// A broker, and a store in which task `t<i>` of service `s` runs on node `n<i>`.
 struct Bench {
     store: Store,
     broker: LogBroker,
 }
 
 impl Bench {
-    async fn start(tasks: usize) -> Self {
+    async fn new(tasks: usize) -> Self {
         let store = ImmediateProposer::store();
         let name = Annotations { name: "default".into(), ..Annotations::default() };
         let spec = Some(ClusterSpec { annotations: Some(name), ..ClusterSpec::default() });
@@ -45,12 +46,23 @@ impl Bench {
             bench.store.update::<_, Error>(|tx| tx.create(node)).await.expect("created");
             bench.put_task(&format!("t{i}"), &format!("n{i}")).await;
         }
-        let running = bench.broker.clone();
+        bench
+    }
+
+    /// Starts a broker that no longer waits for nodes to connect.
+    async fn start(tasks: usize) -> Self {
+        let bench = Self::new(tasks).await;
+        bench.begin_term().await;
+        bench.broker.term().expect("a term").change(Registry::gathered);
+        bench
+    }
+
+    async fn begin_term(&self) {
+        let running = self.broker.clone();
         tokio::spawn(async move { running.run(std::future::pending()).await });
-        while bench.broker.term().is_err() {
+        while self.broker.term().is_err() {
             tokio::task::yield_now().await;
         }
-        bench
     }
 
     async fn put_task(&self, id: &str, node_id: &str) {
@@ -163,6 +175,24 @@ async fn collects_logs_from_all_nodes_and_ends() {
         (["n1", "end", "n2", "end"].map(str::to_owned).to_vec(), None)
     );
     assert!(message(&mut agents[0].subscriptions).await.close);
+}
+
+#[tokio::test]
+async fn a_client_waits_for_the_broker_of_a_new_leader_and_for_its_nodes() {
+    let bench = Bench::new(2).await;
+    let (logs, ()) = tokio::join!(bench.subscribe(Role::Manager, false), async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        bench.begin_term().await;
+    });
+    let mut logs = logs.expect("a stream");
+
+    let mut late = bench.agent("n1").await;
+    let id = message(&mut late.subscriptions).await.id;
+    late.publish(&id, "n1", &["line"]).await.expect("taken");
+    bench.broker.term().expect("a term").change(Registry::gathered);
+    let (lines, error) = drain(&mut logs).await;
+    assert_eq!(lines, ["line"]);
+    assert!(error.expect("an error").ends_with("reasons: node n2 is not available"));
 }
 
 #[tokio::test]

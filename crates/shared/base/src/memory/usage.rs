@@ -60,7 +60,7 @@ enum Code {
     Used,
     /// The next observation shows what the idle process needs, unless it does work that is too short to notice.
     Released,
-    /// So there is a second observation, and the smaller one counts.
+    /// The first observation showed `kb`. A second one follows in case of such work, and the smaller size counts.
     ReleasedAgain {
         kb: u64,
     },
