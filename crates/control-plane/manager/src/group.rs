@@ -15,6 +15,7 @@ mod contact;
 mod denial;
 mod headers;
 pub(crate) mod health;
+mod heartbeats;
 pub(crate) mod joining;
 mod last_seen;
 mod membership;

@@ -1,18 +1,22 @@
 //! Machines that work, but slowly.
 
 use std::fs;
-use std::io;
+use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use swarm_e2e::{PATIENCE, await_nodes, can_run};
+use swarm_e2e::{PATIENCE, await_nodes, can_run, services};
 use swarm_network::netns;
-use swarm_testkit::{Cluster, Daemon, Engine, Host, require_command, swarm_binary, wait_until};
+use swarm_testkit::{
+    Cluster, Daemon, Engine, Host, StockEngine, require_command, swarm_binary, wait_until,
+};
+
+use super::managers::try_create_empty_service;
 
 /// The port of the relay in front of a manager.
 const RELAY_PORT: u16 = 2378;
@@ -66,7 +70,7 @@ fn a_worker_joins_a_manager_with_slow_handshakes_and_returns_to_it() {
     }
     let mut cluster = Cluster::start(2);
     let delay_seconds = Arc::new(AtomicU64::new(3));
-    start_relay(cluster[0].host(), cluster[1].host(), delay_seconds.clone());
+    start_relay(cluster[0].host(), cluster[1].host(), delay_seconds.clone(), Duration::ZERO);
     let relay = format!("{}:{RELAY_PORT}", cluster[0].host().address());
     cluster[0].docker(&["swarm", "init", "--advertise-addr", &relay]).ok();
     let token = cluster[0].docker(&["swarm", "join-token", "--quiet", "worker"]).ok();
@@ -82,8 +86,30 @@ fn a_worker_joins_a_manager_with_slow_handshakes_and_returns_to_it() {
     await_nodes(&cluster[0], &["node1: Ready Leader", "node2: Ready"]);
 }
 
+/// Each answer of the stock manager takes longer than the interval between our heartbeats.
+#[test]
+fn a_leader_serves_with_a_stock_follower_that_answers_slowly() {
+    if !(can_run() && require_command("dockerd")) {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let leader = &cluster[0];
+    let stock = StockEngine::start(cluster.lab().host("stock"), &[]);
+    start_relay(leader.host(), stock.host(), Arc::default(), Duration::from_millis(70));
+    let relay = format!("{}:{RELAY_PORT}", leader.host().address());
+    leader.docker(&["swarm", "init", "--advertise-addr", &relay]).ok();
+    let token = leader.docker(&["swarm", "join-token", "--quiet", "manager"]).ok();
+    stock.docker(&["swarm", "join", "--token", &token, &relay]).ok();
+
+    for count in 1..=10 {
+        assert!(try_create_empty_service(&stock, &format!("service{count}")));
+        assert_eq!(services(&stock).len(), count);
+    }
+}
+
 /// Accepts connections on the manager's [`RELAY_PORT`] at once, and passes them on to the manager after a delay.
-fn start_relay(manager: &Host, worker: &Host, delay_seconds: Arc<AtomicU64>) {
+/// From then on, data to the manager takes `latency`.
+fn start_relay(manager: &Host, worker: &Host, delay_seconds: Arc<AtomicU64>, latency: Duration) {
     let address = manager.address();
     let listener = manager.in_network(|| TcpListener::bind((address, RELAY_PORT))).expect("listen");
     // The relay connects from the worker's host, so that the manager sees the worker's address.
@@ -97,17 +123,30 @@ fn start_relay(manager: &Host, worker: &Host, delay_seconds: Arc<AtomicU64>) {
                 let server = netns::run_in(&network, || TcpStream::connect((address, 2377)));
                 let Ok(Ok(server)) = server else { return };
                 thread::scope(|scope| {
-                    scope.spawn(|| pass(&client, &server));
-                    pass(&server, &client);
+                    scope.spawn(|| pass(&client, &server, latency));
+                    pass(&server, &client, Duration::ZERO);
                 });
             });
         }
     });
 }
 
-fn pass(mut from: &TcpStream, mut to: &TcpStream) {
-    let _ = io::copy(&mut from, &mut to);
-    let _ = to.shutdown(Shutdown::Both);
+fn pass(mut from: &TcpStream, mut to: &TcpStream, latency: Duration) {
+    let _ = to.set_nodelay(true);
+    let (sender, in_flight) = mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            let mut buffer = [0; 4096];
+            while let Ok(length @ 1..) = from.read(&mut buffer) {
+                let _ = sender.send((Instant::now() + latency, buffer[..length].to_vec()));
+            }
+        });
+        let _ = in_flight.iter().try_for_each(|(arrival, data)| {
+            thread::sleep(arrival.saturating_duration_since(Instant::now()));
+            to.write_all(&data)
+        });
+        let _ = to.shutdown(Shutdown::Both);
+    });
 }
 
 fn write_script(path: &Path, commands: &str) {

@@ -96,8 +96,7 @@ impl Leaders {
             loop {
                 match node.read_index().await {
                     Ok(Ok(_)) => return true,
-                    // The confirmation timed out, as on a busy machine. Without a majority this manager soon loses
-                    // leadership.
+                    // The term has ended, but this manager may lead in the next one.
                     Ok(Err(RaftError::NotLeader { .. })) => {}
                     _ => return false,
                 }

@@ -1,8 +1,10 @@
-//! How long a member has been reachable, and what kind of manager it is.
+//! How long a member has been reachable, what kind of manager it is, and which heartbeats it has answered.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+use super::heartbeats::HeartbeatWindow;
 
 /// A member counts as unreachable after this much silence. Heartbeats are far more frequent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -12,6 +14,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Contact {
     times: Mutex<Option<(Instant, Instant)>>,
     kind: Mutex<Kind>,
+    pub(super) heartbeats: Mutex<HeartbeatWindow>,
 }
 
 /// What the last message to a member has shown.

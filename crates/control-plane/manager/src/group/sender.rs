@@ -82,6 +82,7 @@ impl Sender {
             let decoded = waiting.drain(..).filter_map(|outgoing| decode(&outgoing));
             let mut batch = VecDeque::from(merged(decoded.collect()));
             while let Some(message) = batch.pop_front() {
+                let Some(message) = self.admit(message) else { continue };
                 let is_snapshot = is_snapshot(&message);
                 match self.deliver(message).await {
                     // A stock manager silently accepts messages for other members.
@@ -109,6 +110,14 @@ impl Sender {
                     }
                 }
             }
+        }
+    }
+
+    /// Our managers merge the answers that wait, so only stock managers need flow control.
+    fn admit(&self, message: Message) -> Option<Message> {
+        match self.contact.kind() {
+            Kind::Stock => self.contact.heartbeats.lock().admit(message, Instant::now()),
+            Kind::Ours | Kind::Silent => Some(message),
         }
     }
 

@@ -26,6 +26,7 @@ use tracing::debug;
 use super::chunks::Assembly;
 use super::denial::MEMBER_REMOVED;
 use super::headers::ADDRESS_HEADER;
+use super::heartbeats::HeartbeatNumber;
 use super::{ChangeError, Group};
 use crate::raft_senders::{Listener, RaftSender, Refusal};
 
@@ -69,7 +70,7 @@ impl RaftService {
         Ok(Source { identity, is_expired, addr: addr.map(str::to_owned), remote })
     }
 
-    fn receive(&self, source: &Source, message: Message) -> Result<(), Status> {
+    fn receive(&self, source: &Source, mut message: Message) -> Result<(), Status> {
         let from = message.from();
         if self.group.members.is_removed(from) {
             return Err(self.refuse_removed_member(source, &message).into());
@@ -103,6 +104,9 @@ impl RaftService {
         }
         if members.get(from).is_some() {
             self.note_address(from, source);
+        }
+        if let Some(number) = HeartbeatNumber::take(&mut message) {
+            self.group.transport.note_answer(from, number);
         }
         // Only the leader proposes, so that concurrent proposals cannot conflict.
         if message.r#type() == MessageType::MsgProp {

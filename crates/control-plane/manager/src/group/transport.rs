@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::info;
 
 use super::contact::{self, Contact, Kind};
+use super::heartbeats::HeartbeatNumber;
 use super::last_seen::{LastSeen, Sighting};
 use super::sender::{Lane, Sender};
 use super::transport_state::{Peer, TransportState};
@@ -85,6 +86,13 @@ impl PeerTransport {
         }
         info!(raft.id = raft_id, addr, "a manager has a new address");
         reported.insert(raft_id, addr.to_owned());
+    }
+
+    /// Records that a member has answered a heartbeat.
+    pub(super) fn note_answer(&self, raft_id: u64, number: HeartbeatNumber) {
+        if let Some(peer) = self.shared.peers().get(&raft_id) {
+            peer.contact.heartbeats.lock().note_answer(number);
+        }
     }
 
     /// The address of a member.

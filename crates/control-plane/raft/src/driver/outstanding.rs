@@ -42,6 +42,16 @@ impl Proposals {
     }
 }
 
+/// When a read without a confirmation fails.
+#[derive(Clone, Copy)]
+pub(super) enum Deadline {
+    /// After this tick, since the request to the leader may have been lost or dropped.
+    Tick(u64),
+    /// When this member stops leading in this term. Until then, each heartbeat repeats the request, and a new request
+    /// would only have to wait for slow followers again.
+    EndOfTerm(u64),
+}
+
 /// Pending reads: first they wait for a majority's confirmation, then for their index to be applied.
 ///
 /// Leaders distinguish reads only by their contexts, so contexts must be unique. If a read shared its context with one
@@ -51,7 +61,7 @@ pub(super) struct Reads {
     /// The member's ID and a random number for this start. The random number does not affect any decision.
     origin: [u8; 16],
     next: u64,
-    pending: BTreeMap<u64, (u64, Done)>,
+    pending: BTreeMap<u64, (Deadline, Done)>,
     confirmed: Vec<(u64, Done)>,
 }
 
@@ -63,10 +73,10 @@ impl Reads {
         Self { origin, next: 0, pending: BTreeMap::new(), confirmed: Vec::new() }
     }
 
-    /// Adds a read and returns its context. The read fails if there is no answer by `tick_max`.
-    pub(super) fn ask(&mut self, tick_max: u64, done: Done) -> Vec<u8> {
+    /// Adds a read and returns its context.
+    pub(super) fn ask(&mut self, deadline: Deadline, done: Done) -> Vec<u8> {
         self.next += 1;
-        self.pending.insert(self.next, (tick_max, done));
+        self.pending.insert(self.next, (deadline, done));
         [&self.origin[..], &self.next.to_be_bytes()].concat()
     }
 
@@ -80,11 +90,14 @@ impl Reads {
     }
 
     /// Answers the reads whose index is applied, and fails those that timed out.
-    pub(super) fn settle(&mut self, applied: u64, tick: u64) {
+    pub(super) fn settle(&mut self, applied: u64, tick: u64, serving_term: Option<u64>) {
         for (index, done) in self.confirmed.extract_if(.., |(index, _)| *index <= applied) {
             done(Ok(index));
         }
-        let overdue = self.pending.extract_if(.., |_, (tick_max, _)| *tick_max < tick);
+        let overdue = self.pending.extract_if(.., |_, (deadline, _)| match *deadline {
+            Deadline::Tick(last) => last < tick,
+            Deadline::EndOfTerm(term) => serving_term != Some(term),
+        });
         for (_, (_, done)) in overdue {
             done(Err(RaftError::NotLeader { leader: None }));
         }
@@ -107,12 +120,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_leader_waits_for_a_late_confirmation_while_its_term_lasts() {
+        for (deadline, serving_term, expected) in [
+            (Deadline::EndOfTerm(3), Some(3), Some(7)),
+            (Deadline::EndOfTerm(3), Some(4), None),
+            (Deadline::EndOfTerm(3), None, None),
+            (Deadline::Tick(10), Some(3), None),
+        ] {
+            let (sender, answer) = std::sync::mpsc::channel();
+            let mut reads = Reads::new(1);
+            let context =
+                reads.ask(deadline, Box::new(move |index| sender.send(index.ok()).expect("sent")));
+            reads.settle(100, 1000, serving_term);
+            reads.confirm(&context, 7);
+            reads.settle(100, 1000, serving_term);
+            assert_eq!(answer.try_recv(), Ok(expected));
+        }
+    }
+
+    #[test]
     fn late_answers_to_reads_from_before_a_restart_are_ignored() {
         let answered = Arc::new(AtomicU64::new(0));
         let ask = |reads: &mut Reads| {
             let answered = answered.clone();
             reads.ask(
-                10,
+                Deadline::Tick(10),
                 Box::new(move |index| answered.store(index.unwrap_or(99), Ordering::Relaxed)),
             )
         };
@@ -123,11 +155,11 @@ mod tests {
         let context = ask(&mut reads);
         for context in late {
             reads.confirm(&context, 7);
-            reads.settle(100, 1);
+            reads.settle(100, 1, None);
             assert_eq!(answered.load(Ordering::Relaxed), 0);
         }
         reads.confirm(&context, 8);
-        reads.settle(100, 1);
+        reads.settle(100, 1, None);
         assert_eq!(answered.load(Ordering::Relaxed), 8);
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::gauges::Gauges;
 use super::inbox::Input;
-use super::outstanding::{Proposals, Reads, Waiter};
+use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
 use super::{Committed, Leadership, Outgoing, RaftConfig, StateMachine, Status, Transport};
 use crate::core::{Command, Member, Persist};
@@ -214,7 +214,11 @@ impl Driver {
             }
             Input::Read { done } => {
                 let tick_max = self.ticks + self.config.member.election_ticks as u64;
-                let context = self.reads.ask(tick_max, done);
+                let deadline = match self.serving_term() {
+                    Some(term) => Deadline::EndOfTerm(term),
+                    None => Deadline::Tick(tick_max),
+                };
+                let context = self.reads.ask(deadline, done);
                 self.member.read_index(context);
             }
             Input::Transfer { to } => self.member.transfer_leader(to),
@@ -299,7 +303,7 @@ impl Driver {
                 self.execute(command)?;
             }
         }
-        self.reads.settle(self.member.applied_index(), self.ticks);
+        self.reads.settle(self.member.applied_index(), self.ticks, self.serving_term());
         if self.snapshots.is_due(self.member.applied_index(), &self.config) {
             // The body follows later. Index, term and members belong to the state that is captured here.
             let head = self.member.snapshot_of(Vec::new());
@@ -385,6 +389,11 @@ impl Driver {
             self.machine.leadership(Leadership::Gained { index: last.index });
         }
         Ok(())
+    }
+
+    /// The term in which this member leads, once it has applied an entry of that term.
+    fn serving_term(&self) -> Option<u64> {
+        self.leading.filter(|_| self.serving)
     }
 
     /// Detects a gain or loss of leadership. Each term has only one leader, so comparing terms is enough.
