@@ -96,7 +96,7 @@ impl Leaders {
             loop {
                 match node.read_index().await {
                     Ok(Ok(_)) => return true,
-                    // The term has ended, but this manager may lead in the next one.
+                    // The read has ended with its term. The status shows whether this manager leads again.
                     Ok(Err(RaftError::NotLeader { .. })) => {}
                     _ => return false,
                 }

@@ -113,7 +113,7 @@ impl Sender {
         }
     }
 
-    /// Our managers merge the answers that wait, so only stock managers need flow control.
+    /// Returns the message to send, if any. Our own managers need no flow control, since their queues are short.
     fn admit(&self, message: Message) -> Option<Message> {
         match self.contact.kind() {
             Kind::Stock => self.contact.heartbeats.lock().admit(message, Instant::now()),

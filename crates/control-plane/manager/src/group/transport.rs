@@ -91,7 +91,7 @@ impl PeerTransport {
     /// Records that a member has answered a heartbeat.
     pub(super) fn note_answer(&self, raft_id: u64, number: HeartbeatNumber) {
         if let Some(peer) = self.shared.peers().get(&raft_id) {
-            peer.contact.heartbeats.lock().note_answer(number);
+            peer.contact.heartbeats.lock().note_answer(number, Instant::now());
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct IncompleteLogs {
 pub(super) struct Registry {
     subscriptions: BTreeMap<SubscriptionId, Subscription>,
     listeners: BTreeMap<NodeId, ListenerId>,
-    /// Whether nodes are still reconnecting after a change of the leader. Meanwhile, no node counts as missing.
+    /// Whether nodes are still reconnecting after a change of the leader. Meanwhile, subscriptions wait for them.
     is_gathering: bool,
 }
 
@@ -75,7 +75,8 @@ impl Registry {
         }
     }
 
-    /// Adds a subscription to the nodes of the selected tasks. Records nodes that aren't listening as missing.
+    /// Adds a subscription to the nodes of the selected tasks. After the reconnection phase, nodes that aren't
+    /// listening are recorded as missing.
     pub(super) fn subscribe(&mut self, message: SubscriptionMessage, tables: &Tables) {
         let mut subscription = Subscription {
             nodes: BTreeMap::new(),

@@ -27,10 +27,10 @@ use super::term::Term;
 /// The maximum number of messages that wait in a stream for a slow reader. Others wait in the outbox, whose size is
 /// known.
 const STREAM_MESSAGES_WAITING_MAX: usize = 1;
-/// How long a client waits for the broker of a new leader, which gets calls before its duties have started.
+/// How long a client waits for the broker to start. A new leader accepts calls a moment before that.
 const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Both services. Clones share them. Calls are refused unless [`LogBroker::run`] is running.
+/// Both services. Clones share them. They serve only while [`LogBroker::run`] is running.
 #[derive(Clone)]
 pub struct LogBroker {
     shared: Arc<Shared>,

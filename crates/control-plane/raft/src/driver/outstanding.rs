@@ -47,8 +47,8 @@ impl Proposals {
 pub(super) enum Deadline {
     /// After this tick, since the request to the leader may have been lost or dropped.
     Tick(u64),
-    /// When this member stops leading in this term. Until then, each heartbeat repeats the request, and a new request
-    /// would only have to wait for slow followers again.
+    /// When this member stops leading in this term. A leader keeps its own requests until they are confirmed, however
+    /// slow its followers are.
     EndOfTerm(u64),
 }
 
@@ -89,7 +89,7 @@ impl Reads {
         }
     }
 
-    /// Answers the reads whose index is applied, and fails those that timed out.
+    /// Answers the reads whose index is applied, and fails those past their deadline.
     pub(super) fn settle(&mut self, applied: u64, tick: u64, serving_term: Option<u64>) {
         for (index, done) in self.confirmed.extract_if(.., |(index, _)| *index <= applied) {
             done(Ok(index));
