@@ -79,18 +79,25 @@ pub fn suits(tables: &Tables, placement: &Placement, task: &Task) -> bool {
     let constraints = constraint::parse(&placement.constraints).unwrap_or_default();
     let terms = constraints.iter().filter_map(Constraint::affinity_term);
     terms.into_iter().all(|term| {
-        let is_selected = |service: &Service| {
-            let annotations = service.annotations();
-            annotations.is_some_and(|own| Selector::of(own).any(|own| own == term.services))
-        };
         let counts = |other: &&Arc<Task>| {
             is_placed(other)
-                && tables.get::<Service>(&other.service_id).is_some_and(|of| is_selected(of))
+                && tables.get::<Service>(&other.service_id).is_some_and(|of| selects(&term, of))
                 && (term.wanted || other.id != task.id)
                 && (is_active(other) || !(term.wanted || other.service_id == task.service_id))
         };
         tables.tasks_by_node(&task.node_id).any(|other| counts(&other)) == term.wanted
     })
+}
+
+/// Whether the constraints of `placement` keep the tasks of this service apart from each other.
+pub fn keeps_apart(placement: &Placement, service: &Service) -> bool {
+    let constraints = constraint::parse(&placement.constraints).unwrap_or_default();
+    let mut terms = constraints.iter().filter_map(Constraint::affinity_term);
+    terms.any(|term| !term.wanted && selects(&term, service))
+}
+
+fn selects(term: &AffinityTerm, service: &Service) -> bool {
+    service.annotations().is_some_and(|own| Selector::of(own).any(|own| own == term.services))
 }
 
 /// Checks a constraint, or the descriptor of a `spread` preference, if it begins like a condition on services.

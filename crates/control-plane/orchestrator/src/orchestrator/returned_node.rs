@@ -13,12 +13,14 @@
 //! replaced like any other.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::UpdateOrder;
-use swarm_proto::v1::{Node, Service, Task, TaskState};
+use swarm_proto::v1::{Node, Placement, Service, Task, TaskState};
+use swarm_scheduler::affinity::keeps_apart;
 use swarm_store::Tables;
 
 use crate::dirty::{is_dirty, suits};
@@ -130,7 +132,8 @@ fn verdict(
     others.retain(|other| is_wanted(other));
     // A task that has not started has nothing to lose, if another can take its place.
     let is_replaceable = !has_started(task) && should_restart(tables, service, task);
-    if is_done || is_replaceable || !suits(service.placement(), node) {
+    let fits = suits(service.placement(), node) && has_room(tables, service, task);
+    if is_done || is_replaceable || !fits {
         return Verdict::Stop;
     }
     if others.is_empty() {
@@ -149,6 +152,28 @@ fn verdict(
     } else {
         Verdict::Stop
     }
+}
+
+/// Whether the task stays within its service's limit of replicas per node. The scheduler doesn't count tasks that should
+/// stop, so it may have given the task's place to another slot.
+fn has_room(tables: &Tables, service: &Service, task: &Task) -> bool {
+    let limit_of = |placement: Option<&Placement>| match placement {
+        Some(placement) if keeps_apart(placement, service) => 1,
+        Some(placement) if placement.max_replicas > 0 => placement.max_replicas,
+        _ => u64::MAX,
+    };
+    // A change of the placement alone leaves tasks running with their old one.
+    let limit = limit_of(task.placement()).max(limit_of(service.placement()));
+    if limit == u64::MAX {
+        return true;
+    }
+    let other_slots: BTreeSet<u64> = tables
+        .tasks_by_node(&task.node_id)
+        .filter(|other| other.service_id == task.service_id && other.slot != task.slot)
+        .filter(|other| is_wanted(other) && !other.has_ended())
+        .map(|other| other.slot)
+        .collect();
+    (other_slots.len() as u64) < limit
 }
 
 fn resume(plan: &mut Plan, restarts: &mut Restarts, task: &Task) {

@@ -97,6 +97,51 @@ fn tasks_that_were_not_replaced_continue_when_their_node_returns() {
 }
 
 #[test]
+fn restored_tasks_stay_within_the_limit_of_replicas_per_node() {
+    let at_most = |max_replicas| Placement { max_replicas, ..Placement::default() };
+    let apart = Placement { constraints: vec!["service.name!=s".into()], ..at_most(0) };
+    for (placement, limit) in [(apart, 1), (at_most(1), 1), (at_most(2), 2)] {
+        let mut world = World::new(2);
+        world.replicated("s", 2);
+        world.update("s", |spec| spec.task.get_or_insert_default().placement = Some(placement));
+        world.settle();
+        let before = alive(&world);
+        world.down("swarm1");
+        world.down("swarm2");
+        world.settle();
+        // This is the state if one task was still stopping on the node when the other was placed there.
+        for id in &before {
+            world.change::<Task>(id, |task| task.node_id = "swarm1".into());
+        }
+        world.new_leader();
+        world.up("swarm1");
+        world.pass(60);
+        assert_eq!(world.running(), BTreeMap::from([("swarm1", limit)]));
+        assert!(alive(&world).iter().all(|id| before.contains(id)));
+    }
+}
+
+#[test]
+fn tasks_are_restored_after_their_limit_per_node_has_changed() {
+    for limits in [[1, 2], [1, 0], [2, 1]] {
+        let mut world = World::new(1);
+        world.replicated("s", 0);
+        for (replicas, max_replicas) in [limits[0], 2].into_iter().zip(limits) {
+            let placement = Placement { max_replicas, ..Placement::default() };
+            world.update("s", |spec| spec.task.get_or_insert_default().placement = Some(placement));
+            world.scale("s", replicas);
+            world.pass(60);
+        }
+        let before = alive(&world);
+        world.down("swarm1");
+        world.settle();
+        world.up("swarm1");
+        world.pass(60);
+        assert_eq!((alive(&world), before.len()), (before, 2), "{limits:?}");
+    }
+}
+
+#[test]
 fn a_replacement_that_was_not_needed_uses_no_restart_attempt() {
     let mut world = World::new(1);
     world.replicated("s", 1);
