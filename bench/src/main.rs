@@ -21,6 +21,7 @@ mod process;
 mod publish;
 mod register;
 mod rounding;
+mod rounds;
 mod run;
 mod service;
 mod side;

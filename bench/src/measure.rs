@@ -1,4 +1,4 @@
-//! The measurements, in the order in which they run: those that kill workers or fill the store come last.
+//! The measurements, in the order in which they run: those that kill workers come last.
 
 pub(crate) mod builds;
 pub(crate) mod containers;
@@ -146,7 +146,6 @@ pub(crate) const SUITES: [Suite; 15] = [
             ("scale", scale::measure),
             ("shim", memory::shim),
             ("failover", failover::measure),
-            ("throughput", throughput::one_manager),
         ],
     },
     Suite { layout: THREE_HOSTS, peer: Peer::Always, measures: &[("stack", stack::measure)] },
@@ -154,7 +153,6 @@ pub(crate) const SUITES: [Suite; 15] = [
         layout: Layout { managers: 3, workers: 0, spares: 0 },
         peer: Peer::Always,
         measures: &[
-            ("managers-throughput", throughput::three_managers),
             ("managers-handover", leader::handover),
             ("managers-leader", leader::lost),
             ("managers-machine", failover::machine_of_leader),

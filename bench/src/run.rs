@@ -4,7 +4,9 @@ use anyhow::{Result, anyhow};
 
 use crate::journal::Journal;
 use crate::measure::network::{changes, tcp};
-use crate::measure::{OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, executable, sharing};
+use crate::measure::{
+    OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, executable, sharing, throughput,
+};
 use crate::side::Side;
 use crate::table::{Row, Table, progress};
 use crate::{Arguments, catch_panic, in_memory, pool, register};
@@ -22,6 +24,9 @@ pub(crate) fn measure(arguments: &Arguments) -> Result<Table> {
     run.alone(executable::NAME, executable::measure)?;
     for suite in &SUITES {
         run.suite(suite)?;
+    }
+    for case in &throughput::CASES {
+        run.step(case.name, || case.measure(!arguments.ours_only))?;
     }
     run.step(tcp::NAME, || tcp::measure(!arguments.ours_only))?;
     run.alone(changes::NAME, changes::measure)?;

@@ -19,7 +19,6 @@ use serde_json::{Value, json};
 use swarm_network::netns;
 
 use super::{Goal, Samples};
-use crate::interrupt;
 use crate::service::{Service, spec};
 use crate::side::Side;
 use crate::table::median_of;
@@ -107,43 +106,9 @@ impl<'a> Overlay<'a> {
     }
 }
 
-/// Measures each of several paths once in every round, after one round to warm up. Each round begins with another
-/// path. Returns the values of each path.
-fn interleave<P>(
-    paths: &[P],
-    rounds: usize,
-    mut measure: impl FnMut(&P) -> Result<f64>,
-) -> Result<Vec<Vec<f64>>> {
-    let mut values = vec![Vec::new(); paths.len()];
-    for round in 0..=rounds {
-        for index in (0..paths.len()).map(|step| (round + step) % paths.len()) {
-            interrupt::check()?;
-            let value = measure(&paths[index])?;
-            values[index].extend((round > 0).then_some(value));
-        }
-    }
-    Ok(values)
-}
-
 /// The ratio of two paths in each round, with the medians of both as a note.
 fn share(figure: &'static str, least: f64, own: &[f64], base: &[f64], unit: &str) -> Samples {
     let values = own.iter().zip(base).map(|(own, base)| own / base).collect();
     let note = format!("{:.0} against {:.0} {unit}", median_of(own), median_of(base));
     Samples { figure, goal: Goal::Share(least), values, note: Some(note) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::interleave;
-
-    #[test]
-    fn paths_take_turns_to_begin_and_the_first_round_does_not_count() {
-        let mut order = String::new();
-        let values = interleave(&['a', 'b'], 2, |path| {
-            order.push(*path);
-            Ok(order.len() as f64)
-        });
-        assert_eq!(order, "abbaab");
-        assert_eq!(values.unwrap(), [[4.0, 5.0], [3.0, 6.0]]);
-    }
 }

@@ -1,69 +1,110 @@
 //! Service creations per second through the leader. The services have no replicas, so this measures the store, its log
-//! and the disk.
+//! and the disk. Both sides create the same number of services in alternating rounds, so their stores stay equal.
 
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
+use futures::future::try_join_all;
 use hyper::Method;
 
-use super::{Goal, Samples};
+use super::{Goal, Samples, THREE_HOSTS};
 use crate::api::Connection;
-use crate::interrupt::check;
+use crate::catch_panic;
+use crate::rounds::interleave;
 use crate::service::spec;
-use crate::side::Side;
+use crate::side::{Layout, Side};
+use crate::table::Row;
 
 pub(crate) const THREE_MANAGERS_BUSY: &str =
     "three managers: service creates per second, 16 clients";
-const ROUND: Duration = Duration::from_secs(3);
-const ROUNDS: u32 = 3;
+/// A multiple of each number of clients.
+const SERVICES_PER_ROUND: u32 = 480;
+const ROUNDS: usize = 9;
 
-/// Measures a single manager, relative to Docker's rate.
-pub(super) fn one_manager(side: &mut Side) -> Result<Vec<Samples>> {
-    Ok(vec![
-        with_clients(side, 1, "service creates per second, 1 client", Goal::TimesDocker(4.0))?,
-        with_clients(side, 16, "service creates per second, 16 clients", Goal::TimesDocker(10.0))?,
-    ])
+/// A measurement on one layout.
+pub(crate) struct Case {
+    pub(crate) name: &'static str,
+    layout: Layout,
+    loads: [Load; 2],
 }
 
-/// Measures three managers, of which two must flush a write before it is acknowledged.
-pub(super) fn three_managers(side: &mut Side) -> Result<Vec<Samples>> {
-    let figure = "three managers: service creates per second, 1 client";
-    let one = with_clients(side, 1, figure, Goal::TimesDocker(4.5))?;
-    Ok(vec![one, with_clients(side, 16, THREE_MANAGERS_BUSY, Goal::TimesDocker(15.0))?])
+struct Load {
+    clients: u32,
+    figure: &'static str,
+    goal: Goal,
 }
 
-fn with_clients(side: &Side, clients: u32, figure: &'static str, goal: Goal) -> Result<Samples> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let socket = side.engine(0).socket();
-    let mut values = Vec::new();
-    for round in 0..ROUNDS {
-        check()?;
-        let created = runtime.block_on(async {
-            let loops: Vec<_> = (0..clients)
-                .map(|client| format!("c{clients}-{round}-{client}"))
-                .map(|prefix| tokio::spawn(create(socket.clone(), side.image.clone(), prefix)))
-                .collect();
-            let mut created = 0;
-            for client in loops {
-                created += client.await??;
-            }
-            anyhow::Ok(created)
-        })?;
-        values.push(f64::from(created) / ROUND.as_secs_f64());
+/// A single manager, and three managers of which two must flush a write before it is acknowledged.
+pub(crate) const CASES: [Case; 2] = [
+    Case {
+        name: "throughput",
+        layout: THREE_HOSTS,
+        loads: [
+            Load {
+                clients: 1,
+                figure: "service creates per second, 1 client",
+                goal: Goal::TimesDocker(4.0),
+            },
+            Load {
+                clients: 16,
+                figure: "service creates per second, 16 clients",
+                goal: Goal::TimesDocker(10.0),
+            },
+        ],
+    },
+    Case {
+        name: "managers-throughput",
+        layout: Layout { managers: 3, workers: 0, spares: 0 },
+        loads: [
+            Load {
+                clients: 1,
+                figure: "three managers: service creates per second, 1 client",
+                goal: Goal::TimesDocker(4.5),
+            },
+            Load { clients: 16, figure: THREE_MANAGERS_BUSY, goal: Goal::TimesDocker(15.0) },
+        ],
+    },
+];
+
+impl Case {
+    pub(crate) fn measure(&self, with_docker: bool) -> Vec<Row> {
+        catch_panic(|| self.rows(with_docker))
+            .unwrap_or_else(|error| Row::merge(self.name, Err(error), None))
     }
-    Ok(Samples::new(figure, goal, values))
+
+    fn rows(&self, with_docker: bool) -> Result<Vec<Row>> {
+        let mut sides = vec![Side::ours(self.layout)?];
+        if with_docker {
+            sides.push(Side::stock(self.layout)?);
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let mut rows = Vec::new();
+        let mut round = 0;
+        for load in &self.loads {
+            let rates = interleave(&sides, ROUNDS, |side| {
+                round += 1;
+                runtime.block_on(creates_per_second(side, load.clients, round))
+            })?;
+            let samples =
+                |rates: &Vec<f64>| Ok(vec![Samples::new(load.figure, load.goal, rates.clone())]);
+            rows.extend(Row::merge(self.name, samples(&rates[0]), rates.get(1).map(samples)));
+        }
+        Ok(rows)
+    }
 }
 
-/// Creates services one after another until the round ends.
-async fn create(socket: PathBuf, image: String, prefix: String) -> Result<u32> {
-    let mut connection = Connection::open(&socket).await?;
+/// Runs one round, in which each client creates its share of the services one after another.
+async fn creates_per_second(side: &Side, clients: u32, round: u32) -> Result<f64> {
+    let create_share = |client| async move {
+        let mut connection = Connection::open(&side.engine(0).socket()).await?;
+        for number in 0..SERVICES_PER_ROUND / clients {
+            let name = format!("r{round}-{client}-{number}");
+            let body = serde_json::to_vec(&spec(&name, &side.image, 0))?;
+            connection.send(Method::POST, "/services/create", body.into()).await?;
+        }
+        anyhow::Ok(())
+    };
     let start = Instant::now();
-    let mut created = 0;
-    while start.elapsed() < ROUND {
-        let body = serde_json::to_vec(&spec(&format!("{prefix}-{created}"), &image, 0))?;
-        connection.send(Method::POST, "/services/create", body.into()).await?;
-        created += 1;
-    }
-    Ok(created)
+    try_join_all((0..clients).map(create_share)).await?;
+    Ok(f64::from(SERVICES_PER_ROUND) / start.elapsed().as_secs_f64())
 }

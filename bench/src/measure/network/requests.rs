@@ -13,9 +13,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use super::names::resolve;
-use super::{Overlay, Place, interleave, share};
+use super::{Overlay, Place, share};
 use crate::interrupt::wait;
 use crate::measure::Samples;
+use crate::rounds::interleave;
 use crate::side::Side;
 
 const BACKENDS: usize = 10;

@@ -10,9 +10,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use swarm_testkit::Output;
 
-use super::{Overlay, Place, interleave, share};
+use super::{Overlay, Place, share};
 use crate::catch_panic;
 use crate::measure::{Goal, Samples};
+use crate::rounds::interleave;
 use crate::side::{Layout, Side};
 use crate::table::Row;
 
