@@ -40,6 +40,7 @@ add_nginx() {
   add_programs /usr/sbin/nginx
   install -D -m 644 -t "$root/etc/nginx" "$source_directory"/files/*.conf
   install -d -o 101 -g 101 "$root/var/lib/nginx"
+  install -d "$root/usr/share/nginx/html"
 }
 
 add_postgres() {
