@@ -104,6 +104,10 @@ impl World {
     }
 
     fn send(&mut self, from: u64, to: u64, body: &[u8], is_snapshot: bool) {
+        if let Ok(message) = Message::decode(body) {
+            let checked = self.env.checks.leaders.see_message(&message);
+            self.env.checks.expect(checked);
+        }
         let a = Host::Manager(machine_of(from));
         let b = Host::Manager(machine_of(to));
         let arrivals = self.net.datagram(self.env.now, &mut self.env.random, a, b);

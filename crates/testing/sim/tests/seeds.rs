@@ -125,7 +125,8 @@ fn find(bug: Bug, checks: &[&str]) {
     let has_labels = [Bug::ForgetTick, Bug::BlindToPrevious, Bug::ReportServiceLoad].contains(&bug);
     let has_night = [Bug::TrustDatagrams, Bug::KeepStatuses].contains(&bug);
     let options = Options { bug: Some(bug), has_labels, has_night, ..Options::default() };
-    let failure = (0..100).find_map(|seed| run(seed, options).err());
+    // Any change in the product changes the runs, and the rarest bug shows in only a few of a hundred.
+    let failure = (0..250).find_map(|seed| run(seed, options).err());
     let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
     let is_by = |check: &&str| failure.violation.contains(*check);
     assert!(checks.iter().any(is_by), "{bug:?} is detected by another check: {failure}");
@@ -144,11 +145,12 @@ fn detects_injected_bugs_of_the_log() {
         "acknowledged writes survive",
         "committed logs agree",
         "one leader a term",
+        "one vote a term",
         "no crate panics",
         "members fail only because of disks",
     ];
     find(Bug::AcknowledgeBeforeFlush, &lost);
-    find(Bug::ForgetVote, &["one leader a term", "committed logs agree"]);
+    find(Bug::ForgetVote, &["one vote a term"]);
 }
 
 #[test]

@@ -17,6 +17,9 @@ pub(crate) const INGRESS: &str = "ingress";
 const SHARED: [&str; 2] = ["front", "back"];
 /// Begins the ID of a network that is created and removed with its service. The rest is its subnet.
 const OWN: &str = "own-";
+/// Begins the ID of a small network that two services of a client share, so that its addresses pass from one service to
+/// the other. The rest is its subnet.
+const PAIR: &str = "pair-";
 
 /// Puts most services on overlay networks, and changes the ingress ports of some.
 pub(super) fn add(
@@ -40,10 +43,13 @@ pub(super) fn add(
     let low = revision % 16 * 16;
     let new = prefix_length.map(|length| format!("{OWN}172.{}.{high}.{low}/{length}", 16 + client));
     let own = kept.map(str::to_owned).or(new);
+    let half = u8::from([WITH_PORT, GLOBAL_JOB].contains(&number));
+    let pair =
+        (prefix_length == Some(29)).then(|| format!("{PAIR}192.168.{client}.{}/28", 16 * half));
     if let Some(task) = spec.task.as_mut().filter(|task| task.networks.is_empty()) {
         let shared = SHARED.into_iter().filter(|_| random.chance(400)).map(str::to_owned);
         let attachment = |target| NetworkAttachmentConfig { target, ..Default::default() };
-        task.networks = shared.chain(own).map(attachment).collect();
+        task.networks = shared.chain(pair).chain(own).map(attachment).collect();
     }
     if [AFFINITY, GLOBAL, FLAKY].contains(&number) && random.chance(400) {
         let fixed = 9000 + 10 * client as u32 + number as u32;
@@ -60,7 +66,8 @@ pub(super) fn add(
 pub(super) fn create(transaction: &mut Transaction<'_>, spec: &ServiceSpec) -> Result<(), Error> {
     for id in targets(spec) {
         if transaction.get::<Network>(id).is_none() {
-            transaction.create(network(id, id.strip_prefix(OWN).map(str::to_owned)))?;
+            let subnet = id.strip_prefix(OWN).or_else(|| id.strip_prefix(PAIR));
+            transaction.create(network(id, subnet.map(str::to_owned)))?;
         }
     }
     Ok(())
