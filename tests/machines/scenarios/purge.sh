@@ -18,7 +18,7 @@ machine 'echo swarm-orchestrator swarm-orchestrator/delete-data boolean true | d
 check "apt purge succeeds" apt purge swarm-orchestrator
 
 patience=15 check "no process is left" eventually lacks 'swarm|nginx' machine ps -e -o comm,args
-check "no link is left" prints 'eth0 lo' machine 'ls /sys/class/net | xargs'
+check "no link is left" prints 'eth0 eth1 lo' machine 'ls /sys/class/net | xargs'
 check "no routing rule is left" prints 'local main default' machine "ip rule | awk '{ print \$NF }' | xargs"
 check "no nftables table is left" lacks swarm machine nft list tables
 check "no iptables rule is left" lacks '^-A .*(swarm|br-|DOCKER)' machine 'iptables-save; ip6tables-save'
