@@ -40,7 +40,9 @@ getent group docker >/dev/null || groupadd --system docker
 /usr/share/swarm-orchestrator/label-files
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
-  [ "$1" = 1 ] || systemctl try-restart swarm.service
+  if /usr/share/swarm-orchestrator/check-setup && [ "$1" != 1 ]; then
+    systemctl try-restart swarm.service
+  fi
 fi || true
 
 %preun

@@ -13,6 +13,7 @@ mod lost_managers;
 pub(crate) mod managers;
 mod membership;
 mod metrics;
+mod package_removal;
 pub(crate) mod recovery;
 mod rejected_nodes;
 mod released_data;
