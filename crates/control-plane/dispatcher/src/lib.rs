@@ -60,6 +60,7 @@ mod check;
 mod clones;
 mod config;
 mod core;
+mod current_term;
 mod endpoints;
 mod endpoints_service;
 mod error;
@@ -78,6 +79,7 @@ pub use assignments::AssignmentSet;
 pub use batch::{Batch, NodeUpdate};
 pub use caller::{authorizer, standing};
 pub use config::{Config, Timing};
+pub use current_term::CurrentTerm;
 pub use endpoints::{
     ACKNOWLEDGEMENT_WAIT_MAX, Cursor, EncodedFrame, HeldTasks, Publisher, Wakeups,
 };

@@ -22,7 +22,6 @@ use swarm_proto::v1::{
     UpdateVolumeStatusResponse,
 };
 use swarm_store::{Error, Store, Tables};
-use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use crate::SessionError;
@@ -32,6 +31,7 @@ use crate::batch::{Batch, NodeUpdate};
 use crate::caller::{Caller, authorizer};
 use crate::config::Config;
 use crate::core::{Command, Event, Registration, StreamId};
+use crate::current_term::CurrentTerm;
 use crate::endpoints::Publisher;
 use crate::heartbeats::Heartbeats;
 use crate::leadership::{Leadership, Peers};
@@ -43,8 +43,6 @@ use crate::stream::{
 
 /// How long a returning node waits for the control loops to react to its return.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// How long a manager's call waits for the dispatcher of a new leader, which gets calls before its duties have started.
-const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The Dispatcher service. Clones share its state. Calls are refused unless [`Dispatcher::run`] is running.
 #[derive(Clone)]
@@ -56,7 +54,7 @@ struct Shared {
     store: Store,
     config: Config,
     peers: Peers,
-    leadership: watch::Sender<Option<Arc<Leadership>>>,
+    leadership: CurrentTerm<Leadership>,
     heartbeats: Heartbeats,
     stream_last: AtomicU64,
 }
@@ -81,7 +79,7 @@ struct TermGuard<'a>(&'a Dispatcher, Arc<Leadership>);
 
 impl Drop for TermGuard<'_> {
     fn drop(&mut self) {
-        self.0.shared.leadership.send_replace(None);
+        self.0.shared.leadership.end();
         self.1.end();
     }
 }
@@ -93,7 +91,7 @@ impl Dispatcher {
             store,
             config,
             peers,
-            leadership: watch::Sender::new(None),
+            leadership: CurrentTerm::default(),
             heartbeats: Heartbeats::default(),
             stream_last: AtomicU64::new(0),
         };
@@ -165,7 +163,7 @@ impl Dispatcher {
             seed,
         );
         drop((tables, published));
-        self.shared.leadership.send_replace(Some(leadership.clone()));
+        self.shared.leadership.begin(leadership.clone());
         let _term = TermGuard(self, leadership.clone());
         tracing::info!("dispatcher starting");
         tokio::select! {
@@ -175,7 +173,7 @@ impl Dispatcher {
     }
 
     fn leadership(&self) -> Result<Arc<Leadership>, SessionError> {
-        self.shared.leadership.borrow().clone().ok_or(SessionError::Stopped)
+        self.shared.leadership.get().ok_or(SessionError::Stopped)
     }
 
     /// The caller and the current term, for a call within a session.
@@ -202,15 +200,13 @@ impl Dispatcher {
         Ok(self.in_session(request, session_id)?.0.node_id)
     }
 
-    /// The current term, or one that begins within [`START_WAIT_MAX`], for a call that only managers may make.
+    /// The current term, or one that is about to begin, for a call that only managers may make.
     pub(crate) async fn for_manager<T>(
         &self,
         request: &Request<T>,
     ) -> Result<Arc<Leadership>, Status> {
         authorizer(&self.shared.store.view())?.require_caller(request, &[Role::Manager])?;
-        let mut term = self.shared.leadership.subscribe();
-        let _ = tokio::time::timeout(START_WAIT_MAX, term.wait_for(Option::is_some)).await;
-        Ok(self.leadership()?)
+        Ok(self.shared.leadership.wait().await.ok_or(SessionError::Stopped)?)
     }
 
     fn start_stream<S: Source>(

@@ -3,10 +3,9 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use swarm_ca::Role;
-use swarm_dispatcher::{Messages, authorizer, channel, standing};
+use swarm_dispatcher::{CurrentTerm, Messages, authorizer, channel, standing};
 use swarm_proto::id::new_id;
 use swarm_proto::v1::{
     ListenSubscriptionsRequest, LogSelector, PublishLogsMessage, PublishLogsResponse,
@@ -15,7 +14,7 @@ use swarm_proto::v1::{
 };
 use swarm_store::{Kind, Store};
 use swarm_transport::Admission;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -27,8 +26,6 @@ use super::term::Term;
 /// The maximum number of messages that wait in a stream for a slow reader. Others wait in the outbox, whose size is
 /// known.
 const STREAM_MESSAGES_WAITING_MAX: usize = 1;
-/// How long a client waits for the broker to start. A new leader accepts calls a moment before that.
-const START_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Both services. Clones share them. They serve only while [`LogBroker::run`] is running.
 #[derive(Clone)]
@@ -38,7 +35,7 @@ pub struct LogBroker {
 
 struct Shared {
     store: Store,
-    term: watch::Sender<Option<Arc<Term>>>,
+    term: CurrentTerm<Term>,
     listener_last: AtomicU64,
 }
 
@@ -47,7 +44,7 @@ struct TermGuard<'a>(&'a LogBroker, Arc<Term>);
 
 impl Drop for TermGuard<'_> {
     fn drop(&mut self) {
-        self.0.shared.term.send_replace(None);
+        self.0.shared.term.end();
         self.1.end();
     }
 }
@@ -56,7 +53,7 @@ impl LogBroker {
     /// A broker for this store.
     pub fn new(store: Store) -> Self {
         let shared =
-            Shared { store, term: watch::Sender::new(None), listener_last: AtomicU64::new(0) };
+            Shared { store, term: CurrentTerm::default(), listener_last: AtomicU64::new(0) };
         Self { shared: Arc::new(shared) }
     }
 
@@ -64,7 +61,7 @@ impl LogBroker {
     pub async fn run(&self, shutdown: impl Future<Output = ()>) {
         let watch = self.shared.store.watch(&[Kind::Task, Kind::Node]);
         let term = Arc::new(Term::new());
-        self.shared.term.send_replace(Some(term.clone()));
+        self.shared.term.begin(term.clone());
         let _term = TermGuard(self, term.clone());
         tokio::select! {
             () = term.run(watch) => {}
@@ -72,15 +69,13 @@ impl LogBroker {
         }
     }
 
-    /// The current term, or one that begins within [`START_WAIT_MAX`].
+    /// The current term, or one that is about to begin.
     async fn await_term(&self) -> Result<Arc<Term>, Status> {
-        let mut term = self.shared.term.subscribe();
-        let _ = tokio::time::timeout(START_WAIT_MAX, term.wait_for(Option::is_some)).await;
-        self.term()
+        self.shared.term.wait().await.ok_or_else(stopped)
     }
 
     pub(super) fn term(&self) -> Result<Arc<Term>, Status> {
-        self.shared.term.borrow().clone().ok_or_else(stopped)
+        self.shared.term.get().ok_or_else(stopped)
     }
 
     /// The ID of the calling node, if it has one of the roles.
