@@ -26,6 +26,7 @@ pub(crate) fn prepare(data_root: &Path, exec_root: &Path) -> anyhow::Result<()> 
     check_not_dockers(data_root)?;
     umask(UMASK);
     for (directory, mode) in [(exec_root, EXEC_ROOT), (data_root, DATA_ROOT)] {
+        check_links(directory)?;
         DirBuilder::new()
             .recursive(true)
             .mode(mode)
@@ -51,6 +52,20 @@ pub(crate) fn check_not_dockers(data_root: &Path) -> anyhow::Result<()> {
         "{} is the data root of a dockerd: choose another --data-root, and use `swarm takeover` to move the data",
         data_root.display()
     );
+    Ok(())
+}
+
+/// Refuses a path with a dangling link, such as one to a disk that is not mounted.
+fn check_links(directory: &Path) -> anyhow::Result<()> {
+    for path in directory.ancestors().filter(|path| matches!(path.try_exists(), Ok(false))) {
+        if let Ok(target) = fs::read_link(path) {
+            anyhow::bail!(
+                "{} is a link to {}, which does not exist",
+                path.display(),
+                target.display()
+            );
+        }
+    }
     Ok(())
 }
 
@@ -85,6 +100,19 @@ fn restrict_all(directory: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dangling_link_is_named() {
+        let directory = tempfile::tempdir().expect("directory");
+        let [link, exec] = ["link", "exec"].map(|name| directory.path().join(name));
+        std::os::unix::fs::symlink("disk", &link).expect("a link");
+        for data in [link.clone(), link.join("data")] {
+            let error = prepare(&data, &exec).expect_err("no target").to_string();
+            assert!(error.ends_with("/link is a link to disk, which does not exist"), "{error}");
+        }
+        fs::create_dir(directory.path().join("disk")).expect("the target");
+        prepare(&link.join("data"), &exec).expect("prepared");
+    }
 
     #[test]
     fn restricts_access_to_existing_data() {
