@@ -5,6 +5,7 @@ mod changes;
 pub(crate) mod completion;
 mod copy;
 mod exec;
+mod host_mounts;
 mod listing;
 mod log_drivers;
 mod lost_shim;

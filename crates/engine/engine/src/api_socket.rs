@@ -109,8 +109,9 @@ impl ApiSocket {
     }
 
     /// Whether a process has a mount of a deleted file with this socket's name.
-    pub(crate) fn has_deleted_namesake(&self, mountinfo: &str) -> bool {
+    pub(crate) fn has_deleted_namesake(&self, mounts: &[swarm_base::mount_table::Mount]) -> bool {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        mountinfo.contains(&format!("/{name}//deleted "))
+        let deleted = format!("/{name}//deleted");
+        mounts.iter().any(|mount| mount.root.to_string_lossy().ends_with(&deleted))
     }
 }

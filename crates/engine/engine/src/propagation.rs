@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_base::mount_table::{self, Mount};
 
 /// Rejects a propagation that the source's own mount does not support.
 pub(crate) fn check(source: &Path, propagation: &str) -> Result<()> {
@@ -16,13 +17,13 @@ pub(crate) fn check(source: &Path, propagation: &str) -> Result<()> {
     };
     let shown = source.display();
     let real = fs::canonicalize(source).map_err(io_error(source.display()))?;
-    let table = fs::read_to_string("/proc/self/mountinfo").map_err(io_error("mount table"))?;
-    let (point, tags) = mount_of(&table, &real)
+    let table = mount_table::read().map_err(io_error("mount table"))?;
+    let mount = mount_of(&table, &real)
         .ok_or_else(|| Error::system(format!("Can't find mount point of {shown}")))?;
-    if tags.iter().any(|tag| needed.iter().any(|needed| tag.starts_with(needed))) {
+    if mount.propagation.iter().any(|tag| needed.iter().any(|needed| tag.starts_with(needed))) {
         return Ok(());
     }
-    let point = point.display();
+    let point = mount.point.display();
     Err(Error::system(format!("path {shown} is mounted on {point} but it is not a {named} mount")))
 }
 
@@ -36,28 +37,18 @@ pub(crate) fn default_for(source: &Path, daemon_root: &Path) -> &'static str {
 /// The mount points at and below a directory, in the order in which they were mounted.
 pub(crate) fn mounts_below(directory: &Path) -> Result<Vec<PathBuf>> {
     let real = fs::canonicalize(directory).map_err(io_error(directory.display()))?;
-    let table = fs::read("/proc/self/mountinfo").map_err(io_error("mount table"))?;
-    let table = String::from_utf8_lossy(&table);
-    let points = table.lines().filter_map(|line| line.split(' ').nth(4).map(unescape));
-    Ok(points.map(PathBuf::from).filter(|point| point.starts_with(&real)).collect())
+    let table = mount_table::read().map_err(io_error("mount table"))?;
+    Ok(table
+        .into_iter()
+        .map(|mount| mount.point)
+        .filter(|point| point.starts_with(&real))
+        .collect())
 }
 
-/// The mount that contains a path, with its optional fields (proc_pid_mountinfo(5)). Of several mounts on the same
-/// path, the last one counts.
-fn mount_of<'a>(table: &'a str, path: &Path) -> Option<(PathBuf, Vec<&'a str>)> {
-    let mounts = table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(4);
-        let point = PathBuf::from(unescape(fields.next()?));
-        let tags = fields.skip(1).take_while(|field| *field != "-").collect();
-        path.starts_with(&point).then_some((point, tags))
-    });
-    mounts.max_by_key(|(point, _)| point.components().count())
-}
-
-/// The kernel writes white space and backslashes as octal numbers.
-fn unescape(text: &str) -> String {
-    let codes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    codes.iter().fold(text.to_owned(), |text, (code, character)| text.replace(code, character))
+/// The mount that contains a path. Of several mounts on the same path, the last one counts.
+fn mount_of<'a>(table: &'a [Mount], path: &Path) -> Option<&'a Mount> {
+    let containing = table.iter().filter(|mount| path.starts_with(&mount.point));
+    containing.max_by_key(|mount| mount.point.components().count())
 }
 
 #[cfg(test)]
@@ -70,14 +61,16 @@ mod tests {
                      40 21 0:30 / /a\\040disk rw - tmpfs tmpfs rw\n\
                      41 40 0:31 / /a\\040disk rw shared:7 master:1 - tmpfs tmpfs rw\n\
                      42 21 0:32 / /a rw - tmpfs tmpfs rw\n";
+        let table = mount_table::parse(table);
         for (path, point, tags) in [
             ("/srv", "/", &["shared:1"][..]),
             ("/a disk/folder", "/a disk", &["shared:7", "master:1"]),
             ("/a/b", "/a", &[]),
             ("/ab", "/", &["shared:1"]),
         ] {
-            let found = mount_of(table, Path::new(path));
-            assert_eq!(found, Some((PathBuf::from(point), tags.to_vec())), "{path}");
+            let found = mount_of(&table, Path::new(path)).expect("a mount");
+            assert_eq!(found.point, Path::new(point), "{path}");
+            assert_eq!(found.propagation, tags, "{path}");
         }
     }
 }

@@ -22,6 +22,7 @@ pub use realtime::Realtime;
 use serde::{Deserialize, Serialize};
 pub use support::LimitSupport;
 use swarm_base::error::{Error, Result};
+use swarm_base::mount_table::{self, Mount};
 
 /// The mount point of a container's cgroups.
 pub const CGROUP_DIRECTORY: &str = "/sys/fs/cgroup";
@@ -47,22 +48,18 @@ pub struct CgroupLayout {
 impl CgroupLayout {
     /// Finds the host's hierarchies.
     pub fn detect() -> io::Result<Self> {
-        Ok(Self::parse(&fs::read_to_string("/proc/self/mountinfo")?))
+        mount_table::read().map(Self::of)
     }
 
-    /// Reads mountinfo (proc(5)): after ` - ` come the file system's type, its source and its super options.
-    fn parse(mountinfo: &str) -> Self {
-        let hierarchies = mountinfo.lines().filter_map(|line| {
-            let (before, after) = line.split_once(" - ")?;
-            let mut after = after.split(' ');
-            let unified = match after.next()? {
+    fn of(mounts: Vec<Mount>) -> Self {
+        let hierarchies = mounts.into_iter().filter_map(|mount| {
+            let unified = match mount.file_system.as_str() {
                 "cgroup2" => true,
                 "cgroup" => false,
                 _ => return None,
             };
-            let mount = PathBuf::from(before.split(' ').nth(4)?);
-            let controllers = after.nth(1)?.split(',').map(str::to_owned).collect();
-            Some(Hierarchy { mount, unified, controllers })
+            let controllers = mount.super_options.split(',').map(str::to_owned).collect();
+            Some(Hierarchy { mount: mount.point, unified, controllers })
         });
         Self { hierarchies: hierarchies.collect() }
     }
@@ -216,7 +213,7 @@ mod tests {
         let hybrid = "30 25 0:26 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory\n\
                       31 25 0:27 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,name=systemd\n\
                       32 25 0:28 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
-        let layout = CgroupLayout::parse(hybrid);
+        let layout = CgroupLayout::of(mount_table::parse(hybrid));
         let counter = layout.oom_counter(Path::new("/swarm/c1"));
         let expected = "/sys/fs/cgroup/memory/swarm/c1/memory.oom_control";
         assert_eq!(counter, Some(PathBuf::from(expected)));
@@ -230,7 +227,7 @@ mod tests {
         assert_eq!(views, [view("memory"), view("systemd")]);
         assert_eq!(layout.unmanaged(Path::new("/swarm/c1")).len(), 2);
         let unified = "32 25 0:28 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n";
-        let layout = CgroupLayout::parse(unified);
+        let layout = CgroupLayout::of(mount_table::parse(unified));
         let counter = layout.oom_counter(Path::new("/swarm/c1"));
         assert_eq!(counter, Some(PathBuf::from("/sys/fs/cgroup/swarm/c1/memory.events")));
         assert!(layout.is_unified());

@@ -12,6 +12,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use serde::Deserialize;
 use swarm_base::error::{Error, Result, io};
 use swarm_base::file::{self, Durability};
+use swarm_base::mount_table;
 use swarm_files::space::Space;
 
 use crate::files::{children, file_name, read_json};
@@ -217,12 +218,8 @@ fn foreign_part(data: &Path, mounts: &[PathBuf]) -> Option<String> {
 }
 
 fn mount_points() -> Result<Vec<PathBuf>> {
-    let table = fs::read("/proc/self/mountinfo").map_err(io("/proc/self/mountinfo"))?;
-    let table = String::from_utf8_lossy(&table);
-    Ok(table
-        .lines()
-        .filter_map(|line| Some(line.split(' ').nth(4)?.replace("\\040", " ").into()))
-        .collect())
+    let table = mount_table::read().map_err(io("read mount table"))?;
+    Ok(table.into_iter().map(|mount| mount.point).collect())
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<()> {

@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use swarm_base::mount_table::{self, Mount};
+
 /// Removes the cgroup `path` and all cgroups below it; returns whether it is gone from every hierarchy.
 pub(crate) fn remove(path: &Path) -> bool {
-    let mountinfo = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let inside = path.strip_prefix("/").unwrap_or(path);
     let mut gone = true;
-    for mount in hierarchies(&mountinfo) {
+    for mount in hierarchies(mount_table::read().unwrap_or_default()) {
         let directory = mount.join(inside);
         remove_tree(&directory);
         gone &= !directory.exists();
@@ -18,18 +19,13 @@ pub(crate) fn remove(path: &Path) -> bool {
 
 /// Whether a hierarchy is mounted at all.
 pub(crate) fn available() -> bool {
-    let mountinfo = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    !hierarchies(&mountinfo).is_empty()
+    !hierarchies(mount_table::read().unwrap_or_default()).is_empty()
 }
 
-/// Mount points of cgroup file systems (proc(5): the type follows ` - `).
-fn hierarchies(mountinfo: &str) -> Vec<PathBuf> {
-    let mounts = mountinfo.lines().filter_map(|line| {
-        let (before, after) = line.split_once(" - ")?;
-        let is_cgroup = matches!(after.split(' ').next()?, "cgroup" | "cgroup2");
-        is_cgroup.then(|| before.split(' ').nth(4).map(PathBuf::from)).flatten()
-    });
-    mounts.collect()
+/// The mount points of cgroup file systems.
+fn hierarchies(mounts: Vec<Mount>) -> Vec<PathBuf> {
+    let is_cgroup = |mount: &Mount| matches!(mount.file_system.as_str(), "cgroup" | "cgroup2");
+    mounts.into_iter().filter(is_cgroup).map(|mount| mount.point).collect()
 }
 
 /// Removes a cgroup and its children. Files in a cgroup can't be removed, and do not prevent the removal of its
@@ -55,6 +51,6 @@ mod tests {
                          31 25 0:27 / /proc rw - proc proc rw\n\
                          32 25 0:28 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
         let expect = ["/sys/fs/cgroup/memory", "/sys/fs/cgroup/unified"].map(PathBuf::from);
-        assert_eq!(hierarchies(mountinfo), expect);
+        assert_eq!(hierarchies(mount_table::parse(mountinfo)), expect);
     }
 }

@@ -1,6 +1,6 @@
 //! Basics that all crates share. Parses durations and booleans, reads text files and opens listening sockets as Go's
 //! libraries do, since Docker's users write their input for those. Also has atomic file replacement, error classes, the
-//! delay between retries, the log format and the terminal.
+//! delay between retries, the log format, the table of mounts and the terminal.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ pub mod header;
 mod listen;
 pub mod log;
 pub mod memory;
+pub mod mount_table;
 pub mod terminal;
 mod text;
 

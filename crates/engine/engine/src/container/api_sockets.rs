@@ -4,6 +4,7 @@ use std::fs;
 use std::os::fd::AsRawFd as _;
 
 use nix::sys::socket::{Shutdown, shutdown};
+use swarm_base::mount_table;
 
 use super::Container;
 use crate::api_socket::{ApiSocket, KEY_PREFIX};
@@ -42,10 +43,10 @@ impl Container {
 
     /// Whether an adopted container has mounted a socket of the API that has died with an earlier daemon.
     pub(crate) fn finds_dead_socket(&self, served: &[ApiSocket], pid: i32) -> bool {
-        let mountinfo = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
+        let mounts = mount_table::of_process(pid).unwrap_or_default();
         // The sources of mounts are looked at last, since they may be on a file server that is away.
         served.iter().any(|socket| {
-            socket.has_deleted_namesake(&mountinfo)
+            socket.has_deleted_namesake(&mounts)
                 && !self.bundle.join(socket.inode.key()).exists()
                 && self.read(|record| socket.is_among(&record.mounts))
         })

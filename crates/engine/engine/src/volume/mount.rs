@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_base::error::{Error, Result, io};
+use swarm_base::mount_table;
 use swarm_blocking::aside;
 
 use super::mount_options::MountOptions;
@@ -104,12 +105,11 @@ fn attach(options: &MountOptions, data: &Path) -> Result<()> {
 /// Checks this process's mount table, since comparing devices would miss bind mounts of the same file system. Does not
 /// touch the mount itself, whose server may be away.
 fn is_mount_point(path: &Path) -> Result<bool> {
-    let table = fs::read_to_string("/proc/self/mountinfo").map_err(io("read mount table"))?;
+    let table = mount_table::read().map_err(io("read mount table"))?;
     let parent = fs::canonicalize(path.parent().unwrap_or(path));
     let parent = parent.map_err(io(format!("find {}", path.display())))?;
     let path = parent.join(path.file_name().unwrap_or_default());
-    let path = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
-    Ok(table.lines().any(|line| line.split(' ').nth(4) == Some(path.as_str())))
+    Ok(table.iter().any(|mount| mount.point == path))
 }
 
 #[cfg(test)]

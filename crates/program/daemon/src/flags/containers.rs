@@ -119,8 +119,8 @@ impl ContainerFlags {
 
 /// Whether the kernel has SELinux and a policy. This looks at the mounts, since the policy may hide the files in them.
 fn has_selinux() -> bool {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    mounts.contains(" - selinuxfs ")
+    let mounts = swarm_base::mount_table::read().unwrap_or_default();
+    mounts.iter().any(|mount| mount.file_system == "selinuxfs")
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {
