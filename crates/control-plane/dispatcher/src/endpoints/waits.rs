@@ -86,12 +86,28 @@ impl Waits {
 
     /// Ends the waits whose time is over.
     pub(super) fn expire(&mut self, now: Instant, released: &mut BTreeSet<NodeId>) {
+        let mut last_with_tasks = None;
         while let Some((&id, wait)) = self.open.first_key_value()
             && wait.deadline <= now
         {
-            tracing::debug!(missing = wait.missing, "nodes did not acknowledge endpoints in time");
+            if !wait.tasks.is_empty() {
+                last_with_tasks = Some((id, wait.missing));
+            }
             self.end(id, released);
         }
+        if let Some((id, late_nodes)) = last_with_tasks {
+            tracing::warn!(
+                late_nodes,
+                node.id = self.late_node(id).map(NodeId::as_str),
+                "stopping tasks that slow nodes may still send connections to"
+            );
+        }
+    }
+
+    /// One of the nodes that have not acknowledged the round of a wait.
+    fn late_node(&self, id: WaitId) -> Option<&NodeId> {
+        let late = self.owed.iter().find(|(_, owed)| owed.iter().any(|(_, wait)| *wait == id));
+        late.map(|(node_id, _)| node_id)
     }
 
     /// Stops holding a task that has ended.
