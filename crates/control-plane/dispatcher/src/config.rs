@@ -99,12 +99,12 @@ impl Timing {
         self.grace(true) * 3
     }
 
-    /// How long datagrams count for a node whose connection is silent, if the calls of so many nodes are `overdue`. For
-    /// one node, and with the timeout that follows, that makes SwarmKit's 15 s. With many, the likely cause is an
-    /// overloaded leader, and replacing their tasks would add to its load.
-    pub(crate) fn connection_silence_max(&self, overdue: usize) -> Duration {
+    /// How long datagrams count for a node after its call was due, if the calls of so many nodes are `overdue`. For
+    /// one node, with the interval before and the timeout after, that makes SwarmKit's 15 s. With many, the likely cause
+    /// is an overloaded leader, and replacing their tasks would add to its load.
+    pub(crate) fn call_delay_max(&self, overdue: usize) -> Duration {
         let others = u32::try_from(overdue.saturating_sub(1)).unwrap_or(u32::MAX);
-        self.call_interval_max() + self.grace(true) + self.reconnect_grace * others
+        self.grace(true) + self.reconnect_grace * others
     }
 
     /// The timeout after an announced restart. It is never shorter than that of a stock agent.

@@ -175,8 +175,9 @@ struct Session {
     /// Whether its daemon has announced a restart. Its last heartbeats and the end of its stream then move no deadline.
     is_restarting: bool,
     registered_at: Instant,
-    /// When it last registered, or sent a heartbeat over its connection.
-    called_at: Instant,
+    /// When it must use its connection again. The agent waits by the period that it was told at its last call, so a
+    /// later change of the period does not move this.
+    call_due_at: Instant,
     /// Whether only its datagrams arrive, and no longer count.
     is_cut_off: bool,
     attempts: u32,
@@ -342,6 +343,7 @@ impl Core {
             registration;
         let grace = self.timing.grace(is_swift);
         let suspect_grace = self.timing.suspect_grace();
+        let call_due_at = now + self.timing.call_interval_max();
         let mut attempts = 0;
         let mut replaced = None;
         let mut holder = Holder::default();
@@ -358,7 +360,7 @@ impl Core {
                 *known_addr = addr;
                 // The previous stream may end later, and that must not make the resumed session suspect.
                 session.stream = stream;
-                session.called_at = now;
+                session.call_due_at = call_due_at;
                 session.is_cut_off = false;
                 session.is_suspect = false;
                 session.is_restarting = false;
@@ -390,7 +392,7 @@ impl Core {
             is_suspect: false,
             is_restarting: false,
             registered_at: now,
-            called_at: now,
+            call_due_at,
             is_cut_off: false,
             attempts,
             holder,

@@ -9,17 +9,17 @@ use super::{Command, Core, Session};
 impl Core {
     /// Records that the node's connection works.
     pub(super) fn record_call(&mut self, now: Instant, node_id: &NodeId, session_id: &SessionId) {
+        let call_due_at = now + self.timing.call_interval_max();
         if let Some(session) = self.session_mut(node_id, session_id) {
-            session.called_at = now;
+            session.call_due_at = call_due_at;
             session.is_cut_off = false;
         }
     }
 
     /// Keeps the peak, or the nodes that reconnect first would take away the time of the last.
     pub(super) fn count_overdue_calls(&mut self, now: Instant) {
-        let interval = self.timing.call_interval_max();
         let sessions = self.alive.values().filter_map(|node| node.session.as_ref());
-        let overdue = sessions.filter(|it| it.is_swift && it.called_at + interval < now).count();
+        let overdue = sessions.filter(|it| it.is_swift && it.call_due_at < now).count();
         self.overdue_calls = if overdue == 0 { 0 } else { self.overdue_calls.max(overdue) };
     }
 
@@ -31,9 +31,9 @@ impl Core {
         node_id: &NodeId,
         session_id: &SessionId,
     ) -> Command {
-        let silence_max = self.timing.connection_silence_max(self.overdue_calls);
+        let delay_max = self.timing.call_delay_max(self.overdue_calls);
         if let Some(session) = self.session_mut(node_id, session_id)
-            && now.saturating_duration_since(session.called_at) > silence_max
+            && now.saturating_duration_since(session.call_due_at) > delay_max
             && std::mem::replace(&mut session.is_cut_off, true)
         {
             self.heard(now, node_id);

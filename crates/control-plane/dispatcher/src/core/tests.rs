@@ -679,6 +679,18 @@ fn datagrams_keep_a_node_alive_only_while_its_connection_works() {
 }
 
 #[test]
+fn a_shorter_period_applies_to_a_connection_from_its_next_call_on() {
+    let mut script = vec!["0 configure 60\n0 swift n\n0 heartbeat n s1\n1 configure 5".to_owned()];
+    for second in 6..60 {
+        let kind = if second == 36 { "heartbeat" } else { "datagram" };
+        script.push(format!("{second} {kind} n s1\n{second} tick"));
+    }
+    let down =
+        "52 n Down: heartbeats arrive over UDP, but the node has no TCP connection to a manager";
+    assert_eq!(downs(&script.join("\n")), [down]);
+}
+
+#[test]
 fn a_node_stays_up_while_the_answer_to_its_registration_is_late() {
     let seconds = (1..30).map(|second| format!("{second} sign n\n{second} tick\n"));
     let down =
