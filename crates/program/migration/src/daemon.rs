@@ -25,6 +25,8 @@ use crate::flags::DOCKERS_SOCKET;
 
 /// Time for a person to start a daemon.
 const MANUAL_START_MAX: Duration = Duration::from_mins(30);
+/// How often a dockerd is started whose unlock goes wrong.
+const STARTS_MAX: usize = 5;
 /// dockerd may be installed without it.
 const SOCKET_UNIT: &str = "docker.socket";
 
@@ -152,6 +154,39 @@ impl Daemon {
             await_state(&mut self.api, &[Membership::Active])?;
         }
         Ok(())
+    }
+
+    /// Starts the daemon until it works for its swarm and can run tasks on overlay networks.
+    pub(crate) fn start_as_member(
+        &mut self,
+        starter: Starter,
+        key: &mut Option<UnlockKey>,
+    ) -> anyhow::Result<()> {
+        const FAULT: &str = "dockerd refuses overlay networks since it was unlocked";
+        for attempt in 0..STARTS_MAX {
+            if attempt > 0 {
+                say(&format!("note: {FAULT}, and needs a restart"));
+                self.stop(starter)?;
+            }
+            self.start(starter)?;
+            self.await_membership(key)?;
+            if !self.refuses_swarm_networks() {
+                return Ok(());
+            }
+        }
+        bail!("{FAULT}, in each of {STARTS_MAX} attempts")
+    }
+
+    /// An unlock tells dockerd's network controller that the node leaves, and then that it joins. If the controller
+    /// handles the two in the other order, it rejects every task with an overlay network until dockerd restarts.
+    fn refuses_swarm_networks(&mut self) -> bool {
+        // A healthy dockerd gets as far as the invalid name, so no network is ever created.
+        let probe = json!({ "Name": "probe of swarm takeover", "Scope": "swarm" });
+        self.side == Side::Dockerd
+            && matches!(
+                self.api.post("/networks/create", Some(&probe)),
+                Err(swarm_client::Error::Refused { message, .. }) if message.contains("swarm is not active")
+            )
     }
 
     /// The key of a manager that runs; `None` if the swarm is not locked.

@@ -191,8 +191,7 @@ impl Handover<'_> {
         // An interrupted run may have left it, and the next restart must not stop the containers.
         swarm_base::file::remove(&self.flags.exec_root.join(HANDOVER_MARK))?;
         say(&format!("Starting {}", name(side)));
-        self.new.start(journal.starter)?;
-        self.new.await_membership(&mut self.key)?;
+        self.new.start_as_member(journal.starter, &mut self.key)?;
         // Tasks may return from now on.
         journal.is_evacuated = false;
         journal.save(&self.options.data_root)?;

@@ -121,6 +121,41 @@ fn a_locked_node_of_its_own_goes_there_and_back() {
 }
 
 #[test]
+#[ignore = "long: dockerd starts until its unlock goes wrong"]
+fn a_dockerd_that_lost_its_networks_in_the_unlock_is_restarted() {
+    if !can_take_over() {
+        return;
+    }
+    let lab = Lab::new();
+    let mut node = Machine::with_dockerd(&lab, "alone");
+    init(&node, "--autolock");
+    node.unlock_key = node.docker_line("swarm unlock-key --quiet").ok();
+    create_diary(&node, "");
+    let networks =
+        |node: &Machine| node.docker_line("network ls --quiet --filter scope=swarm").ok();
+    let before = networks(&node);
+    node.change(&[]);
+    node.change_until(&[UNDO], "Start dockerd now");
+
+    // dockerd nearly always loses the race if it has one thread, which never waits for a disk.
+    let state = node.path("dockerd/swarm").display().to_string();
+    let move_to_memory = format!("cd {state}; mount -n -t tmpfs tmpfs {state}; cp -a . {state}");
+    node.host().strict_shell(&move_to_memory).ok();
+    wait_until(PATIENCE * 8, "an unlock that goes wrong", || {
+        node.restart_dockerd_on_one_thread();
+        node.unlock();
+        let refusal = node.docker_line("network create --scope swarm in/valid");
+        refusal.stderr.contains("swarm is not active").then_some(())
+    });
+    node.change_until(&[UNDO], "Start dockerd now");
+    // The next start is an ordinary one, with the state that the disk has kept.
+    node.host().shell(&format!("umount {state}")).ok();
+
+    node.change(&[UNDO]);
+    assert_eq!((words(&node), networks(&node)), (3, before));
+}
+
+#[test]
 #[ignore = "long: the command is killed after each step"]
 fn a_takeover_that_was_killed_goes_on_or_back() {
     if !can_take_over() {
@@ -145,14 +180,7 @@ fn a_takeover_that_was_killed_goes_on_or_back() {
     // The user brings the node back by hand, and then goes back after all.
     node.change_until(&[], "Start swarm daemon now");
     node.start("ours");
-    wait_until(PATIENCE, "the unlocked manager", || {
-        let line = format!(
-            "echo {} | docker -H unix://{} swarm unlock",
-            node.unlock_key,
-            node.socket().display()
-        );
-        node.host().shell(&line).success().then_some(())
-    });
+    node.unlock();
     // The node's registration changes its version too.
     wait_until(PATIENCE, "the update", || {
         node.docker_line("node update --availability active alone").success().then_some(())

@@ -122,6 +122,31 @@ impl Machine {
 
     /// Starts `dockerd` or `ours`.
     pub(super) fn start(&mut self, kind: &str) {
+        self.start_with(kind, &[]);
+    }
+
+    /// Replaces a dockerd that runs by one with a single thread for its goroutines.
+    pub(super) fn restart_dockerd_on_one_thread(&mut self) {
+        if let Some(daemon) = &self.daemon {
+            self.host.shell(&format!("kill {}", daemon.id()));
+        }
+        self.start_with("dockerd", &[("GOMAXPROCS", "1")]);
+    }
+
+    /// Enters the unlock key as soon as the daemon takes it.
+    pub(super) fn unlock(&self) {
+        let socket = self.socket();
+        let line = format!(
+            "echo {} | docker -H unix://{} swarm unlock",
+            self.unlock_key,
+            socket.display()
+        );
+        wait_until(PATIENCE * 2, "the unlocked manager", || {
+            self.host.shell(&line).success().then_some(())
+        });
+    }
+
+    fn start_with(&mut self, kind: &str, environment: &[(&str, &str)]) {
         if let Some(mut ended) = self.daemon.take() {
             ended.wait().expect("an exit status");
         }
@@ -139,6 +164,7 @@ impl Machine {
         command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         let log =
             File::options().create(true).append(true).open(self.path("daemon.log")).expect("a log");
+        command.envs(environment.iter().copied());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.daemon = Some(command.spawn().expect("a daemon"));
     }
