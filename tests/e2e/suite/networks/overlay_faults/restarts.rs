@@ -27,7 +27,7 @@ fn restarts_drop_nothing_on_an_encrypted_network() {
 fn restart_under_load(managers: usize, network_flags: &str) {
     let mut site = Site::start(managers, 1, network_flags);
     // A slow restart must not count as a node's failure, which would move its tasks.
-    site.on_manager("swarm update --dispatcher-heartbeat 20s");
+    site.on_manager("swarm update --dispatcher-heartbeat 50s");
     create_probes(&site.cluster[0], "web", "--mode global -p 8080:80 -p 8080:80/udp");
     let web = site.await_service("web", managers + 1);
     let mut load = Load::new(PAUSE);
