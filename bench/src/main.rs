@@ -27,6 +27,7 @@ mod service;
 mod side;
 mod simulated;
 mod table;
+mod usage;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;

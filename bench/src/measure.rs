@@ -28,6 +28,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::side::{Layout, Side};
+use crate::usage::Usage;
 
 /// The unit of a measurement and its goal.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -71,6 +72,11 @@ pub(crate) struct Samples {
 impl Samples {
     pub(crate) fn new(figure: &'static str, goal: Goal, values: Vec<f64>) -> Self {
         Self { figure, goal, values, note: None }
+    }
+
+    /// Notes how busy the cores were.
+    pub(crate) fn with_usage(self, usage: Usage) -> Self {
+        Self { note: Some(usage.to_string()), ..self }
     }
 }
 

@@ -11,6 +11,7 @@ use super::{Goal, Samples};
 use crate::api::Client;
 use crate::interrupt;
 use crate::side::Side;
+use crate::usage::Usage;
 
 pub(crate) const RUN: &str = "run and remove a container";
 pub(crate) const EXEC: &str = "exec";
@@ -33,11 +34,13 @@ pub(super) fn run(side: &mut Side) -> Result<Vec<Samples>> {
             client.delete(&format!("/containers/{id}"))?;
             Ok(exit)
         };
-        let values = time(ROUNDS, round, |exit| {
+        let check = |exit: Value| {
             ensure!(exit["StatusCode"] == 0, "the container failed: {exit}");
             Ok(())
-        })?;
-        Ok(Samples::new(figure, Goal::ShareOfDocker(0.07), values))
+        };
+        let mut usage = Usage::default();
+        let values = usage.record(|| time(ROUNDS, round, check))?;
+        Ok(Samples::new(figure, Goal::ShareOfDocker(0.07), values).with_usage(usage))
     };
     Ok(vec![
         measure(RUN, "bridge")?,

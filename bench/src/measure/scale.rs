@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::{Goal, Samples};
 use crate::service::{Service, spec};
 use crate::side::Side;
+use crate::usage::Usage;
 
 pub(crate) const FIGURE: &str = "scale 5 to 50 over three hosts";
 const ROUNDS: usize = 3;
@@ -16,15 +17,19 @@ const PAUSE: Duration = Duration::from_secs(6);
 pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
     let mut manager = side.manager()?;
     let mut values = Vec::new();
+    let mut usage = Usage::default();
     for round in 0..ROUNDS {
         let name = format!("scale{round}");
         let service = Service::create(&mut manager, &spec(&name, &side.image, 5))?;
         service.running(&mut manager, 5, &[], Instant::now())?;
-        let start = Instant::now();
-        service.update(&mut manager, &spec(&name, &side.image, 50))?;
-        values.push(service.running(&mut manager, 50, &[], start)?.as_secs_f64() * 1000.0);
+        let elapsed = usage.record(|| {
+            let start = Instant::now();
+            service.update(&mut manager, &spec(&name, &side.image, 50))?;
+            service.running(&mut manager, 50, &[], start)
+        })?;
+        values.push(elapsed.as_secs_f64() * 1000.0);
         service.remove(&mut manager)?;
         std::thread::sleep(PAUSE);
     }
-    Ok(vec![Samples::new(FIGURE, Goal::ShareOfDocker(0.07), values)])
+    Ok(vec![Samples::new(FIGURE, Goal::ShareOfDocker(0.07), values).with_usage(usage)])
 }

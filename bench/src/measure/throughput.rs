@@ -14,6 +14,7 @@ use crate::rounds::interleave;
 use crate::service::spec;
 use crate::side::{Layout, Side};
 use crate::table::Row;
+use crate::usage::Usage;
 
 pub(crate) const THREE_MANAGERS_BUSY: &str =
     "three managers: service creates per second, 16 clients";
@@ -81,13 +82,17 @@ impl Case {
         let mut rows = Vec::new();
         let mut round = 0;
         for load in &self.loads {
+            let mut usages = [Usage::default(); 2];
             let rates = interleave(&sides, ROUNDS, |side| {
                 round += 1;
-                runtime.block_on(creates_per_second(side, load.clients, round))
+                let usage = &mut usages[usize::from(side.is_stock())];
+                usage.record(|| runtime.block_on(creates_per_second(side, load.clients, round)))
             })?;
-            let samples =
-                |rates: &Vec<f64>| Ok(vec![Samples::new(load.figure, load.goal, rates.clone())]);
-            rows.extend(Row::merge(self.name, samples(&rates[0]), rates.get(1).map(samples)));
+            let samples = |side: usize| {
+                let samples = Samples::new(load.figure, load.goal, rates[side].clone());
+                Ok(vec![samples.with_usage(usages[side])])
+            };
+            rows.extend(Row::merge(self.name, samples(0), with_docker.then(|| samples(1))));
         }
         Ok(rows)
     }
