@@ -110,8 +110,7 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
             }
         }
     }
-    let mut block = vec![program::load_number()];
-    block.extend(program::if_number_above(X32_NUMBERS - 1, vec![program::answer(NOT_IMPLEMENTED)]));
+    let mut cases = Vec::new();
     let mut decisions = decisions.into_iter().peekable();
     while let Some((number, decision)) = decisions.next() {
         if let Some(answer) = decision.always {
@@ -123,7 +122,7 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
             {
                 last += 1;
             }
-            block.extend(program::answer_range(number, last, answer));
+            cases.push((number, program::answer_range(number, last, answer)));
             continue;
         }
         let mut answers = Vec::new();
@@ -132,13 +131,17 @@ fn block(profile: &LinuxSeccomp, table: &Table, default: u32) -> Result<Vec<Inst
             answers.extend(program::if_arguments(&conditions, answer));
         }
         answers.push(program::answer(default));
-        block.extend(program::if_number(number, answers));
+        cases.push((number, program::if_number(number, answers)));
     }
+    let mut otherwise = Vec::new();
     // Defaults that trace, log or allow apply to new system calls too.
     if ![ALLOW, LOG].contains(&default) && default & 0xffff_0000 != TRACE && newest > 0 {
-        block.extend(program::if_number_above(newest, vec![program::answer(NOT_IMPLEMENTED)]));
+        otherwise = program::if_number_above(newest, vec![program::answer(NOT_IMPLEMENTED)]);
     }
-    block.push(program::answer(default));
+    otherwise.push(program::answer(default));
+    let mut block = vec![program::load_number()];
+    block.extend(program::if_number_above(X32_NUMBERS - 1, vec![program::answer(NOT_IMPLEMENTED)]));
+    block.extend(program::by_number(&cases, &otherwise));
     Ok(block)
 }
 

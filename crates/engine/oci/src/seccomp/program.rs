@@ -16,6 +16,9 @@ pub(super) struct Instruction {
 /// The kernel's limit (`BPF_MAXINSNS`).
 pub(super) const INSTRUCTIONS_MAX: usize = 4096;
 
+/// So many cases are tried one after another. A deeper search would make the program longer, and slower to compile.
+const CASES_IN_SEQUENCE_MAX: usize = 10;
+
 /// Opcodes (`linux/bpf_common.h`).
 const LOAD: u16 = 0x20;
 const AND: u16 = 0x54;
@@ -60,6 +63,9 @@ pub(super) fn if_number(number: u32, block: Vec<Instruction>) -> Vec<Instruction
 
 /// Returns a value for the system calls from `first` to `last`.
 pub(super) fn answer_range(first: u32, last: u32, value: u32) -> Vec<Instruction> {
+    if first == last {
+        return if_number(first, vec![answer(value)]);
+    }
     let up_to_last = vec![Instruction::new(JUMP_GREATER, 1, 0, last), answer(value)];
     match first.checked_sub(1) {
         Some(before) => if_number_above(before, up_to_last),
@@ -70,6 +76,22 @@ pub(super) fn answer_range(first: u32, last: u32, value: u32) -> Vec<Instruction
 /// Runs a block for all system calls above a number.
 pub(super) fn if_number_above(number: u32, block: Vec<Instruction>) -> Vec<Instruction> {
     guarded(Instruction::new(JUMP_GREATER, 0, 1, number), block)
+}
+
+/// Runs the case for the system call's number, or `otherwise`, which must return. Each case comes with its lowest number,
+/// in ascending order, and continues after itself for numbers that it does not cover.
+///
+/// This is a binary search, because the kernel runs a new program once for every system call to fill its cache.
+pub(super) fn by_number(
+    cases: &[(u32, Vec<Instruction>)],
+    otherwise: &[Instruction],
+) -> Vec<Instruction> {
+    if cases.len() <= CASES_IN_SEQUENCE_MAX {
+        return cases.iter().flat_map(|(_, case)| case).chain(otherwise).copied().collect();
+    }
+    let (lower, upper) = cases.split_at(cases.len() / 2);
+    let is_upper = Instruction::new(JUMP_GREATER_OR_EQUAL, 0, 1, upper[0].0);
+    [guarded(is_upper, by_number(upper, otherwise)), by_number(lower, otherwise)].concat()
 }
 
 /// Runs a block for each architecture, given by the kernel's value for it (`AUDIT_ARCH_…`), and returns `other` for all
@@ -220,6 +242,26 @@ mod tests {
     use oci_spec::runtime::LinuxSeccompArgBuilder;
 
     use super::*;
+
+    /// The larger counts need long jumps.
+    #[test]
+    fn the_search_finds_every_case_and_every_gap() {
+        const GAP: u32 = u32::MAX;
+        for count in [0, 1, 10, 11, 21, 150, 400] {
+            let ranges: Vec<_> =
+                (0..count).map(|index| 3 * index..=3 * index + index % 3).collect();
+            let cases = ranges.iter().map(|range| {
+                (*range.start(), answer_range(*range.start(), *range.end(), *range.start()))
+            });
+            let mut program = vec![load_number()];
+            program.extend(by_number(&Vec::from_iter(cases), &[answer(GAP)]));
+            for number in 0..3 * count + 2 {
+                let range = ranges.iter().find(|range| range.contains(&number));
+                let expected = range.map_or(GAP, |range| *range.start());
+                assert_eq!(run(&program, 0, number, [0; 6]), expected, "{number}, {count} cases");
+            }
+        }
+    }
 
     /// Checks every operator against plain arithmetic, with values around the boundary between the halves.
     #[test]
