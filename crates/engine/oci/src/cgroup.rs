@@ -192,6 +192,10 @@ fn processes_in_tree(top: PathBuf) -> Vec<i32> {
 }
 
 fn remove_tree(directory: &Path, deadline: Instant) {
+    // Most cgroups have none below them, and need not be listed.
+    if fs::remove_dir(directory).is_ok() {
+        return;
+    }
     let Ok(entries) = fs::read_dir(directory) else { return };
     for entry in entries.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
