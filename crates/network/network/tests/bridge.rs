@@ -315,11 +315,12 @@ async fn endpoints_survive_a_restart() {
 async fn unsaved_state_is_saved_later() {
     let directory = tempfile::tempdir().expect("a directory");
     let config = BridgeConfig::new(directory.path());
-    let obstacle = directory.path().join("bridge-swarm0.json.new");
+    let obstacle = directory.path().join("bridge-swarm0.json.partial");
     std::fs::create_dir(&obstacle).expect("a directory where the file is written");
     let bridge = Bridge::open(config.clone()).await.expect("open");
     let namespace = Namespace::new(directory.path(), "first");
     let first = attach(&bridge, &namespace, "first", vec![]).await;
+    assert!(!directory.path().join("bridge-swarm0.json").exists(), "the obstacle works");
     std::fs::remove_dir(&obstacle).expect("remove the obstacle");
     attach(&bridge, &Namespace::new(directory.path(), "second"), "second", vec![]).await;
     bridge.detach("second").await.expect("detach");
