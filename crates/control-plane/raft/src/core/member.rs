@@ -235,7 +235,9 @@ impl Member {
                 // A group that was rolled back may have used a term twice, if the leader's machine was restored
                 // including its memory, or if a stock manager led.
                 let has_other_data = |entry: &Entry| {
+                    // Until the next `ready`, the window still has entries of other terms that were just replaced.
                     let own = self.raw.store().entry(entry.index);
+                    let own = own.filter(|own| own.term == entry.term);
                     own.is_some_and(|own| own.index <= log.committed && own.data != entry.data)
                 };
                 let mut entries = message.entries.iter();
@@ -255,7 +257,7 @@ impl Member {
 
     /// Processes another member's message. Ignores messages that are useless to Raft.
     pub fn step(&mut self, mut message: Message) {
-        if message.from == self.id() || self.must_ignore(&message) {
+        if message.from == self.id() || is_malformed(&message) || self.must_ignore(&message) {
             return;
         }
         if message.get_msg_type() == MessageType::MsgHeartbeat && self.is_catching_up() {
@@ -397,8 +399,8 @@ impl Member {
 
     fn collect(&mut self, commands: &mut Vec<Command>) {
         let mut ready = self.raw.ready();
-        let messages = ready.take_messages();
-        let after = ready.take_persisted_messages();
+        let messages = well_formed(ready.take_messages());
+        let after = well_formed(ready.take_persisted_messages());
         let committed = ready.take_committed_entries();
         let reads = ready.take_read_states();
         let snapshot = (!ready.snapshot().is_empty()).then(|| Box::new(ready.snapshot().clone()));
@@ -552,6 +554,22 @@ impl Member {
         let log = &self.raw.raft.raft_log;
         Position { index: log.last_index(), term: log.last_term() }
     }
+}
+
+/// Whether this is an append whose entries don't follow the index that it names. Its receiver would acknowledge entries
+/// that it lacks, or panic.
+///
+/// With `batch_append`, the `raft` crate adds entries to an empty append even if it has meanwhile gone back to an
+/// earlier index. Leaders of earlier versions send the result. Dropping it is safe, since Raft repeats lost appends.
+fn is_malformed(message: &Message) -> bool {
+    let mut entries = message.entries.iter().zip(1..);
+    message.get_msg_type() == MessageType::MsgAppend
+        && entries.any(|(entry, offset)| entry.index.checked_sub(offset) != Some(message.index))
+}
+
+fn well_formed(mut messages: Vec<Message>) -> Vec<Message> {
+    messages.retain(|message| !is_malformed(message));
+    messages
 }
 
 fn is_change(entry: &Entry) -> bool {

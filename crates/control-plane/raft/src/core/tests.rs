@@ -14,6 +14,7 @@ use crate::error::RaftError;
 use crate::log::{Compact, LogBatch, LogStore, MemoryLog, Position, Recovered};
 use crate::wire::{self, Peer};
 
+mod batches;
 mod rollback;
 
 /// One member with its disk and its state machine.
