@@ -51,6 +51,14 @@ impl Machine {
         answer.lines().filter_map(parse_value).reduce(|sum, value| sum + value)
     }
 
+    /// Returns the daemon's log.
+    pub(crate) fn log(&self) -> String {
+        match self {
+            Self::Ours(daemon) => daemon.log(),
+            Self::Stock(engine) => engine.log(),
+        }
+    }
+
     /// Kills the daemon with SIGKILL.
     pub(crate) fn kill(&mut self) {
         match self {

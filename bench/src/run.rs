@@ -56,12 +56,18 @@ impl Run<'_> {
         let mut sides = None;
         for (name, measure) in suite.measures {
             let run_on = |side: &mut Result<Side>| match side {
-                Ok(side) => catch_panic(|| measure(side)),
+                Ok(side) => catch_panic(|| measure(side)).inspect_err(|_| side.print_logs()),
                 Err(error) => Err(anyhow!("no swarm to measure: {error:#}")),
             };
             self.step(name, || {
                 let (ours, stock) = sides.get_or_insert_with(start);
-                Row::merge(name, run_on(ours), stock.as_mut().map(run_on))
+                let ours = run_on(ours);
+                let stock = stock.as_mut().map(run_on);
+                if ours.is_err() || matches!(stock, Some(Err(_))) {
+                    // A failure can leave machines cut off or stopped.
+                    sides = None;
+                }
+                Row::merge(name, ours, stock)
             })?;
         }
         Ok(())

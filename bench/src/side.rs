@@ -128,6 +128,13 @@ impl Side {
         (group, rest)
     }
 
+    /// Prints the logs of all daemons.
+    pub(crate) fn print_logs(&self) {
+        for machine in &self.machines {
+            swarm_testkit::print_log(machine.host().name(), &machine.log());
+        }
+    }
+
     /// Opens a connection to an engine.
     pub(crate) fn client(&self, index: usize) -> Result<Client> {
         Client::open(&self.engine(index).socket())

@@ -78,13 +78,19 @@ impl Load {
     }
 
     /// Stops the clients and returns all their attempts.
-    pub(super) fn end(self) -> Result<Vec<Attempt>> {
+    pub(super) fn end(mut self) -> Result<Vec<Attempt>> {
         self.stop.store(true, Ordering::Relaxed);
         let mut attempts = Vec::new();
-        for client in self.clients {
+        for client in self.clients.drain(..) {
             attempts.extend(client.join().map_err(|_| anyhow!("a client panicked"))??);
         }
         Ok(attempts)
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -132,9 +138,11 @@ impl Acknowledged {
         self.0.extend(accepted.map(|attempt| attempt.name));
     }
 
-    /// Fails if any manager lacks one of the services.
+    /// Fails if any manager lacks one of the services, or has them only because it recovered from a failure of Raft.
     pub(super) fn check(&self, side: &Side) -> Result<()> {
         for index in 0..side.len() {
+            let log = side.managers()[index].log();
+            ensure!(!log.contains("raft member failed"), "Raft failed on manager {index}");
             let kept = services(side, index)?;
             let lost: Vec<&String> = self.0.difference(&kept).collect();
             ensure!(lost.is_empty(), "acknowledged services that manager {index} lost: {lost:?}");
