@@ -11,6 +11,8 @@ use crate::membership::{machine_of, node_id};
 use crate::net::{ConnId, Host};
 use crate::world::{Event, World};
 
+const BUSY_PER_MILLE: usize = 100;
+
 impl World {
     pub(crate) fn deliver(&mut self, to: u64, body: &[u8]) {
         let Ok(message) = Message::decode(body) else { return };
@@ -26,7 +28,10 @@ impl World {
         match listener.takes(speaker, &message) {
             Ok(true) => {
                 process.step(now, from, body);
-                self.run_manager(machine_of(to), false);
+                // A busy member takes the message together with its next input.
+                if !self.env.random.chance(BUSY_PER_MILLE) {
+                    self.run_manager(machine_of(to), false);
+                }
             }
             Err(Refusal::RemovedMember) => {
                 if let Some(machine) = self.managers.get_mut(&machine_of(from))
