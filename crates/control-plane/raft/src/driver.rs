@@ -1,8 +1,8 @@
 //! The driver: one thread that executes the core's commands, and the handle to it.
 //!
 //! The thread collects waiting inputs (proposals, messages, ticks), writes them to the log with one flush, and then
-//! applies committed entries in order. So under load, many proposals share a flush. It does not use tokio. Users of a
-//! [`RaftNode`] may be sync or async.
+//! applies committed entries in order. Submitted entries wait until the previous ones are committed, so under load many
+//! share a flush and a round of messages. The thread does not use tokio. Users of a [`RaftNode`] may be sync or async.
 
 mod config;
 mod gauges;
@@ -21,6 +21,7 @@ pub use node::RaftNode;
 pub use status::{Role, Status};
 
 use crate::change::MemberChange;
+use crate::error::RaftError;
 
 /// An entry that a majority has on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +64,14 @@ pub trait StateMachine: Send {
     /// If the entry cannot be applied: continuing would make this member differ from the others.
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError>;
 
+    /// Applies consecutive entries. The states between them need not become visible.
+    ///
+    /// # Errors
+    /// [`RaftError::Apply`] for the first entry that cannot be applied.
+    fn apply_all(&mut self, entries: &[Committed<'_>]) -> Result<(), RaftError> {
+        apply_each(self, entries)
+    }
+
     /// Reports a membership change.
     fn membership(&mut self, index: u64, change: MemberChange);
 
@@ -78,6 +87,16 @@ pub trait StateMachine: Send {
     /// # Errors
     /// If the snapshot cannot be decoded.
     fn restore(&mut self, body: &[u8]) -> Result<(), MachineError>;
+}
+
+/// Applies entries one by one.
+pub(crate) fn apply_each(
+    machine: &mut (impl StateMachine + ?Sized),
+    entries: &[Committed<'_>],
+) -> Result<(), RaftError> {
+    entries.iter().try_for_each(|entry| {
+        machine.apply(*entry).map_err(|source| RaftError::Apply { index: entry.index, source })
+    })
 }
 
 /// A message for another member.

@@ -15,7 +15,10 @@ use swarm_store::{Proposal, ProposeError, Proposer, Store, Tables};
 use tokio::sync::watch;
 
 use crate::change::MemberChange;
-use crate::driver::{Capture, Committed, Leadership, MachineError, RaftNode, StateMachine};
+use crate::driver::{
+    Capture, Committed, Leadership, MachineError, RaftNode, StateMachine, apply_each,
+};
+use crate::error::RaftError;
 
 /// Proposes the store's changes to the Raft group.
 #[derive(Default)]
@@ -145,6 +148,15 @@ impl StateMachine for StoreMachine {
             None => self.store.apply(entry.data)?,
         }
         Ok(())
+    }
+
+    fn apply_all(&mut self, entries: &[Committed<'_>]) -> Result<(), RaftError> {
+        let are_foreign = entries.len() > 1 && entries.iter().all(|entry| entry.ticket.is_none());
+        if are_foreign && self.store.apply_all(entries.iter().map(|entry| entry.data)).is_ok() {
+            return Ok(());
+        }
+        // After an error nothing has changed, and this finds the entry that caused it.
+        apply_each(self, entries)
     }
 
     fn membership(&mut self, _index: u64, change: MemberChange) {

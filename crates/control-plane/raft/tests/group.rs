@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use swarm_raft::log::MemoryLog;
 use swarm_raft::{
-    Capture, Committed, Leadership, MachineError, MemberChange, Outgoing, RaftConfig, RaftNode,
-    StateMachine, Transport,
+    Capture, Committed, Leadership, MachineError, ManualNode, MemberChange, Outgoing, Peer,
+    RaftConfig, RaftNode, StateMachine, Transport,
 };
 
 /// Delivers messages immediately to members that exist.
@@ -139,4 +140,55 @@ async fn a_late_member_gets_a_snapshot_while_more_entries_are_committed() {
     assert_eq!(voters, [1, 2]);
     follower.shutdown();
     leader.shutdown();
+}
+
+/// Two members that run only when they are told to. The first one leads.
+fn manual_pair(network: &Network) -> [(RaftNode, ManualNode, Bytes); 2] {
+    let mut pair = [1, 2].map(|id| {
+        let mut config = RaftConfig::new(id, "");
+        config.initial_members = [1, 2].map(|id| Peer { id, context: Vec::new() }).into();
+        let machine = Bytes::default();
+        let log = Box::new(MemoryLog::default());
+        let (node, mut manual) =
+            RaftNode::manual(config, log, Box::new(machine.clone()), network.of(id))
+                .expect("starts");
+        manual.begin().expect("runs");
+        network.put(id, &node);
+        (node, manual, machine)
+    });
+    pair[0].0.campaign().expect("runs");
+    for _ in 0..10 {
+        pair.iter_mut().for_each(|(_, manual, _)| manual.run_once(false).expect("runs"));
+    }
+    pair
+}
+
+#[test]
+fn submissions_wait_for_the_previous_commit_and_then_share_a_round() {
+    let [(node, mut leader, state), (_, mut follower, _)] = manual_pair(&Network::default());
+    for number in 1..=4 {
+        node.submit(vec![number], number.into()).expect("runs");
+        leader.run_once(false).expect("runs");
+    }
+    for expect in [&[1][..], &[1, 2, 3, 4]] {
+        follower.run_once(false).expect("runs");
+        leader.run_once(false).expect("runs");
+        assert_eq!(state.applied(), expect);
+    }
+}
+
+#[test]
+fn a_leader_commits_waiting_submissions_before_it_hands_over() {
+    let [(node, mut leader, state), (next, mut follower, _)] = manual_pair(&Network::default());
+    for number in 1..=2 {
+        node.submit(vec![number], number.into()).expect("runs");
+        leader.run_once(false).expect("runs");
+    }
+    node.transfer_leadership(2).expect("runs");
+    for _ in 0..10 {
+        leader.run_once(false).expect("runs");
+        follower.run_once(false).expect("runs");
+    }
+    assert!(next.status().serving);
+    assert_eq!(state.applied(), [1, 2]);
 }

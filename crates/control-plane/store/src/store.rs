@@ -244,14 +244,24 @@ impl Store {
     /// # Errors
     /// [`Error::Undecodable`] if the body is not an `InternalRaftRequest` with known actions; nothing is changed then.
     pub fn apply(&self, body: &[u8]) -> Result<(), Error> {
-        let request = InternalRaftRequest::decode(body)
-            .map_err(|_| Error::Undecodable { what: "log entry" })?;
+        self.apply_all([body])
+    }
+
+    /// Like [`Store::apply`] for consecutive entries. Watchers get one commit, in which an object may change repeatedly.
+    ///
+    /// # Errors
+    /// Those of [`Store::apply`]; no entry is applied then.
+    pub fn apply_all<'a>(&self, bodies: impl IntoIterator<Item = &'a [u8]>) -> Result<(), Error> {
         let mut writer = self.writer();
         let pending = self.pending();
         let mut tables = self.view();
-        let mut changes = Vec::with_capacity(request.action.len());
-        for action in request.action {
-            changes.extend(tables.follow(action)?);
+        let mut changes = Vec::new();
+        for body in bodies {
+            let request = InternalRaftRequest::decode(body)
+                .map_err(|_| Error::Undecodable { what: "log entry" })?;
+            for action in request.action {
+                changes.extend(tables.follow(action)?);
+            }
         }
         if pending.is_empty() {
             writer.proposed = tables.clone();

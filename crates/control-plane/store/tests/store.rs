@@ -119,16 +119,25 @@ async fn a_replica_and_a_restored_snapshot_match_the_leader() {
     leader.propose(|tx| tx.delete::<Service>("1")).expect("proposed");
     assert_eq!(leader.view().len::<Service>(), 0, "nothing is committed yet");
     let replica = ImmediateProposer::store();
-    for proposal in bodies.take() {
+    let proposals = bodies.take();
+    for proposal in &proposals {
         leader.committed(proposal.ticket);
         replica.apply(&proposal.body).expect("a log entry");
     }
+    let batched = ImmediateProposer::store();
+    let mut watch = batched.watch(&[Kind::Service]);
+    let entries = || proposals.iter().map(|proposal| proposal.body.as_slice());
+    assert!(batched.apply_all(entries().chain([&b"\xff"[..]])).is_err());
+    assert_eq!(batched.view().len::<Service>(), 0, "a batch with a bad entry changes nothing");
+    batched.apply_all(entries()).expect("log entries");
+    assert_eq!(watch.next().await.changes.len(), 3);
+    assert_eq!(batched.view().version(), leader.view().version());
     for commit in commits {
         assert_eq!(commit.await, Ok(Ok(())));
     }
     let restored = ImmediateProposer::store();
     restored.restore(leader.view().to_snapshot());
-    for other in [&replica, &restored] {
+    for other in [&replica, &batched, &restored] {
         assert_eq!(other.view().to_snapshot(), leader.view().to_snapshot());
     }
     assert_eq!(replica.view().version(), leader.view().version());

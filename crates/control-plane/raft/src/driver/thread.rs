@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raft::eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot};
 use tokio::sync::watch;
@@ -25,7 +25,13 @@ use crate::wire;
 /// load.
 const BATCH_MAX: usize = 1024;
 
-/// A submitted entry that the leader could not append yet.
+/// While several clients write, the leader waits this long for the next input before it appends their entries. Its
+/// threads have priority, so it would otherwise spend the processors on many small batches.
+const GATHER_GAP: Duration = Duration::from_micros(300);
+/// The maximum time that it waits for one batch. With longer waits, the processors fall idle.
+const GATHER_MAX: Duration = Duration::from_micros(800);
+
+/// A submitted entry that the leader has not appended yet.
 type Submission = (Vec<u8>, u64, u64);
 
 /// The error with its complete chain of causes.
@@ -122,8 +128,29 @@ impl Driver {
                 // After a stall, the clock continues from now: a burst of ticks would cause needless elections.
                 next_tick = Instant::now() + self.config.tick;
             }
+            if !self.gather(inputs)? {
+                return Ok(());
+            }
             self.settle()?;
         }
+    }
+
+    /// Takes further inputs for the next batch. A single writer never waits. Returns whether the member continues.
+    fn gather(&mut self, inputs: &Receiver<Input>) -> Result<bool, RaftError> {
+        if self.waiting.len() < 2 || !self.is_all_committed() {
+            return Ok(true);
+        }
+        // The writers of the previous batch get their answers first.
+        self.pump()?;
+        let end = Instant::now() + GATHER_MAX;
+        self.take_all(std::iter::from_fn(|| {
+            let left = end.checked_duration_since(Instant::now())?;
+            inputs.recv_timeout(left.min(GATHER_GAP)).ok()
+        }))
+    }
+
+    fn is_all_committed(&self) -> bool {
+        self.member.committed_index() == self.member.last().index
     }
 
     /// Runs before the first input. The only member of a group becomes leader at once.
@@ -161,7 +188,9 @@ impl Driver {
 
     /// Executes what follows from inputs and ticks.
     pub(super) fn settle(&mut self) -> Result<(), RaftError> {
-        self.append_waiting();
+        if self.is_all_committed() || self.member.is_alone() || !self.member.is_leader() {
+            self.append_waiting();
+        }
         self.pump()
     }
 
@@ -194,12 +223,24 @@ impl Driver {
     }
 
     fn take(&mut self, input: Input) -> Result<(), RaftError> {
+        // These inputs must not overtake earlier submissions.
+        if matches!(
+            input,
+            Input::Propose { .. }
+                | Input::Change { .. }
+                | Input::Transfer { .. }
+                | Input::Snapshot { .. }
+                | Input::Capture { .. }
+                | Input::Reseal { .. }
+        ) {
+            self.append_waiting();
+        }
         match input {
             Input::Propose { data, done } => match self.member.propose(data) {
                 Ok(position) => self.proposals.push(position, Waiter::Caller(done)),
                 Err(error) => done(Err(error)),
             },
-            Input::Submit { data, ticket, epoch } => self.submit(data, ticket, epoch),
+            Input::Submit { data, ticket, epoch } => self.waiting.push_back((data, ticket, epoch)),
             Input::Change { change, done } => match self.member.propose_change(&change) {
                 Ok(position) => self.proposals.push(position, Waiter::Caller(done)),
                 Err(error) => done(Err(error)),
@@ -260,13 +301,6 @@ impl Driver {
             ..LogBatch::default()
         })?;
         Ok(RaftError::Diverged { index: agreed.index + 1, backup })
-    }
-
-    fn submit(&mut self, data: Vec<u8>, ticket: u64, epoch: u64) {
-        self.waiting.push_back((data, ticket, epoch));
-        if self.waiting.len() == 1 {
-            self.append_waiting();
-        }
     }
 
     /// Appends submitted entries in order, as far as the leader accepts them. Drops entries from an earlier leadership:
@@ -363,6 +397,8 @@ impl Driver {
 
     fn apply(&mut self, entries: &[Entry]) -> Result<(), RaftError> {
         let Some(last) = entries.last() else { return Ok(()) };
+        let mut committed = Vec::with_capacity(entries.len());
+        let mut callers = Vec::new();
         for entry in entries {
             let waiter = self.proposals.take(Position { index: entry.index, term: entry.term });
             let ticket = match &waiter {
@@ -371,16 +407,19 @@ impl Driver {
             };
             // A leader's first entry is empty, and the core handles membership changes.
             if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
-                let committed =
-                    Committed { index: entry.index, term: entry.term, data: &entry.data, ticket };
-                self.machine
-                    .apply(committed)
-                    .map_err(|source| RaftError::Apply { index: entry.index, source })?;
+                committed.push(Committed {
+                    index: entry.index,
+                    term: entry.term,
+                    data: &entry.data,
+                    ticket,
+                });
             }
             if let Some(Waiter::Caller(done)) = waiter {
-                done(Ok(entry.index));
+                callers.push((done, entry.index));
             }
         }
+        self.machine.apply_all(&committed)?;
+        callers.into_iter().for_each(|(done, index)| done(Ok(index)));
         self.member.applied(last.index);
         if !self.serving && self.leading == Some(last.term) && self.member.is_leader() {
             self.serving = true;
