@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_network::addresses::host_addresses;
+use swarm_network::addresses::{AddressCache, host_addresses};
 use tracing::{info, warn};
 
 use crate::address_moves::{follow, follow_at_start, interface_of, lost};
@@ -53,10 +53,11 @@ pub(crate) async fn interface_returns(saved: &SavedMembership) {
 /// Watches the interfaces' addresses and never returns.
 pub(crate) async fn watch(record: Arc<Record>, supervisor: Arc<ManagerSupervisor>) {
     let mut missing = None;
+    let mut addresses = AddressCache::open();
     loop {
-        if let Ok(Ok(host)) = tokio::task::spawn_blocking(host_addresses).await {
+        if let Ok(host) = addresses.get().await {
             let before = record.get();
-            if let Err(error) = record.change(|saved| follow(saved, &host)) {
+            if let Err(error) = record.change(|saved| follow(saved, host)) {
                 warn!(%error, "failed to save the new address");
             }
             let saved = record.get();
@@ -66,7 +67,7 @@ pub(crate) async fn watch(record: Arc<Record>, supervisor: Arc<ManagerSupervisor
             }
             // Tunnels that were set up without their interface may have the wrong MTU.
             let tunnels: Option<IpAddr> = saved.tunnel_address().parse().ok();
-            let is_missing = tunnels.is_some_and(|address| interface_of(address, &host).is_empty());
+            let is_missing = tunnels.is_some_and(|address| interface_of(address, host).is_empty());
             if !is_missing && missing.is_some() && missing == tunnels {
                 record.renew_tunnels();
             }

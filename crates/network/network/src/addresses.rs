@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 
 use crate::Result;
-use crate::netlink::{Netlink, link_is_up, link_kind, link_name};
+use crate::netlink::{Netlink, RoutingChanges, link_is_up, link_kind, link_name};
 
 /// One address of one interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,31 @@ pub fn host_addresses() -> Result<Vec<HostAddress>> {
         }));
     }
     Ok(addresses)
+}
+
+/// [`host_addresses`] for a caller that asks often. To list them, the kernel visits the link of every container.
+#[derive(Debug)]
+pub struct AddressCache {
+    /// Without notifications, every call lists the addresses.
+    changes: Option<RoutingChanges>,
+    addresses: Option<Vec<HostAddress>>,
+}
+
+impl AddressCache {
+    /// Must be called within the runtime.
+    pub fn open() -> Self {
+        Self { changes: RoutingChanges::of_interfaces().ok(), addresses: None }
+    }
+
+    /// The current addresses.
+    pub async fn get(&mut self) -> Result<&[HostAddress]> {
+        let is_outdated = self.changes.as_ref().is_none_or(RoutingChanges::skip);
+        let addresses = match self.addresses.take() {
+            Some(addresses) if !is_outdated => addresses,
+            _ => swarm_blocking::on_thread(host_addresses).await??,
+        };
+        Ok(self.addresses.insert(addresses))
+    }
 }
 
 /// The host's address on the route to another one. Connecting a UDP socket looks up a route and sends nothing.

@@ -1,6 +1,6 @@
-//! Tells when the IPv4 addresses, routes or routing rules of a network namespace have changed.
+//! Tells when the links, addresses, routes or routing rules of a network namespace have changed.
 
-use std::fmt;
+use std::{fmt, io};
 
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
@@ -15,12 +15,22 @@ const GROUPS: [u32; 3] =
 pub struct RoutingChanges(TokioSocket);
 
 impl RoutingChanges {
-    /// Subscribes in the calling thread's namespace. Must be called within the runtime.
+    /// Subscribes to the addresses, routes and rules of IPv4 in the calling thread's namespace.
+    /// Must be called within the runtime.
     pub fn open() -> Result<Self> {
+        Self::subscribe(GROUPS)
+    }
+
+    /// Like [`RoutingChanges::open`], for links and their addresses of both families.
+    pub(crate) fn of_interfaces() -> Result<Self> {
+        Self::subscribe([libc::RTNLGRP_LINK, libc::RTNLGRP_IPV4_IFADDR, libc::RTNLGRP_IPV6_IFADDR])
+    }
+
+    fn subscribe(groups: [u32; 3]) -> Result<Self> {
         let open = || {
             let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
             socket.socket_mut().bind_auto()?;
-            GROUPS.into_iter().try_for_each(|group| socket.socket_mut().add_membership(group))?;
+            groups.into_iter().try_for_each(|group| socket.socket_mut().add_membership(group))?;
             Ok(Self(socket))
         };
         open().map_err(failed("follow the changes of routes"))
@@ -31,9 +41,15 @@ impl RoutingChanges {
         let _ = self.0.recv(&mut Vec::with_capacity(1)).await;
     }
 
-    /// Forgets the changes so far.
-    pub fn skip(&self) {
-        while self.0.socket_ref().recv(&mut Vec::with_capacity(1), 0).is_ok() {}
+    /// Forgets the changes so far. Returns whether there may have been any.
+    pub fn skip(&self) -> bool {
+        let mut has_changed = false;
+        loop {
+            match self.0.socket_ref().recv(&mut Vec::with_capacity(1), 0) {
+                Ok(_) => has_changed = true,
+                Err(error) => return has_changed || error.kind() != io::ErrorKind::WouldBlock,
+            }
+        }
     }
 }
 
