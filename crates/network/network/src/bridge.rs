@@ -231,19 +231,22 @@ impl Bridge {
     async fn connect(&self, request: &AttachRequest, attachment: Attachment) -> Result<()> {
         let publishes = !attachment.published().is_empty();
         let inner = self.inner.clone();
+        // The file lists the allocations, so it need not wait for the link.
+        let save = on_thread(move || inner.save());
+        let inner = self.inner.clone();
         let request = request.clone();
-        on_thread(move || {
+        let connect = on_thread(move || {
             let port = endpoint::BridgePort {
                 index: inner.index,
                 mtu: inner.config.mtu,
                 isolated: inner.is_isolated(&attachment),
                 internal: inner.config.internal,
             };
-            endpoint::connect(&inner.netlink, &port, &request, &attachment)?;
-            inner.save();
-            Result::Ok(())
-        })
-        .await??;
+            endpoint::connect(&inner.netlink, &port, &request, &attachment)
+        });
+        let (connected, saved) = tokio::join!(connect, save);
+        saved?;
+        connected??;
         if publishes {
             self.load_rules().await?;
         }

@@ -20,7 +20,8 @@ use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NL
 use rtnetlink::packet_route::RouteNetlinkMessage as Message;
 use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{
-    InfoData, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+    AfSpecInet, AfSpecUnspec, InetDevConf, InfoData, InfoVeth, LinkAttribute, LinkFlags, LinkInfo,
+    LinkMessage,
 };
 use rtnetlink::packet_route::route::RouteMessage;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
@@ -78,6 +79,17 @@ impl Netlink {
     pub fn link_up(&mut self, index: u32) -> Result<()> {
         let message = LinkUnspec::new_with_index(index).up().build();
         self.change(Message::SetLink(message), 0, || format!("bring link {index} up"))
+    }
+
+    /// Makes a link announce its IPv4 addresses when it comes up. Unlike the sysctl `arp_notify`, this takes no longer
+    /// on a machine with many namespaces.
+    pub fn enable_arp_notify(&mut self, index: u32) -> Result<()> {
+        let mut settings = InetDevConf::default();
+        settings.arp_notify = 1;
+        let ipv4 = AfSpecUnspec::Inet(vec![AfSpecInet::DevConfRequest(settings)]);
+        let link = LinkUnspec::new_with_index(index);
+        let message = link.append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![ipv4])).build();
+        self.change(Message::SetLink(message), 0, || format!("set arp_notify of link {index}"))
     }
 
     /// Puts a link into a group, which packet rules can match.
@@ -153,18 +165,19 @@ impl Netlink {
     /// Creates a veth pair in one request: one end is up and a port of the bridge, the other is in the namespace. The
     /// other end can't be brought up before its peer exists, so the code that configures it in the namespace does that.
     pub fn add_veth(&mut self, pair: &VethPair<'_>) -> Result<()> {
-        let peer = LinkMessageBuilder::<LinkUnspec>::new()
+        let peer = with_one_queue(LinkMessageBuilder::<LinkUnspec>::new())
             .name(pair.peer_name)
             .address(pair.peer_mac.0.to_vec())
             .mtu(pair.mtu)
             .setns_by_fd(pair.peer_netns)
             .build();
-        let message = LinkMessageBuilder::<LinkVeth>::new(pair.name, pair.peer_name)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
-            .controller(pair.bridge_index)
-            .mtu(pair.mtu)
-            .up()
-            .build();
+        let message =
+            with_one_queue(LinkMessageBuilder::<LinkVeth>::new(pair.name, pair.peer_name))
+                .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+                .controller(pair.bridge_index)
+                .mtu(pair.mtu)
+                .up()
+                .build();
         self.change(Message::NewLink(message), NLM_F_CREATE | NLM_F_EXCL, || {
             format!("create veth pair {}", pair.name)
         })
@@ -272,6 +285,12 @@ impl Netlink {
     fn exchange(&mut self, message: Message, flags: u16) -> io::Result<Vec<Message>> {
         self.connection.exchange(message, flags)
     }
+}
+
+/// A veth uses one queue. By default, the kernel first registers one for each processor, and then removes the others.
+fn with_one_queue<T>(link: LinkMessageBuilder<T>) -> LinkMessageBuilder<T> {
+    link.append_extra_attribute(LinkAttribute::NumTxQueues(1))
+        .append_extra_attribute(LinkAttribute::NumRxQueues(1))
 }
 
 /// The name of a link.

@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use swarm_network::addresses::{AddressCache, HostAddress, host_addresses};
 use swarm_network::netlink::{Netlink, VethPair};
 use swarm_network::{
     AttachRequest, Attachment, Bridge, BridgeConfig, HostPort, MacAddress, PortRequest, Protocol,
-    netns, nft,
+    netns, nft, sysctl,
 };
 
 const INSIDE: &str = "SWARM_NETWORK_TEST_INSIDE";
@@ -156,6 +157,7 @@ fn bridge_in_a_namespace() {
     match std::env::var(INSIDE).as_deref() {
         Ok("with nft") => in_runtime(async {
             containers_communicate().await;
+            cached_addresses_follow_the_kernel().await;
             ports_are_published().await;
             endpoints_survive_a_restart().await;
             unsaved_state_is_saved_later().await;
@@ -223,6 +225,8 @@ async fn containers_communicate() {
     println!("an attach without ports took {:?}", started.elapsed());
     assert_eq!((first.ipv4, second.ipv4), ([172, 17, 0, 2].into(), [172, 17, 0, 3].into()));
     assert_eq!(first.gateway, Ipv4Addr::new(172, 17, 0, 1));
+    let announces = || sysctl::has("ipv4/conf/eth0/arp_notify", "1");
+    assert!(netns::run_in(&one.path, announces).expect("enter"));
     two.serve(80);
     client.serve(80);
     let to_second = SocketAddrV4::new(second.ipv4, 80);
@@ -230,7 +234,7 @@ async fn containers_communicate() {
     assert_eq!(fetch(to_second).expect("from the host"), "172.17.0.1");
     assert_eq!(two.fetch(SocketAddrV4::new(CLIENT, 80)).expect("to the outside"), "10.99.0.1");
     assert!(client.fetch(to_second).is_err(), "an unpublished port is closed to the outside");
-    let addresses = swarm_network::addresses::host_addresses().expect("the addresses");
+    let addresses = host_addresses().expect("the addresses");
     assert!(addresses.iter().any(|own| own.address.addr() == first.gateway && own.up));
     assert!(addresses.iter().all(|own| own.interface != first.host_interface), "{addresses:?}");
     bridge.detach("c1").await.expect("detach");
@@ -244,6 +248,29 @@ async fn containers_communicate() {
     bridge.destroy().await.expect("destroy");
     drop(client);
     Netlink::open().expect("netlink").delete_link("outside0").expect("delete");
+}
+
+async fn cached_addresses_follow_the_kernel() {
+    let mut cache = AddressCache::open();
+    for change in [
+        "link add cached0 type veth peer name cached1",
+        "address add 10.98.0.1/24 dev cached0",
+        "link set cached0 name cached2",
+        "link set cached2 up",
+        "address add fd98::1/64 dev cached2",
+        "address del fd98::1/64 dev cached2",
+        "address del 10.98.0.1/24 dev cached2",
+        "link del cached2",
+    ] {
+        assert!(Command::new("ip").args(change.split(' ')).status().expect("ip").success());
+        let expect = host_addresses().expect("the addresses");
+        let is_own = |own: &&HostAddress| own.interface.starts_with("cached");
+        let cached = cache.get().await.expect("the addresses");
+        assert!(
+            cached.iter().filter(is_own).eq(expect.iter().filter(is_own)),
+            "{change}: {cached:?}"
+        );
+    }
 }
 
 async fn ports_are_published() {

@@ -48,8 +48,10 @@ pub(crate) struct Local {
 
 impl Local {
     /// Whether this is the container that a record of its address describes. Restored managers may mean an earlier one.
-    pub(crate) fn is_meant_by(&self, record: &EndpointRecord) -> bool {
-        self.recipient.is_none_or(|own| own == recipient_of(Some(record), &self.container_id))
+    /// `service` is the record's [`service_recipient`].
+    pub(crate) fn is_meant_by(&self, service: Option<u64>) -> bool {
+        self.recipient
+            .is_none_or(|own| own == service.unwrap_or_else(|| recipient(&self.container_id)))
     }
 
     pub(crate) fn save(&self, directory: &Path) -> Result<()> {
@@ -71,8 +73,13 @@ impl Local {
 
 /// The recipient that a container would be with this record.
 pub(crate) fn recipient_of(record: Option<&EndpointRecord>, container_id: &str) -> u64 {
-    let service = record.map(|record| record.service_id.as_str()).filter(|id| !id.is_empty());
-    recipient(service.unwrap_or(container_id))
+    let service = record.and_then(|record| service_recipient(&record.service_id));
+    service.unwrap_or_else(|| recipient(container_id))
+}
+
+/// The recipient of a service's tasks. Attached containers have an empty service ID, and a recipient each.
+pub(crate) fn service_recipient(service_id: &str) -> Option<u64> {
+    (!service_id.is_empty()).then(|| recipient(service_id))
 }
 
 /// Reads the files in a network's directory.

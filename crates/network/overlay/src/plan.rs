@@ -22,7 +22,7 @@ use swarm_proto::endpoints::endpoint_record::State;
 use swarm_proto::endpoints::{EndpointRecord, Peer};
 
 use crate::definition::Definition;
-use crate::local::{Local, Locals};
+use crate::local::{Local, Locals, service_recipient};
 use crate::node_number::NodeNumber;
 use crate::suspensions::Suspended;
 use crate::view::{NetworkView, Part};
@@ -179,16 +179,20 @@ impl<'a> Plan<'a> {
 
     /// Like [`Plan::serving`], with those on silent nodes.
     fn running(&self, service: &str) -> Vec<&'a EndpointRecord> {
-        self.network.endpoints_of(service).filter(|record| self.is_serving(record)).collect()
+        let recipient = service_recipient(service);
+        self.network
+            .endpoints_of(service)
+            .filter(|record| self.is_serving(record, recipient))
+            .collect()
     }
 
     /// The node knows its own containers better than the managers do, whom it may be unable to reach.
-    fn is_serving(&self, record: &EndpointRecord) -> bool {
+    fn is_serving(&self, record: &EndpointRecord, recipient: Option<u64>) -> bool {
         if NodeNumber::of(record.node) != self.own {
             return record.state() == State::Serving && !self.suspended.has_ended(record);
         }
         let local =
-            self.locals.get(&record.address.into()).filter(|local| local.is_meant_by(record));
+            self.locals.get(&record.address.into()).filter(|local| local.is_meant_by(recipient));
         local.is_some_and(|local| match record.state() {
             State::Starting => local.is_ready == Some(true),
             State::Serving => local.is_ready != Some(false),

@@ -101,10 +101,10 @@ pub(crate) fn set_up_inside(
     } else {
         sysctl::set_if_present(&format!("ipv6/conf/{name}/disable_ipv6"), "1")?;
     }
-    // Neighbours may remember another Ethernet address for a reused address.
-    sysctl::set(&format!("ipv4/conf/{name}/arp_notify"), "1")?;
     let mut netlink = Netlink::open()?;
     let index = netlink.link_index(name)?;
+    // Neighbours may remember another Ethernet address for a reused address.
+    netlink.enable_arp_notify(index)?;
     if attachment.has_ipv4() {
         netlink.add_address(index, Ipv4Net::new_assert(attachment.ipv4, attachment.prefix_len))?;
     }

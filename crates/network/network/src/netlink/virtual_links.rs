@@ -13,7 +13,7 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags, AddressMe
 use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkAttribute, LinkMessage};
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, LinkWireguard};
 
-use super::{Message, Netlink, failed};
+use super::{Message, Netlink, failed, with_one_queue};
 use crate::{MacAddress, Result};
 
 /// How often to check whether a deleted link is gone.
@@ -90,10 +90,11 @@ impl Netlink {
         other: NewLink<'_>,
         mtu: u32,
     ) -> Result<()> {
-        let peer = other.describe(LinkUnspec::new_with_name(other.name), mtu).build();
+        let peer =
+            other.describe(with_one_queue(LinkUnspec::new_with_name(other.name)), mtu).build();
         let builder = LinkMessageBuilder::<LinkVeth>::new(one.name, other.name)
             .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
-        let message = one.describe(builder, mtu).build();
+        let message = one.describe(with_one_queue(builder), mtu).build();
         self.change(Message::NewLink(message), NLM_F_CREATE | NLM_F_EXCL, || {
             format!("create veth pair {}", one.name)
         })

@@ -7,6 +7,7 @@ use swarm_proto::endpoints::EndpointRecord;
 use swarm_proto::endpoints::endpoint_record::State;
 
 use super::Plan;
+use crate::local::service_recipient;
 use crate::node_number::NodeNumber;
 use crate::view::Part;
 
@@ -44,7 +45,8 @@ impl Plan<'_> {
 
     fn endpoint_record(&self, address: Ipv4Addr) -> Option<Record> {
         let record = self.network.endpoints.get(&address)?;
-        (self.is_serving(record) && !record.names.is_empty()).then(|| Record {
+        let is_serving = self.is_serving(record, service_recipient(&record.service_id));
+        (is_serving && !record.names.is_empty()).then(|| Record {
             names: record.names.clone(),
             addresses: self.definition.addresses(address).collect(),
             has_reverse: true,
