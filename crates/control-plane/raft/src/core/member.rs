@@ -174,9 +174,10 @@ impl Member {
     /// Advances the time by one tick.
     pub fn tick(&mut self) {
         if self.is_catching_up() {
-            self.raw.raft.election_elapsed = 0;
+            self.tick_without_campaign();
+        } else {
+            self.raw.tick();
         }
-        self.raw.tick();
         self.raise_first_term();
         self.set_timeout();
         let sending =
@@ -184,6 +185,15 @@ impl Member {
         self.offer_idle_ticks = if sending { 0 } else { self.offer_idle_ticks + 1 };
         if self.offer_idle_ticks > self.offer_idle_ticks_max {
             self.raw.mut_store().set_offer(None);
+        }
+    }
+
+    /// Forgets a silent leader in time, since a member refuses to vote while it believes in one.
+    fn tick_without_campaign(&mut self) {
+        let raft = &mut self.raw.raft;
+        raft.election_elapsed += 1;
+        if raft.pass_election_timeout() {
+            raft.become_follower(raft.term, raft::INVALID_ID);
         }
     }
 

@@ -72,6 +72,27 @@ fn a_member_with_a_reset_log_elects_no_leader_that_lacks_its_acknowledged_entrie
     group.all_have(&[1]);
 }
 
+#[test]
+fn a_member_with_a_reset_log_helps_to_replace_a_leader_that_is_lost_before_it_has_caught_up() {
+    let mut group = Group::of(3);
+    let leader = group.elect();
+    let empty = leader % 3 + 1;
+    let complete = (leader + 1) % 3 + 1;
+    group.propose(leader, 1).expect("leads");
+    group.tick(1);
+    let member = group.member(empty);
+    let agreed = member.last();
+    let hard_state = HardState { commit: 0, ..member.hard_state() };
+    group.hosts.get_mut(&empty).expect("is there").reset_log(&hard_state, agreed);
+    group.tick(1);
+    assert_eq!(group.member(empty).leader(), Some(leader));
+    assert_eq!(group.member(empty).last().index, 0);
+    group.cut.insert(leader);
+    group.tick(60);
+    assert_eq!(group.leader(), Some(complete));
+    group.all_have(&[1]);
+}
+
 /// Copies the disks of three members at random times while they write. Two members start from their copies and write
 /// something else, then the third one rejoins them.
 fn roll_back(seed: u64) {
