@@ -140,9 +140,10 @@ fn find(bug: Bug, checks: &[&str]) {
 #[test]
 #[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_the_log() {
-    // The bug also loses votes.
+    // The bug also loses votes, and admissions of new managers.
     let lost = [
         "acknowledged writes survive",
+        "all managers hold the same state",
         "committed logs agree",
         "one leader a term",
         "one vote a term",
