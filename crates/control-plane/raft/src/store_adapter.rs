@@ -151,8 +151,9 @@ impl StateMachine for StoreMachine {
     }
 
     fn apply_all(&mut self, entries: &[Committed<'_>]) -> Result<(), RaftError> {
-        let are_foreign = entries.len() > 1 && entries.iter().all(|entry| entry.ticket.is_none());
-        if are_foreign && self.store.apply_all(entries.iter().map(|entry| entry.data)).is_ok() {
+        // An entry with a ticket has a writer on this member, which waits for its result.
+        let can_batch = entries.len() > 1 && entries.iter().all(|entry| entry.ticket.is_none());
+        if can_batch && self.store.apply_all(entries.iter().map(|entry| entry.data)).is_ok() {
             return Ok(());
         }
         // After an error nothing has changed, and this finds the entry that caused it.

@@ -188,6 +188,8 @@ impl Driver {
 
     /// Executes what follows from inputs and ticks.
     pub(super) fn settle(&mut self) -> Result<(), RaftError> {
+        // A leader replicates one batch at a time, so that later entries share a flush and a round trip. A single
+        // member waits for nobody, and any other member must refuse the entries at once.
         if self.is_all_committed() || self.member.is_alone() || !self.member.is_leader() {
             self.append_waiting();
         }
