@@ -148,9 +148,6 @@ impl Bundles {
             runtime: runtime.executable(),
             capabilities: kept.0,
             working_dir: Some(working_dir),
-            late_mounts: steps.late_mounts,
-            start_hooks: steps.start_hooks,
-            block_io: steps.block_io.map(Box::new),
             loopback: steps.loopback,
             ..self.prepare_shim(container, record, attachers)?
         };
@@ -198,9 +195,7 @@ impl Bundles {
             exit_path,
             oom_path: cgroups.oom_counter(&container.cgroup),
             cgroup_layout: Some(cgroups.clone()),
-            container_cgroups: cgroups.unmanaged(&container.cgroup),
             shim_cgroups: cgroups.tracking(&self.machine.config.cgroup("shims")),
-            device_cgroup: cgroups.device_program_target(&container.cgroup),
             init: record.host.init.unwrap_or(false),
             tty: record.config.tty.unwrap_or(false),
             open_stdin: record.config.open_stdin.unwrap_or(false),

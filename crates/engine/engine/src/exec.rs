@@ -419,9 +419,6 @@ fn write_directory(
         log_forwarding: None,
         exit_path: directory.join("exit.json"),
         oom_path: None,
-        container_cgroups: Vec::new(),
-        device_cgroup: None,
-        block_io: None,
         capabilities: kept.0,
         init: false,
         tty,
@@ -429,8 +426,6 @@ fn write_directory(
         stdin_once: true,
         attachers: u32::from(!detach),
         working_dir: Some(working_dir),
-        late_mounts: Vec::new(),
-        start_hooks: Vec::new(),
         stop: None,
         loopback: false,
         ..shim

@@ -6,8 +6,12 @@
 //!
 //! Three others handle files whose names and links a container or an image has chosen: [`root`] opens them without
 //! leaving their root, [`tree_removal`] removes them, and [`overlay`] stacks layers to a root file system.
+//!
+//! [`mount_flags`] reads the options of a mount, and [`mount_tree`] makes mounts through descriptors.
 
 pub mod durable;
+pub mod mount_flags;
+pub mod mount_tree;
 pub mod overlay;
 pub mod record_file;
 pub mod rename;

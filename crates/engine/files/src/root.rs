@@ -19,13 +19,13 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 const LOOKUP_RETRIES_MAX: usize = 128;
 
 /// Opens a path as if `root` were the root.
-pub fn open_in_root(root: &OwnedFd, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
+pub fn open_in_root(root: &impl AsFd, path: &Path, flags: OFlag) -> io::Result<OwnedFd> {
     open_resolved(root, path, flags, ResolveFlag::RESOLVE_IN_ROOT)
 }
 
 /// Opens a path below `root`. `resolve` says what happens to a path that leads out of it.
 pub fn open_resolved(
-    root: &OwnedFd,
+    root: &impl AsFd,
     path: &Path,
     flags: OFlag,
     resolve: ResolveFlag,

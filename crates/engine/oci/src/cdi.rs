@@ -13,9 +13,10 @@ use std::path::PathBuf;
 use bollard_stubs::models::DeviceRequest;
 pub use edits::Edits;
 use file::SpecFile;
-use libcontainer::container::{ContainerStatus, State};
 use oci_spec::runtime::Spec;
 use swarm_base::error::{Error, Result};
+
+use crate::hooks::{ContainerHooks, Stage};
 
 /// The kinds that `--gpus` tries first, with the names of Docker's drivers for them.
 const GPU_KINDS: [(&str, &str); 2] = [("nvidia", "nvidia.com/gpu"), ("amd", "amd.com/gpu")];
@@ -51,9 +52,7 @@ pub fn resolve(directories: &[PathBuf], requests: &[DeviceRequest]) -> Result<Ed
 /// Blocks until they have ended.
 pub fn run_poststop_hooks(id: &str, bundle: PathBuf) {
     let Ok(spec) = Spec::load(bundle.join("config.json")) else { return };
-    let hooks = spec.hooks().as_ref().and_then(|hooks| hooks.poststop().as_ref());
-    let state = State::new(id, ContainerStatus::Stopped, None, bundle);
-    if let Err(error) = libcontainer::hooks::run_hooks(hooks, Some(&state), None, None, None) {
+    if let Err(error) = ContainerHooks::of(&spec, id, bundle).run(Stage::Poststop, None) {
         tracing::warn!(container.id = id, %error, "a poststop hook of a device failed");
     }
 }

@@ -1,27 +1,25 @@
-//! The cgroup hierarchies of this host (v1, v2 or both). The engine reads OOM counters in them, and kills and removes
-//! what an ended container leaves behind.
-//!
-//! libcontainer creates cgroups and sets most limits.
+//! The cgroup hierarchies of this host (v1, v2 or both). The shim creates a container's cgroups in them. The engine
+//! changes limits, reads OOM counters, and kills and removes what an ended container leaves behind.
 
 mod block_io;
+mod creation;
 mod entrance;
 mod freezer;
+mod limits;
 mod realtime;
 mod support;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-pub use block_io::BlockIoLimits;
+pub use creation::NewCgroups;
 pub use entrance::Entrance;
 pub use freezer::Freezer;
-use libcgroups::common::{CgroupConfig, CgroupManager as _, ControllerOpt, create_cgroup_manager};
-use oci_spec::runtime::LinuxResources;
 pub use realtime::Realtime;
 use serde::{Deserialize, Serialize};
 pub use support::LimitSupport;
-use swarm_base::error::{Error, Result};
 use swarm_base::mount_table::{self, Mount};
 
 /// The mount point of a container's cgroups.
@@ -74,7 +72,7 @@ impl CgroupLayout {
         if let Some(memory) = self.v1("memory") {
             return Some(within(memory, cgroup).join("memory.oom_control"));
         }
-        let unified = self.hierarchies.iter().find(|h| h.unified)?;
+        let unified = self.unified()?;
         Some(within(unified, cgroup).join("memory.events"))
     }
 
@@ -83,7 +81,7 @@ impl CgroupLayout {
         if self.v1("devices").is_some() {
             return None;
         }
-        self.hierarchies.iter().find(|h| h.unified).map(|unified| within(unified, cgroup))
+        self.unified().map(|unified| within(unified, cgroup))
     }
 
     /// The directories of `cgroup` in the hierarchies where a service manager tracks processes.
@@ -92,12 +90,6 @@ impl CgroupLayout {
             h.unified || h.controllers.iter().any(|controller| controller == "name=systemd")
         });
         named.map(|h| within(h, cgroup)).collect()
-    }
-
-    /// The directories of `cgroup` in the hierarchies that libcontainer does not manage: if v1 is mounted, those
-    /// without a controller.
-    pub fn unmanaged(&self, cgroup: &Path) -> Vec<PathBuf> {
-        if self.is_unified() { Vec::new() } else { self.tracking(cgroup) }
     }
 
     /// The directory of `cgroup` in each v1 hierarchy, with its name below `/sys/fs/cgroup` in the container.
@@ -143,13 +135,16 @@ impl CgroupLayout {
 
     /// The directory of `cgroup` with the files of a controller.
     pub fn directory(&self, controller: &str, cgroup: &Path) -> Option<PathBuf> {
-        let unified = || self.hierarchies.iter().find(|h| h.unified);
-        self.v1(controller).or_else(unified).map(|hierarchy| within(hierarchy, cgroup))
+        self.v1(controller).or(self.unified()).map(|hierarchy| within(hierarchy, cgroup))
     }
 
     /// The processes in `cgroup` and below it.
     pub fn processes(&self, cgroup: &Path) -> Vec<i32> {
         self.directory("pids", cgroup).map(processes_in_tree).unwrap_or_default()
+    }
+
+    fn unified(&self) -> Option<&Hierarchy> {
+        self.hierarchies.iter().find(|h| h.unified)
     }
 
     fn v1(&self, controller: &str) -> Option<&Hierarchy> {
@@ -158,17 +153,13 @@ impl CgroupLayout {
     }
 }
 
-/// Changes the limits of a cgroup that exists.
-pub fn limit(cgroup: &Path, resources: &LinuxResources, disable_oom_killer: bool) -> Result<()> {
-    let config = CgroupConfig {
-        cgroup_path: cgroup.to_owned(),
-        systemd_cgroup: false,
-        container_name: String::new(),
-    };
-    let options =
-        ControllerOpt { resources, disable_oom_killer, oom_score_adj: None, freezer_state: None };
-    let manager = create_cgroup_manager(config).map_err(|e| Error::system(e.to_string()))?;
-    manager.apply(&options).map_err(|error| Error::system(error.to_string()))
+/// Writes to a file of a cgroup. An error names the file and the value.
+fn write(path: &Path, value: &str) -> io::Result<()> {
+    let file = fs::File::options().write(true).open(path);
+    file.and_then(|mut file| file.write_all(value.as_bytes())).map_err(|error| {
+        let message = format!("failed to write {value:?} to {}: {error}", path.display());
+        io::Error::new(error.kind(), message)
+    })
 }
 
 fn within(hierarchy: &Hierarchy, cgroup: &Path) -> PathBuf {
@@ -229,13 +220,11 @@ mod tests {
             (name.to_owned(), PathBuf::from(format!("/sys/fs/cgroup/{name}/swarm/c1")))
         };
         assert_eq!(views, [view("memory"), view("systemd")]);
-        assert_eq!(layout.unmanaged(Path::new("/swarm/c1")).len(), 2);
         let unified = "32 25 0:28 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n";
         let layout = CgroupLayout::of(mount_table::parse(unified));
         let counter = layout.oom_counter(Path::new("/swarm/c1"));
         assert_eq!(counter, Some(PathBuf::from("/sys/fs/cgroup/swarm/c1/memory.events")));
         assert!(layout.is_unified());
         assert!(layout.views(Path::new("/c")).is_empty());
-        assert!(layout.unmanaged(Path::new("/c")).is_empty());
     }
 }

@@ -76,23 +76,10 @@ impl Labels {
         }
     }
 
-    /// Leaves it to an external runtime which mounts get the label.
+    /// Leaves it to the runtime which mounts get the label.
     pub fn label_all_mounts(&self, spec: &mut Spec) {
         if let Some(linux) = spec.linux_mut() {
             linux.set_mount_label(Some(self.mount.clone()));
-        }
-    }
-
-    /// Adds the label to the mounts that create a file system. libcontainer would also add it to those of message queues
-    /// and cgroups, which exist already, and the kernel refuses that.
-    pub fn label_each_mount(&self, spec: &mut Spec) {
-        for mount in spec.mounts_mut().iter_mut().flatten() {
-            if matches!(mount.typ().as_deref(), Some("tmpfs" | "devpts")) {
-                let mut options = mount.options().clone().unwrap_or_default();
-                // libcontainer passes each option by itself, so the label's comma needs no quotes.
-                options.push(format!("context={}", self.mount));
-                mount.set_options(Some(options));
-            }
         }
     }
 
@@ -199,17 +186,6 @@ mod tests {
             assert_eq!(spec["process"]["selinuxLabel"], process);
             assert_eq!(spec["linux"]["mountLabel"], mount);
         }
-    }
-
-    #[test]
-    fn only_new_file_systems_get_the_label_as_an_option() {
-        let mut spec = Spec::default();
-        labels(&[]).expect("valid").expect("labels").label_each_mount(&mut spec);
-        let option = "context=system_u:object_r:container_file_t:s0:c1,c2".to_owned();
-        let mut mounts = spec.mounts().clone().expect("mounts");
-        mounts.retain(|mount| mount.options().as_ref().is_some_and(|all| all.contains(&option)));
-        let places: Vec<_> = mounts.iter().map(|mount| mount.destination().as_path()).collect();
-        assert_eq!(places, ["/dev", "/dev/pts", "/dev/shm"].map(Path::new));
     }
 
     #[test]

@@ -67,31 +67,31 @@ pub fn build(input: &SpecInput<'_>) -> Result<Spec> {
         user: input.mounts,
     })?;
 
-    let mut builder = SpecBuilder::default()
+    let builder = SpecBuilder::default()
         .version("1.0.2")
         .root(built(root)?)
         .mounts(all_mounts)
         .process(process::process(input)?)
         .linux(linux(input)?);
-    if input.host.uts_mode.as_deref() != Some("host") {
-        if let Some(hostname) = &input.config.hostname {
-            builder = builder.hostname(hostname.clone());
-        }
-        if let Some(domain) = input.config.domainname.clone().filter(|d| !d.is_empty()) {
-            builder = builder.domainname(domain);
-        }
-    }
-
     let mut spec = built(builder.build())?;
     // The builder sets hooks by default, but Docker has none.
     spec.set_hooks(None);
-    if input.host.uts_mode.as_deref() == Some("host") {
-        spec.set_hostname(None).set_domainname(None);
-    }
+    spec.set_hostname(input.config.hostname.clone().filter(|_| has_own_names(input.host)));
     Ok(spec)
 }
 
+fn has_own_names(host: &HostConfig) -> bool {
+    host.uts_mode.as_deref() != Some("host")
+}
+
 fn linux(input: &SpecInput<'_>) -> Result<Linux> {
+    let mut sysctls = sysctls::sysctls(input.host, &input.network, input.maps_all_groups);
+    // runc 1.1 ignores the specification's own field for the domain.
+    let domain = input.config.domainname.clone().filter(|name| !name.is_empty());
+    if let Some(domain) = domain.filter(|_| has_own_names(input.host)) {
+        sysctls.entry("kernel.domainname".to_owned()).or_insert(domain);
+    }
+
     let mut builder = LinuxBuilder::default()
         .cgroups_path(input.cgroup.clone())
         .namespaces(namespaces(input)?)
@@ -101,7 +101,7 @@ fn linux(input: &SpecInput<'_>) -> Result<Linux> {
             &input.limit_support,
         )?)
         .devices(devices::nodes(input.devices)?)
-        .sysctl(sysctls::sysctls(input.host, &input.network, input.maps_all_groups))
+        .sysctl(sysctls)
         .masked_paths(masked_paths(input.host))
         .readonly_paths(readonly_paths(input.host));
     if input.shared_root {

@@ -5,10 +5,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use libcontainer::oci_spec::runtime::{Hook, Mount, Process, Spec};
+use oci_spec::runtime::{Process, Spec};
 use serde::{Deserialize, Serialize};
 use swarm_log_drivers::Forwarding;
-use swarm_oci::cgroup::{BlockIoLimits, CgroupLayout};
+use swarm_oci::cgroup::CgroupLayout;
+
+use super::failure::{During as _, Failure, internal};
 
 /// The file in the bundle that holds the [`ShimConfig`].
 pub const CONFIG_FILE: &str = "shim.json";
@@ -33,7 +35,7 @@ pub struct ShimConfig {
     pub version: u32,
     /// The container's full ID.
     pub id: String,
-    /// External OCI runtime to use instead of libcontainer.
+    /// External OCI runtime to use instead of the built-in one.
     pub runtime: Option<PathBuf>,
     /// The json-file log; `None` discards the output.
     pub log_path: Option<PathBuf>,
@@ -54,20 +56,11 @@ pub struct ShimConfig {
     pub exit_path: PathBuf,
     /// The file that counts OOM kills in the container's cgroup.
     pub oom_path: Option<PathBuf>,
-    /// The container's cgroups (directories) in hierarchies that the runtime does not manage.
-    #[serde(default)]
-    pub container_cgroups: Vec<PathBuf>,
     /// The host's hierarchies. Without them, each exec and health check reads the mounts of all containers.
     #[serde(default)]
     pub cgroup_layout: Option<CgroupLayout>,
     /// The cgroups (directories) of shims and proxies.
     pub shim_cgroups: Vec<PathBuf>,
-    /// The container's cgroup (a directory) if cgroup v2, which has no devices controller, needs a program instead.
-    #[serde(default)]
-    pub device_cgroup: Option<PathBuf>,
-    /// The limits that the shim sets itself, which `config.json` lacks.
-    #[serde(default)]
-    pub block_io: Option<Box<BlockIoLimits>>,
     /// Capabilities that the container keeps, as bits.
     pub capabilities: u64,
     /// Whether to run our tiny init as PID 1.
@@ -90,15 +83,9 @@ pub struct ShimConfig {
     /// in the specification.
     #[serde(default)]
     pub working_dir: Option<PathBuf>,
-    /// The mounts that the shim makes itself, which `config.json` lacks.
-    #[serde(default)]
-    pub late_mounts: Vec<Mount>,
     /// The SELinux label of the file systems that are made for the container.
     #[serde(default)]
     pub mount_label: Option<String>,
-    /// The `startContainer` hooks that the shim runs itself, which `config.json` lacks.
-    #[serde(default)]
-    pub start_hooks: Vec<Hook>,
     /// How the monitor stops the container if the machine shuts down without a daemon.
     #[serde(default)]
     pub stop: Option<StopSettings>,
@@ -116,6 +103,11 @@ pub struct StopSettings {
 }
 
 impl ShimConfig {
+    /// The host's hierarchies, which the bundles of older versions lack.
+    pub(super) fn cgroups(&self) -> Result<CgroupLayout, Failure> {
+        self.cgroup_layout.clone().map_or_else(CgroupLayout::detect, Ok).during("cgroups")
+    }
+
     /// The working directory of the container's process.
     pub(super) fn working_dir(&self, spec: &Spec) -> PathBuf {
         let of_spec = || spec.process().as_ref().map(|process| process.cwd().clone());
@@ -166,4 +158,10 @@ pub struct ExitRecord {
     /// Whether the monitor stopped it because the machine shut down.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped_by_shutdown: bool,
+}
+
+/// Reads a file of the current directory.
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(name: &str) -> Result<T, Failure> {
+    let text = std::fs::read(name).map_err(|e| internal(name, e))?;
+    serde_json::from_slice(&text).map_err(|e| internal(name, e.into()))
 }

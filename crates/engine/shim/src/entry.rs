@@ -6,20 +6,16 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::RawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use libcontainer::oci_spec::runtime::Spec;
 use nix::sched::{CloneFlags, setns};
-use swarm_oci::cgroup::{CgroupLayout, Entrance};
+use oci_spec::runtime::Spec;
+use swarm_oci::cgroup::Entrance;
 
-use super::bundle::{SECCOMP_FILE, ShimConfig};
-use super::cgroup_view::CgroupView;
+use super::bundle::ShimConfig;
 use super::executor::{ContainerExecutor, lower};
 use super::failure::{Failure, internal};
-use super::late_mounts::LateMounts;
-use super::propagation::Propagation;
-use super::start_hooks::StartHooks;
-use super::{descriptors, keyring, labels, runtime, streams, sys, working_dir};
+use super::{attributes, descriptors, keyring, labels, streams, sys, working_dir};
 
 /// The namespaces of a container. The mount namespace comes last, since files on the host must be opened before.
 const NAMESPACES: [(&str, CloneFlags); 6] = [
@@ -34,7 +30,8 @@ const NAMESPACES: [(&str, CloneFlags); 6] = [
 /// A program to execute by this process or a child, in a container whose namespaces this process has joined.
 pub(super) struct ContainerEntry {
     spec: Box<Spec>,
-    executor: ContainerExecutor,
+    executor: Box<ContainerExecutor>,
+    working_dir: PathBuf,
     cgroups: Vec<Entrance>,
 }
 
@@ -42,55 +39,33 @@ impl ContainerEntry {
     /// Joins the container with this PID. Its bundle must be the current directory. Only children of this process are in
     /// all of the container's namespaces.
     pub(super) fn join(spec: Spec, config: &ShimConfig, pid: i32) -> Result<Self, Failure> {
-        let executor = ContainerExecutor {
-            capabilities: config.capabilities,
-            filters: runtime::read_filters().map_err(|e| internal(SECCOMP_FILE, e))?,
-            init: None,
-            loopback: false,
-            cgroup_view: CgroupView::default(),
-            propagation: Propagation::default(),
-            late_mounts: LateMounts::default(),
-            mount_label: None,
-            start_hooks: StartHooks::default(),
-            working_dir: config.working_dir(&spec),
-            // `execute` replaces this with the pipe that it is given.
-            failure_pipe: -1,
-        };
-
+        let executor = Box::new(ContainerExecutor::new(config)?);
         keyring::join(&config.id).map_err(|e| internal("session keyring", e))?;
-        let process = spec.process().as_ref();
-        if let Some(profile) = process.and_then(|process| process.apparmor_profile().as_ref()) {
-            libcontainer::apparmor::apply_profile(profile)
-                .map_err(|e| internal("AppArmor profile", io::Error::other(e)))?;
-        }
-        labels::label_next_program(&spec).map_err(|e| internal("SELinux label", e))?;
-        let score = process.and_then(|process| process.oom_score_adj());
-        fs::write("/proc/self/oom_score_adj", score.unwrap_or(0).to_string())
-            .map_err(|e| internal("OOM score", e))?;
+        labels::confine_next_program(&spec)?;
+        attributes::set_oom_score(&spec)?;
 
         // The cgroups are opened now, since the host's paths are out of reach in the container's mount namespace.
         let cgroup = spec.linux().as_ref().and_then(|linux| linux.cgroups_path().clone());
-        let layout = config.cgroup_layout.clone().map_or_else(CgroupLayout::detect, Ok);
-        let layout = layout.map_err(|e| internal("cgroups", e))?;
-        let cgroups = layout.entrances(&cgroup.unwrap_or_default(), pid);
+        let cgroups = config.cgroups()?.entrances(&cgroup.unwrap_or_default(), pid);
         let cgroups = cgroups.map_err(|e| internal("cgroups", e))?;
 
         join(pid, &config.id)?;
-        Ok(Self { spec: Box::new(spec), executor, cgroups })
+        Ok(Self { working_dir: config.working_dir(&spec), spec: Box::new(spec), executor, cgroups })
     }
 
     /// Executes the program in place of this process, or reports the failure to the pipe. `before` runs after the change
     /// of user, which resets some attributes of the process.
     pub(super) fn execute(self, failure_pipe: RawFd, before: impl FnOnce() -> io::Result<()>) -> ! {
-        let Self { spec, executor, cgroups } = self;
+        let Self { spec, executor, working_dir, cgroups } = self;
         let entered = enter_cgroups(cgroups);
         descriptors::close_all_but(&[failure_pipe]);
         let ready = entered
             .and_then(|()| streams::replace_null_input().map_err(|e| internal("streams", e)))
-            .and_then(|()| assume(&spec, &executor.working_dir))
+            .and_then(|()| attributes::assume(&spec))
+            .and_then(|()| enter_directory(&working_dir))
             .and_then(|()| before().map_err(|e| internal("process", e)));
         match ready {
-            Ok(()) => ContainerExecutor { failure_pipe, ..executor }.execute(&spec),
+            Ok(()) => executor.execute(&spec, failure_pipe),
             Err(failure) => failure.report(failure_pipe),
         }
     }
@@ -129,31 +104,7 @@ fn enter_cgroups(cgroups: Vec<Entrance>) -> Result<(), Failure> {
     cgroups.into_iter().try_for_each(Entrance::enter).map_err(|e| internal("cgroups", e))
 }
 
-/// Applies the directory, limits and user of the container's own process. Capabilities stay until the executor has
-/// installed its filters.
-fn assume(spec: &Spec, working_dir: &Path) -> Result<(), Failure> {
-    let Some(process) = spec.process() else { return Ok(()) };
-    let failed = |what: &'static str| move |e: io::Error| internal(what, e);
-    let of_nix = |what: &'static str| move |e: nix::Error| internal(what, e.into());
-
-    for limit in process.rlimits().iter().flatten() {
-        sys::limit_resource(limit.typ(), limit.soft(), limit.hard()).map_err(failed("limits"))?;
-    }
-    if process.no_new_privileges() == Some(true) {
-        nix::sys::prctl::set_no_new_privs().map_err(of_nix("no_new_privs"))?;
-    }
-
-    // The groups are set before the user, while this process is still allowed to change them.
-    let user = process.user();
-    let group = |gid: u32| nix::unistd::Gid::from_raw(gid);
-    let groups: Vec<_> = user.additional_gids().iter().flatten().copied().map(group).collect();
-    nix::unistd::setgroups(&groups).map_err(of_nix("groups"))?;
-    nix::unistd::setgid(group(user.gid())).map_err(of_nix("group"))?;
-    // Leaving root would otherwise clear the capabilities.
-    sys::keep_capabilities().map_err(failed("capabilities"))?;
-    nix::unistd::setuid(nix::unistd::Uid::from_raw(user.uid())).map_err(of_nix("user"))?;
-    sys::raise_capabilities().map_err(failed("capabilities"))?;
-
+fn enter_directory(working_dir: &Path) -> Result<(), Failure> {
     working_dir::enter_existing(working_dir).map_err(|error| {
         let path = working_dir.display();
         let why = lower(&error);

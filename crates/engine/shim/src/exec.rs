@@ -7,22 +7,22 @@
 //! A helper process joins the container's namespaces and forks the program as this process's child, so that this process
 //! stays outside of them.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{IntoRawFd as _, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
-use libcontainer::oci_spec::runtime::Spec;
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
+use oci_spec::runtime::Spec;
 
-use super::bundle::{CONFIG_FILE, EXEC_FILE, ExecCommand, SOCKET_FILE, ShimConfig};
+use super::bundle::{CONFIG_FILE, EXEC_FILE, ExecCommand, SOCKET_FILE, ShimConfig, read_json};
 use super::entry::ContainerEntry;
 use super::failure::{Failure, internal, read_failure};
 use super::launch::supervise;
-use super::streams::{Launched, Pipes, pipe};
-use super::{runtime, sys, terminal};
+use super::streams::{self, Launched, OurEnds, Pipes, pipe};
+use super::{external_runtime, sys, terminal};
 
 /// The container's bundle, seen from the directory.
 const BUNDLE: &str = "../..";
@@ -42,22 +42,16 @@ fn launch(directory: &Path) -> Result<(ShimConfig, Launched, UnixListener), Fail
     let listener = UnixListener::bind(SOCKET_FILE).map_err(|e| internal(SOCKET_FILE, e))?;
     let launched = match &config.runtime {
         None => enter(&config, command)?,
-        Some(path) => runtime::external_exec(path, &config, &command)?,
+        Some(path) => external_runtime::exec(path, &config, &command)?,
     };
     Ok((config, launched, listener))
-}
-
-fn read_json<T: serde::de::DeserializeOwned>(name: &str) -> Result<T, Failure> {
-    let text = fs::read(name).map_err(|e| internal(name, e))?;
-    serde_json::from_slice(&text).map_err(|e| internal(name, e.into()))
 }
 
 /// Starts the program in the container, and returns our ends of its streams.
 fn enter(config: &ShimConfig, command: ExecCommand) -> Result<Launched, Failure> {
     let (theirs, ours) = open_streams(config, &command)?;
     std::env::set_current_dir(BUNDLE).map_err(|e| internal("bundle", e))?;
-    let mut spec =
-        Spec::load("config.json").map_err(|e| internal("config.json", io::Error::other(e)))?;
+    let mut spec: Spec = read_json("config.json")?;
     spec.set_process(Some(command.process));
     let (pid_read, pid_write) = pipe()?;
     let (failure_read, failure_write) = pipe()?;
@@ -80,8 +74,7 @@ fn enter(config: &ShimConfig, command: ExecCommand) -> Result<Launched, Failure>
         return Err(failure);
     }
     let pid = pid.map_err(|e| internal("the helper's answer", e))?;
-    let (stdout, stderr, stdin) = ours;
-    Ok(Launched { pid, stdout, stderr, stdin, logger: None })
+    Ok(ours.launched(pid))
 }
 
 /// The helper: joins the container and forks the program, whose PID it sends. Returns only on failure.
@@ -105,29 +98,13 @@ fn start_sibling(
         }
         Ok(None) => {
             drop(pid_write);
-            match take_streams(&streams, config.tty) {
+            match streams::take(&streams, config.tty) {
                 Ok(()) => entry.execute(failure_pipe, || Ok(())),
                 Err(error) => internal("streams", error),
             }
         }
     }
 }
-
-/// Makes the streams this process's standard streams.
-fn take_streams(streams: &[OwnedFd; 3], tty: bool) -> io::Result<()> {
-    nix::unistd::setsid()?;
-    let [stdin, stdout, stderr] = streams;
-    if tty {
-        sys::take_terminal(stdin)?;
-    }
-    nix::unistd::dup2_stdin(stdin)?;
-    nix::unistd::dup2_stdout(stdout)?;
-    nix::unistd::dup2_stderr(stderr)?;
-    Ok(())
-}
-
-/// Our ends: the output or the terminal, the error output, and the input.
-type OurEnds = (OwnedFd, Option<OwnedFd>, Option<OwnedFd>);
 
 fn open_streams(
     config: &ShimConfig,
@@ -136,9 +113,7 @@ fn open_streams(
     if config.tty {
         let opened = terminal::open(command.pid, &config.id, command.size);
         let (ours, theirs) = opened.map_err(|e| internal("terminal", e))?;
-        let copy = || theirs.try_clone().map_err(|e| internal("terminal", e));
-        return Ok(([copy()?, copy()?, theirs], (ours, None, None)));
+        return Ok((streams::of_terminal(theirs)?, OurEnds::terminal(ours)));
     }
-    let Pipes { stdin, stdout, stderr } = Pipes::open(config.open_stdin)?;
-    Ok(([stdin.0, stdout.1, stderr.1], (stdout.0, Some(stderr.0), stdin.1)))
+    Pipes::open(config.open_stdin).map(Pipes::split)
 }

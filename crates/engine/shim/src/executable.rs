@@ -88,7 +88,7 @@ fn open_in_overlay(executable: &Path, directory: &Path) -> io::Result<File> {
     let parent = executable.parent().ok_or_else(invalid)?;
     let name = executable.file_name().ok_or_else(invalid)?;
     // An overlay shows no mounts, so it would have the file that lies below this one.
-    let opened_parent = File::open(parent)?.into();
+    let opened_parent = File::open(parent)?;
     open_resolved(&opened_parent, Path::new(name), OFlag::O_PATH, ResolveFlag::RESOLVE_NO_XDEV)?;
     std::fs::create_dir_all(directory)?;
     // A daemon that was killed at this point left its mount behind.

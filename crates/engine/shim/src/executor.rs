@@ -1,113 +1,34 @@
 //! The last steps inside the container before it executes its own program: capabilities, seccomp, exec.
 //!
-//! libcontainer calls this with all capabilities (its spec names none), because installing a seccomp filter without
-//! `no_new_privileges` requires CAP_SYS_ADMIN. So the order is: close the runtime's files, install the filter, drop the
-//! capabilities, look up the program, execute it.
+//! The process still has all capabilities, because installing a seccomp filter without `no_new_privileges` requires
+//! CAP_SYS_ADMIN. So the order is: close the runtime's files, install the filter, drop the capabilities, look up the
+//! program, execute it.
 //!
 //! A failure is sent through a pipe that a successful exec closes, so the launcher gets the error of execve itself.
 
-use std::collections::HashMap;
 use std::ffi::CString;
-use std::fs::Permissions;
-use std::io;
 use std::os::fd::RawFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use libcontainer::oci_spec::runtime::Spec;
-use libcontainer::workload::{
-    Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError,
-};
+use oci_spec::runtime::Spec;
+use swarm_oci::hooks::{ContainerHooks, Stage};
 
-use super::cgroup_view::CgroupView;
-use super::failure::Failure;
-use super::labels::{self, Transition};
-use super::late_mounts::LateMounts;
-use super::propagation::Propagation;
-use super::start_hooks::StartHooks;
+use super::bundle::{SECCOMP_FILE, ShimConfig};
+use super::failure::{During as _, Failure};
+use super::labels::Transition;
 use super::sys::CommandLine;
-use super::{descriptors, home, init, streams, sys, working_dir};
+use super::{descriptors, init, streams, sys};
 
 /// The launcher's settings for the steps before exec.
-#[derive(Clone)]
 pub(super) struct ContainerExecutor {
     /// Capabilities to keep, as bits.
-    pub capabilities: u64,
+    capabilities: u64,
     /// Seccomp filters, each a program for the kernel, installed in order.
-    pub filters: Vec<Vec<u8>>,
+    filters: Vec<Vec<u8>>,
     /// Set if this process stays as PID 1, under the name of an init, and runs the program as a child.
-    pub init: Option<CommandLine>,
-    /// Whether to bring the loopback interface up.
-    pub loopback: bool,
-    /// The remaining changes to its cgroup mounts.
-    pub cgroup_view: CgroupView,
-    /// How its binds propagate mounts.
-    pub propagation: Propagation,
-    /// The mounts that libcontainer does not make.
-    pub late_mounts: LateMounts,
-    /// The SELinux label of its file systems.
-    pub mount_label: Option<String>,
-    /// The hooks to run before the program.
-    pub start_hooks: StartHooks,
-    /// The program's working directory.
-    pub working_dir: PathBuf,
-    /// The descriptor of the pipe for the failure.
-    pub failure_pipe: RawFd,
-}
-
-impl Executor for ContainerExecutor {
-    fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
-        self.execute(spec)
-    }
-
-    fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
-        let failed = |what: &'static str| {
-            move |e: io::Error| ExecutorValidationError::ArgValidationError(format!("{what}: {e}"))
-        };
-        close_device_directories(spec).map_err(failed("folders of devices"))?;
-        if self.loopback {
-            sys::loopback_up().map_err(failed("loopback interface"))?;
-        }
-        resize_terminal(spec).map_err(failed("size of the terminal"))?;
-        self.cgroup_view.apply().map_err(failed("cgroup mounts"))?;
-        self.propagation.apply().map_err(failed("mount propagation"))?;
-        if let Some(label) = &self.mount_label {
-            labels::label_message_queues(spec, label).map_err(failed("SELinux label"))?;
-        }
-        self.late_mounts.apply().map_err(failed("error mounting"))?;
-        labels::label_next_program(spec).map_err(failed("SELinux label"))?;
-        working_dir::enter(&self.working_dir).map_err(failed("working directory"))
-    }
-
-    /// Does nothing: execve gets the environment directly, in the order and with the duplicates of the spec.
-    fn setup_envs(&self, _envs: HashMap<String, String>) -> Result<(), ExecutorSetEnvsError> {
-        Ok(())
-    }
-}
-
-/// Makes the directories that libcontainer creates for devices, such as `/dev/net`, writable only for root.
-/// libcontainer leaves them writable for everyone.
-fn close_device_directories(spec: &Spec) -> io::Result<()> {
-    let devices = spec.linux().as_ref().and_then(|linux| linux.devices().as_ref());
-    let dev = Path::new("/dev");
-    for device in devices.into_iter().flatten() {
-        let directories = device.path().ancestors().skip(1);
-        for directory in
-            directories.take_while(|directory| *directory != dev && directory.starts_with(dev))
-        {
-            std::fs::set_permissions(directory, Permissions::from_mode(0o755))?;
-        }
-    }
-    Ok(())
-}
-
-/// Gives the terminal its first size, which libcontainer ignores.
-fn resize_terminal(spec: &Spec) -> io::Result<()> {
-    let Some(size) = spec.process().as_ref().and_then(|process| process.console_size()) else {
-        return Ok(());
-    };
-    let rows = size.height().try_into().map_err(io::Error::other)?;
-    sys::resize(&io::stdin(), rows, size.width().try_into().map_err(io::Error::other)?)
+    init: Option<CommandLine>,
+    hooks: ContainerHooks,
 }
 
 struct Command {
@@ -118,26 +39,45 @@ struct Command {
 }
 
 impl ContainerExecutor {
+    /// The container's bundle must be the current directory.
+    pub(super) fn new(config: &ShimConfig) -> Result<Self, Failure> {
+        Ok(Self {
+            capabilities: config.capabilities,
+            filters: read_filters().during(SECCOMP_FILE)?,
+            init: None,
+            hooks: ContainerHooks::default(),
+        })
+    }
+
+    /// Adds the steps that only a container's first process takes.
+    pub(super) fn for_first_process(
+        self,
+        config: &ShimConfig,
+        hooks: &ContainerHooks,
+    ) -> Result<Self, Failure> {
+        let init = config.init.then(CommandLine::find).transpose().during("init")?;
+        Ok(Self { init, hooks: hooks.clone(), ..self })
+    }
+
     /// Executes the program of a specification whose other settings are already in effect, or reports the failure.
-    pub(super) fn execute(&self, spec: &Spec) -> ! {
-        let failure = match (self.prepare(spec), self.init) {
+    pub(super) fn execute(&self, spec: &Spec, failure_pipe: RawFd) -> ! {
+        let failure = match (self.prepare(spec, failure_pipe), self.init) {
             (Ok(command), Some(own)) => init::run(own, &command.args, || self.enter(&command)),
             (Ok(command), None) => self.enter(&command),
             (Err(failure), _) => failure,
         };
-        failure.report(self.failure_pipe)
+        failure.report(failure_pipe)
     }
 
-    fn prepare(&self, spec: &Spec) -> Result<Command, Failure> {
+    fn prepare(&self, spec: &Spec, failure_pipe: RawFd) -> Result<Command, Failure> {
         let process = spec.process().as_ref();
         let args = process.and_then(|p| p.args().clone()).unwrap_or_default();
-        let mut env = process.and_then(|p| p.env().clone()).unwrap_or_default();
-        home::remove_stand_in(&mut env);
+        let env = process.and_then(|p| p.env().clone()).unwrap_or_default();
         let name = args.first().cloned().unwrap_or_default();
         let unconfined = |e| system("confining the init", &e);
         let transition = self.init.map(|_| Transition::open(spec)).transpose();
         let transition = transition.map_err(unconfined)?.unwrap_or_default();
-        let kept: Vec<RawFd> = transition.descriptors().chain([self.failure_pipe]).collect();
+        let kept: Vec<RawFd> = transition.descriptors().chain([failure_pipe]).collect();
         descriptors::close_all_but(&kept);
         // The change of user has reset this to the host's setting for set-user-ID programs.
         sys::become_undumpable().map_err(|e| system("dumpable", &e))?;
@@ -149,7 +89,8 @@ impl ContainerExecutor {
         sys::limit_capabilities(self.capabilities)
             .map_err(|e| system("dropping capabilities", &e))?;
         transition.apply().map_err(unconfined)?;
-        self.start_hooks.run(&env)?;
+        // These hooks are programs of the image, so they run only once the process is confined.
+        self.hooks.run(Stage::StartContainer, Some(nix::unistd::getpid().as_raw()))?;
         let path = find_executable(&name, &env)?;
         Ok(Command {
             path: c_string(path.to_string_lossy().as_ref())?,
@@ -170,6 +111,25 @@ impl ContainerExecutor {
             _ => not_executable(&command.name, &lower(&error)),
         }
     }
+}
+
+/// Reads the bundle's filters: each has a little-endian byte count, followed by that many bytes.
+fn read_filters() -> io::Result<Vec<Vec<u8>>> {
+    let bytes = match fs::read(SECCOMP_FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        other => other?,
+    };
+    let mut rest = bytes.as_slice();
+    let mut filters = Vec::new();
+    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
+        let length = u32::from_le_bytes(*length) as usize;
+        let Some((filter, tail)) = tail.split_at_checked(length) else {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "truncated filter"));
+        };
+        filters.push(filter.to_vec());
+        rest = tail;
+    }
+    Ok(filters)
 }
 
 /// Finds the program like `exec.LookPath`, with the container's PATH and the container user's rights.

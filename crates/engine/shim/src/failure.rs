@@ -1,8 +1,11 @@
 //! Why a container could not be launched, and how the launcher learns it from the executor.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::{OwnedFd, RawFd};
+
+use swarm_oci::hooks::HookError;
 
 /// Why the container's program could not be executed, with Docker's exit code for it.
 pub(super) struct Failure {
@@ -22,6 +25,12 @@ impl Failure {
     }
 }
 
+impl From<HookError> for Failure {
+    fn from(error: HookError) -> Self {
+        Self { exit_code: 128, message: error.to_string() }
+    }
+}
+
 /// Reads the executor's failure from the pipe. An empty pipe means that exec succeeded.
 pub(super) fn read_failure(pipe: OwnedFd) -> Option<Failure> {
     let mut text = String::new();
@@ -33,4 +42,15 @@ pub(super) fn read_failure(pipe: OwnedFd) -> Option<Failure> {
 /// A failure of the shim itself.
 pub(super) fn internal(what: &str, error: io::Error) -> Failure {
     Failure { exit_code: 128, message: format!("{what}: {error}") }
+}
+
+/// Turns an error of the system into a failure that names the step.
+pub(super) trait During<T> {
+    fn during(self, step: impl Display) -> Result<T, Failure>;
+}
+
+impl<T, E: Into<io::Error>> During<T> for Result<T, E> {
+    fn during(self, step: impl Display) -> Result<T, Failure> {
+        self.map_err(|error| internal(&step.to_string(), error.into()))
+    }
 }

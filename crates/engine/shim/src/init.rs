@@ -1,7 +1,7 @@
 //! Our tiny init (`docker run --init`): as PID 1, it forwards signals to its only child, reaps zombies, and exits when
 //! the child does.
 //!
-//! It runs in the process that libcontainer created, never from a file in the image. It stays non-dumpable, so that the
+//! It runs in the container's first process, never from a file in the image. It stays non-dumpable, so that the
 //! container can't reach the host's executable through /proc/1/exe.
 
 use std::ffi::{CStr, CString};

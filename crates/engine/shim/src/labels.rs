@@ -4,28 +4,31 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::fd::{AsFd, AsRawFd as _, RawFd};
 
-use libcontainer::oci_spec::runtime::Spec;
+use oci_spec::runtime::Spec;
 use pathrs::flags::OpenFlags;
 use pathrs::procfs::{ProcfsBase, ProcfsHandle};
-use rustix::fs::{XattrFlags, lsetxattr};
+use rustix::fs::{XattrFlags, setxattr};
+use swarm_files::root::through_proc;
 use swarm_oci::apparmor::UNCONFINED;
 use swarm_oci::selinux::ATTRIBUTE;
 
-/// Makes the next program of this thread, or of its children, run with the specification's SELinux label.
-pub(super) fn label_next_program(spec: &Spec) -> io::Result<()> {
-    selinux_label(spec).map_or(Ok(()), |label| attribute("exec")?.write_all(label.as_bytes()))
+use super::failure::{During as _, Failure};
+
+/// Makes the next program of this thread, or of its children, run with the specification's profile and label.
+pub(super) fn confine_next_program(spec: &Spec) -> Result<(), Failure> {
+    let write = |name, text: &str| attribute(name)?.write_all(text.as_bytes());
+    if let Some(profile) = apparmor_profile(spec) {
+        write("apparmor/exec", &format!("exec {profile}"))
+            .during(format_args!("unable to apply AppArmor profile {profile}"))?;
+    }
+    selinux_label(spec).map_or(Ok(()), |label| write("exec", label)).during("SELinux label")
 }
 
-/// Labels `/dev/mqueue`. The kernel mounts that file system with the IPC namespace, so no option can label it.
-pub(super) fn label_message_queues(spec: &Spec, label: &str) -> io::Result<()> {
-    for mount in spec.mounts().iter().flatten() {
-        if mount.typ().as_deref() == Some("mqueue") {
-            lsetxattr(mount.destination(), ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?;
-        }
-    }
-    Ok(())
+/// Gives an open file an SELinux label. `/proc` must be the host's.
+pub(super) fn label_file(file: impl AsFd, label: &str) -> io::Result<()> {
+    Ok(setxattr(through_proc(&file.as_fd()), ATTRIBUTE, label.as_bytes(), XattrFlags::empty())?)
 }
 
 /// The changes that confine this process itself. Our init needs them, since it executes no program.
@@ -39,8 +42,7 @@ impl Transition {
     /// Opens the files, with all capabilities.
     pub(super) fn open(spec: &Spec) -> io::Result<Self> {
         let mut transition = Self::default();
-        let profile = spec.process().as_ref().and_then(|own| own.apparmor_profile().as_deref());
-        if let Some(profile) = profile.filter(|profile| *profile != UNCONFINED) {
+        if let Some(profile) = apparmor_profile(spec).filter(|profile| *profile != UNCONFINED) {
             let file = attribute("apparmor/current")?;
             transition.apparmor = Some((file, format!("changeprofile {profile}")));
         }
@@ -69,6 +71,10 @@ impl Transition {
         }
         Ok(())
     }
+}
+
+fn apparmor_profile(spec: &Spec) -> Option<&str> {
+    spec.process().as_ref()?.apparmor_profile().as_deref().filter(|profile| !profile.is_empty())
 }
 
 fn selinux_label(spec: &Spec) -> Option<&str> {

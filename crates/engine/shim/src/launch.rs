@@ -1,6 +1,6 @@
 //! The shim's first half: creates and starts the container, replies to the daemon and becomes the monitor.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixListener;
@@ -9,11 +9,11 @@ use std::path::Path;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::bundle::{CONFIG_FILE, LaunchReply, SOCKET_FILE, ShimConfig};
+use super::bundle::{CONFIG_FILE, LaunchReply, SOCKET_FILE, ShimConfig, read_json};
+use super::create::{self, EmptyNamespace};
 use super::failure::{Failure, internal};
-use super::mount_stage::EmptyNamespace;
 use super::streams::Launched;
-use super::{descriptors, keyring, logger, monitor, runtime, sys};
+use super::{descriptors, external_runtime, keyring, logger, monitor, sys};
 
 /// Launches the bundle's container, and monitors it until it ends.
 pub(super) fn run(bundle: &Path, empty: Option<EmptyNamespace>) -> i32 {
@@ -52,34 +52,21 @@ fn launch(
     sys::set_name(c"swarm-shim");
     sys::become_subreaper().map_err(|e| internal("subreaper", e))?;
     std::env::set_current_dir(bundle).map_err(|e| internal("bundle", e))?;
-    let text = fs::read(CONFIG_FILE).map_err(|e| internal(CONFIG_FILE, e))?;
-    let config: ShimConfig =
-        serde_json::from_slice(&text).map_err(|e| internal(CONFIG_FILE, e.into()))?;
+    let config: ShimConfig = read_json(CONFIG_FILE)?;
     // A socket's path may have at most 107 bytes, so bind the socket by its name in the current directory.
     let listener = UnixListener::bind(SOCKET_FILE).map_err(|e| internal(SOCKET_FILE, e))?;
     let logger = config.log_forwarding.as_ref().map(|_| logger::launch()).transpose()?;
     let launched = match &config.runtime {
         None => {
             keyring::join(&config.id).map_err(|e| internal("session keyring", e))?;
-            enter_cgroups(&config).map_err(|e| internal("cgroups", e))?;
-            runtime::libcontainer(&config, empty)?
+            create::run(&config, empty)?
         }
-        Some(path) => runtime::external(path, &config)?,
+        Some(path) => external_runtime::run(path, &config)?,
     };
     Ok((config, Launched { logger, ..launched }, listener))
 }
 
-/// Enters the container's cgroups in the hierarchies that libcontainer does not manage. The container inherits them,
-/// and the monitor leaves them.
-fn enter_cgroups(config: &ShimConfig) -> io::Result<()> {
-    for cgroup in &config.container_cgroups {
-        fs::create_dir_all(cgroup)?;
-        fs::write(cgroup.join("cgroup.procs"), "0")?;
-    }
-    Ok(())
-}
-
-/// Closes the daemon's pipe, and whatever libcontainer has left open.
+/// Closes the daemon's pipe, and every other file that the monitor does not need.
 fn close_other_files(launched: &Launched, listener: &UnixListener) -> io::Result<()> {
     nix::unistd::dup2_stdout(File::options().write(true).open("/dev/null")?)?;
     let Launched { pid: _, stdout, stderr, stdin, logger } = launched;

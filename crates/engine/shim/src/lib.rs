@@ -14,49 +14,43 @@
 //! `swarm shim logger` sends the output of a container to the receiver of its log driver, and `swarm shim compress`
 //! compresses a rotated log file.
 //!
-//! Nothing here uses tokio, and only the logger starts a thread, since libcontainer forks.
+//! Nothing here uses tokio, and only the logger starts a thread, since the other processes fork.
 //!
 //! The executable calls [`main`]. Shims run from a [`ReadOnlyExecutable`]. A daemon writes a [`ShimConfig`] or an
 //! [`ExecCommand`] into a bundle, sends a [`ShimRequest`], and gets a [`LaunchReply`] and later an [`ExitRecord`].
 
 mod applets;
 mod attached;
+mod attributes;
 mod bundle;
-mod cgroup_view;
+mod create;
 mod descriptors;
-mod device_filter;
 mod entry;
 mod exec;
 mod executable;
 mod executor;
+mod external_runtime;
 mod failure;
-pub mod home;
 mod init;
 mod json_log;
 mod keeper;
 mod keyring;
 mod labels;
-mod late_mounts;
 mod launch;
 mod line_splitter;
 mod log_compression;
 mod log_feed;
 mod logger;
 mod monitor;
-mod mount_stage;
 mod probe;
 mod process;
-mod propagation;
 mod proxy;
-mod runtime;
 mod sidecar;
 mod spawner;
-mod start_hooks;
 mod streams;
 mod sys;
 mod terminal;
 mod termination;
-mod trace;
 mod working_dir;
 
 pub use applets::main;
@@ -68,5 +62,4 @@ pub use entry::check_pid;
 pub use executable::{HostFile, ReadOnlyExecutable};
 pub use proxy::hand_over;
 pub use spawner::ShimRequest;
-pub use swarm_oci::cgroup::BlockIoLimits;
 pub use sys::{receive_file, send_file};

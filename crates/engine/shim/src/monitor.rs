@@ -46,7 +46,7 @@ const ATTACHERS_NANOS_MAX: u64 = 10_000_000_000;
 const ATTACHERS_MILLISECONDS: u16 = 100;
 /// How long after the launch or a request the monitor releases memory. Most execs end before, and save that work.
 const RELEASE_DELAY: Duration = Duration::from_secs(1);
-/// Protects the shim from the OOM killer; libcontainer left it with the container's own score.
+/// Protects the shim from the OOM killer.
 const OOM_SCORE: &str = "-998";
 /// How many bytes are read from a pipe at a time. A pipe holds up to 64 KiB; a quarter of that keeps the shim small.
 const READ_BYTES: usize = 16 * 1024;
@@ -105,9 +105,6 @@ impl Monitor {
         mask.thread_block()?;
         let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
 
-        if !config.container_cgroups.is_empty() {
-            enter_shim_cgroups(&config.shim_cgroups);
-        }
         evade_oom_killer();
 
         let log = config.log_path.as_deref().and_then(|path| open_log(path, &config));

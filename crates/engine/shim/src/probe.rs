@@ -4,7 +4,7 @@
 //! The command gets the same namespaces, cgroups, user, environment, limits, seccomp filters and capabilities as the
 //! container's own process. The report goes to standard output, one item per line: `started`, then `exit <code>` or
 //! `timeout`; or only `failed <why>`. The command's output goes to standard error. The command is killed when the time
-//! is up, or when this process is killed. If the container has an external runtime, that runtime executes the command.
+//! is up, or when this process is killed. If the container has an external external_runtime, that runtime executes the command.
 
 use std::fs;
 use std::io::{self, Write};
@@ -12,16 +12,16 @@ use std::os::fd::{IntoRawFd as _, RawFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use libcontainer::oci_spec::runtime::Spec;
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use oci_spec::runtime::Spec;
 
 use super::bundle::{CONFIG_FILE, ShimConfig};
 use super::entry::ContainerEntry;
 use super::failure::{Failure, internal, read_failure};
 use super::streams::pipe;
-use super::{runtime, sys};
+use super::{external_runtime, sys};
 
 /// Runs the applet. Its result is the report, not the exit code.
 pub(super) fn run(args: &[String]) -> i32 {
@@ -66,7 +66,7 @@ fn pid_file() -> String {
 enum Probe {
     /// By this process, inside the namespaces that it has joined.
     Own(Box<ContainerEntry>),
-    /// By the container's runtime, from the current directory.
+    /// By the container's external_runtime, from the current directory.
     Foreign(Vec<String>),
 }
 
@@ -76,7 +76,7 @@ fn prepare(bundle: &Path, pid: i32, command: Vec<String>) -> Result<Probe, Failu
     let config: ShimConfig =
         serde_json::from_slice(&text).map_err(|e| internal(CONFIG_FILE, e.into()))?;
     if let Some(runtime) = &config.runtime {
-        let arguments = runtime::exec_arguments(runtime, &config.id, &pid_file(), command);
+        let arguments = external_runtime::exec_arguments(runtime, &config.id, &pid_file(), command);
         return Ok(Probe::Foreign(arguments));
     }
     let mut spec =

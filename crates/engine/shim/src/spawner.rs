@@ -17,8 +17,8 @@ use std::process::Stdio;
 use serde::{Deserialize, Serialize};
 
 use super::bundle::SHIM_LOG_FILE;
+use super::create::EmptyNamespace;
 use super::failure::internal;
-use super::mount_stage::EmptyNamespace;
 use super::sys::{self, CommandLine};
 use super::{descriptors, exec, launch, process};
 
@@ -57,6 +57,7 @@ pub(super) fn run() -> io::Result<i32> {
     let command_line = CommandLine::find()?;
     sys::set_command_line(command_line, &[c"swarm", c"shim", c"spawner"]);
     sys::keep_ended_children(false);
+    std::env::set_current_dir("/")?;
     let empty = EmptyNamespace::create()?;
     let mut buffer = vec![0; REQUEST_BYTES_MAX];
     loop {

@@ -66,9 +66,34 @@ impl Pipes {
         };
         Ok(Self { stdin, stdout: pipe()?, stderr: pipe()? })
     }
+
+    /// The process's standard streams, and our ends of them.
+    pub(super) fn split(self) -> ([OwnedFd; 3], OurEnds) {
+        let Self { stdin, stdout, stderr } = self;
+        let ours = OurEnds { stdout: stdout.0, stderr: Some(stderr.0), stdin: stdin.1 };
+        ([stdin.0, stdout.1, stderr.1], ours)
+    }
 }
 
 /// Our ends of a process's streams.
+pub(super) struct OurEnds {
+    stdout: OwnedFd,
+    stderr: Option<OwnedFd>,
+    stdin: Option<OwnedFd>,
+}
+
+impl OurEnds {
+    pub(super) fn terminal(terminal: OwnedFd) -> Self {
+        Self { stdout: terminal, stderr: None, stdin: None }
+    }
+
+    pub(super) fn launched(self, pid: i32) -> Launched {
+        let Self { stdout, stderr, stdin } = self;
+        Launched { pid, stdout, stderr, stdin, logger: None }
+    }
+}
+
+/// Where we get our ends of the streams of a process that an external runtime starts.
 pub(super) enum Output {
     Pipes(Option<OwnedFd>, OwnedFd, OwnedFd),
     Terminal(UnixListener),
@@ -83,10 +108,29 @@ impl Output {
             Self::Terminal(console) => {
                 let terminal =
                     sys::receive_fd(&console).map_err(|e| internal(CONSOLE_SOCKET, e))?;
-                Ok(Launched { pid, stdout: terminal, stderr: None, stdin: None, logger: None })
+                Ok(OurEnds::terminal(terminal).launched(pid))
             }
         }
     }
+}
+
+/// The standard streams of a process that has this terminal.
+pub(super) fn of_terminal(terminal: OwnedFd) -> Result<[OwnedFd; 3], Failure> {
+    let copy = || terminal.try_clone().map_err(|e| internal("terminal", e));
+    Ok([copy()?, copy()?, terminal])
+}
+
+/// Begins a session, and makes the streams this process's standard streams.
+pub(super) fn take(streams: &[OwnedFd; 3], tty: bool) -> io::Result<()> {
+    nix::unistd::setsid()?;
+    let [stdin, stdout, stderr] = streams;
+    if tty {
+        sys::take_terminal(stdin)?;
+    }
+    nix::unistd::dup2_stdin(stdin)?;
+    nix::unistd::dup2_stdout(stdout)?;
+    nix::unistd::dup2_stderr(stderr)?;
+    Ok(())
 }
 
 /// Makes this process's user the owner of its standard streams. Opening `/dev/stdout` opens the pipe or terminal anew,

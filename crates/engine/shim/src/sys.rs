@@ -2,15 +2,17 @@
 #![expect(unsafe_code, reason = "raw system calls; each block states why it is sound")]
 
 use std::ffi::{CStr, CString};
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
-use libcontainer::oci_spec::runtime::PosixRlimitType;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sched::CloneFlags;
 use nix::sys::signal::SigSet;
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
+use oci_spec::runtime::PosixRlimitType;
 
 /// Converts the result of a system call to an `io::Result`.
 fn check(result: libc::c_long) -> io::Result<libc::c_long> {
@@ -293,6 +295,25 @@ pub(super) fn fork_sibling() -> io::Result<Option<i32>> {
     Ok((child != 0).then_some(child))
 }
 
+/// Forks the single-threaded process like [`fork`]. The child begins in new namespaces, and in a cgroup of version 2.
+pub(super) fn fork_into(namespaces: CloneFlags, cgroup: Option<&File>) -> io::Result<Option<i32>> {
+    /// `libc` has this flag in a type that is too small for it.
+    const CLONE_INTO_CGROUP: u64 = 1 << 33;
+    // SAFETY: the structure has only integers, and zero leaves each feature unused.
+    let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
+    arguments.flags = namespaces.bits().cast_unsigned().into();
+    arguments.exit_signal = libc::SIGCHLD.cast_unsigned().into();
+    if let Some(cgroup) = cgroup {
+        arguments.flags |= CLONE_INTO_CGROUP;
+        arguments.cgroup = cgroup.as_raw_fd().cast_unsigned().into();
+    }
+    // SAFETY: as in `fork_sibling`. The kernel only reads the structure, which has the given size.
+    let child =
+        check(unsafe { libc::syscall(libc::SYS_clone3, &arguments, size_of_val(&arguments)) })?;
+    let child = i32::try_from(child).map_err(io::Error::other)?;
+    Ok((child != 0).then_some(child))
+}
+
 /// Opens the program's end of a new terminal, given ours.
 pub(super) fn open_terminal_peer(ours: &OwnedFd) -> io::Result<OwnedFd> {
     let unlocked: libc::c_int = 0;
@@ -421,7 +442,7 @@ pub(super) fn load_device_program(instructions: &[[u8; 8]]) -> io::Result<OwnedF
 }
 
 /// Attaches a loaded device program to a cgroup (an open directory), where it stays as long as the cgroup exists.
-pub(super) fn attach_device_program(program: &OwnedFd, cgroup: &std::fs::File) -> io::Result<()> {
+pub(super) fn attach_device_program(program: &OwnedFd, cgroup: &File) -> io::Result<()> {
     let attributes = AttachProgram {
         target: cgroup.as_raw_fd(),
         program: program.as_raw_fd(),

@@ -46,8 +46,8 @@ pub(crate) fn filter(flags: &Flags) -> anyhow::Result<EnvFilter> {
         (_, "error" | "fatal" | "panic") => "error",
         (_, level) => bail!("invalid logging level: {level}"),
     };
-    // The names of all our crates begin with `swarm`. libcgroups warns of each controller that the host lacks.
-    Ok(EnvFilter::try_new(format!("warn,libcgroups=error,swarm={level}"))?)
+    // The names of all our crates begin with `swarm`.
+    Ok(EnvFilter::try_new(format!("warn,swarm={level}"))?)
 }
 
 /// An object on each line, with dockerd's keys `level`, `msg` and `time`.

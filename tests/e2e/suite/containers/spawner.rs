@@ -97,7 +97,7 @@ fn process_of(daemon: &Daemon, container: &str) -> Pid {
     Pid::from_raw(daemon.inspect(container, "{{.State.Pid}}").parse().expect("a process"))
 }
 
-fn shim_of(daemon: &Daemon, container: &str) -> Pid {
+pub(crate) fn shim_of(daemon: &Daemon, container: &str) -> Pid {
     parent(process_of(daemon, container))
 }
 
@@ -105,7 +105,7 @@ fn name(process: Pid) -> String {
     fs::read_to_string(format!("/proc/{process}/comm")).expect("a process").trim_end().to_owned()
 }
 
-fn parent(process: Pid) -> Pid {
+pub(crate) fn parent(process: Pid) -> Pid {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("a process");
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")).expect("a parent");
     Pid::from_raw(parent.trim().parse().expect("a number"))

@@ -91,7 +91,7 @@ fn expected_differences(options: &str) -> Vec<Excuse> {
         expect(Side::Stock, "mount /usr/bin/tini-static /sbin/docker-init ");
     }
     if options == "--volume /dev:/dev" {
-        // Files are hidden by the /dev/null of a new /dev, even if the user mounts another one. The flags differ.
+        // Files are hidden by a read-only bind of the host's /dev/null, whatever the user's /dev contains.
         for file in ["kcore", "keys", "latency_stats", "sched_debug", "timer_list", "timer_stats"] {
             if Path::new("/proc").join(file).exists() {
                 expect(Side::Both, &format!("mount /null /proc/{file} "));

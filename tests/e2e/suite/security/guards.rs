@@ -58,9 +58,9 @@ impl Site {
     }
 
     /// Creates a container with the device of [`Site::with_hook`].
-    fn create_with_hook(&self, name: &str, command: &[&str], binds: &[String]) {
+    fn create_with_hook(&self, name: &str, command: &[&str]) {
         let device = json!({ "Driver": "cdi", "DeviceIDs": ["example.org/hook=one"] });
-        let host = json!({ "Binds": binds, "DeviceRequests": [device] });
+        let host = json!({ "DeviceRequests": [device] });
         let config = json!({ "Image": IMAGE, "Cmd": command, "HostConfig": host }).to_string();
         let path = format!("/containers/create?name={name}");
         assert_eq!(request(&self.daemon, "POST", &path, config.as_bytes()).0, 201);

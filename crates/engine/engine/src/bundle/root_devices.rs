@@ -1,7 +1,6 @@
-//! The device nodes that libcontainer can't create.
+//! The device nodes that outlast a run: those outside the container's own `/dev`.
 //!
-//! It refuses a path outside `/dev`. As with runc, such a node becomes a file of the container's own layer. In a bind, it
-//! would follow a link that another container puts in its way, on the host.
+//! As with runc, such a node becomes a file of the container's layer, or of the directory that is bound at its path.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,13 +13,20 @@ use oci_spec::runtime::{LinuxDevice, LinuxDeviceType, Spec};
 use swarm_archive::tarball::inside;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_files::root::Root;
+use swarm_oci::spec::mounts::has_bound_dev;
 
 /// Takes those devices out of the specification, and creates them in the root of a container that does not run.
 pub(super) fn create(specification: &mut Spec, root: &Root) -> Result<()> {
-    create_in_binds(specification)?;
+    // As in runc, a `/dev` of the host gets no nodes.
+    if !has_bound_dev(specification) {
+        create_in_binds(specification)?;
+    }
     let all = specification.linux_mut().as_mut().and_then(|linux| linux.devices_mut().as_mut());
     let Some(all) = all else { return Ok(()) };
     let outside: Vec<_> = all.extract_if(.., |one| !path_of(one).starts_with("/dev")).collect();
+    for device in all {
+        device.set_path(path_of(device));
+    }
     for device in &outside {
         let path = path_of(device);
         let what = format!("error creating device {}", path.display());

@@ -1,20 +1,19 @@
-//! The runtime that creates a container, and how the work is divided between the runtime and the shim.
+//! The runtime that creates a container, and the specification that it gets.
 //!
-//! An external runtime gets the whole OCI specification. The built-in one is libcontainer within our shim. The shim
-//! takes over the steps that the library leaves out or does unsafely, so those are taken out of the specification.
+//! An external runtime gets a complete OCI specification. The built-in one is a part of the shim, which takes the
+//! capabilities and the compiled seccomp filter from files of its own.
 
 use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::HostConfig;
-use oci_spec::runtime::{Hook, LinuxSeccomp, Mount, Spec};
+use oci_spec::runtime::{LinuxSeccomp, Spec};
 use swarm_base::error::{Error, Result};
 use swarm_files::root::Root;
 use swarm_oci::cdi::Edits;
-use swarm_oci::cgroup::{BlockIoLimits, CgroupLayout};
+use swarm_oci::cgroup::CgroupLayout;
 use swarm_oci::selinux::Labels;
 use swarm_oci::spec::mounts::ResolvedMount;
 use swarm_oci::spec::{self, NetworkNamespace, SpecInput};
-use swarm_shim::home;
 
 use super::root_devices;
 use crate::config::EngineConfig;
@@ -23,7 +22,7 @@ use crate::namespaces::SharedNamespaces;
 /// What creates a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Runtime {
-    /// libcontainer, within the shim.
+    /// The shim itself.
     BuiltIn,
     /// The executable of an OCI runtime, such as runc.
     External(PathBuf),
@@ -39,12 +38,9 @@ pub(super) struct Blueprint<'a> {
     pub(super) working_dir: &'a Path,
 }
 
-/// The steps that the shim does in place of the runtime.
+/// The steps of the built-in runtime that its specification lacks.
 #[derive(Default)]
 pub(super) struct ShimSteps {
-    pub(super) late_mounts: Vec<Mount>,
-    pub(super) start_hooks: Vec<Hook>,
-    pub(super) block_io: Option<BlockIoLimits>,
     pub(super) seccomp: Option<LinuxSeccomp>,
     /// Whether to bring up the loopback interface.
     pub(super) loopback: bool,
@@ -89,19 +85,10 @@ impl Runtime {
     }
 }
 
-fn for_external(blueprint: Blueprint<'_>) -> Result<Spec> {
-    let Blueprint { mut input, namespaces, edits, labels, working_dir } = blueprint;
+fn for_external(mut blueprint: Blueprint<'_>) -> Result<Spec> {
     // Such a runtime can share a mount only if the root is shared too.
-    input.shared_root = input.mounts.iter().any(ResolvedMount::is_shared);
-    let mut specification = spec::build(&input)?;
-    namespaces.apply(&mut specification);
-    edits.apply(&mut specification);
-    if let Some(labels) = labels {
-        labels.label_process(&mut specification);
-        labels.label_all_mounts(&mut specification);
-    }
-    set_working_dir(&mut specification, working_dir);
-    Ok(specification)
+    blueprint.input.shared_root = blueprint.input.mounts.iter().any(ResolvedMount::is_shared);
+    build(&blueprint)
 }
 
 fn for_built_in(
@@ -109,71 +96,29 @@ fn for_built_in(
     cgroups: &CgroupLayout,
     root: &Root,
 ) -> Result<(Spec, ShimSteps)> {
-    let Blueprint { mut input, namespaces, edits, labels, .. } = blueprint;
-    // The shim drops the capabilities and installs the seccomp filter right before the container's program runs.
-    input.capabilities = None;
-    let seccomp = input.seccomp.take();
-    let (own_dev, mounts) = spec::mounts::split_own_dev(input.mounts.to_vec());
-    let cgroup_views = cgroups.views(&input.cgroup);
-    let input = SpecInput { mounts: &mounts, cgroup_views: &cgroup_views, ..input };
-
-    let mut specification = spec::build(&input)?;
-    namespaces.apply(&mut specification);
-    edits.apply(&mut specification);
-
-    let mut late_mounts = spec::mounts::user_mounts(&own_dev)?;
-    let linux = specification.linux_mut().as_mut();
-    let resources = linux.and_then(|linux| linux.resources_mut().as_mut());
-    let block_io = resources.and_then(|resources| cgroups.take_block_io(&input.cgroup, resources));
-    let hooks = specification.hooks_mut().as_mut();
-    let start_hooks = hooks.and_then(|hooks| hooks.start_container_mut().take());
-    home::add_stand_in(&mut specification);
-    late_mounts.extend(spec::mounts::take_nested(&mut specification));
-    root_devices::create(&mut specification, root)?;
-    if let Some(labels) = labels {
-        labels.label_process(&mut specification);
-        labels.label_each_mount(&mut specification);
-    }
-    // The shim creates and enters the working directory once everything is mounted.
-    set_working_dir(&mut specification, Path::new("/"));
-
+    let cgroup_views = cgroups.views(&blueprint.input.cgroup);
+    let mut input =
+        SpecInput { cgroup_views: &cgroup_views, capabilities: None, ..blueprint.input };
     let steps = ShimSteps {
-        late_mounts,
-        start_hooks: start_hooks.unwrap_or_default(),
-        block_io,
-        seccomp,
+        seccomp: input.seccomp.take(),
         loopback: input.network == NetworkNamespace::Fresh,
     };
+    let mut specification = build(&Blueprint { input, ..blueprint })?;
+    root_devices::create(&mut specification, root)?;
     Ok((specification, steps))
 }
 
-fn set_working_dir(specification: &mut Spec, directory: &Path) {
+fn build(blueprint: &Blueprint<'_>) -> Result<Spec> {
+    let Blueprint { input, namespaces, edits, labels, working_dir } = blueprint;
+    let mut specification = spec::build(input)?;
+    namespaces.apply(&mut specification);
+    edits.apply(&mut specification);
+    if let Some(labels) = labels {
+        labels.label_process(&mut specification);
+        labels.label_all_mounts(&mut specification);
+    }
     if let Some(process) = specification.process_mut() {
-        process.set_cwd(directory.to_owned());
+        process.set_cwd(working_dir.to_path_buf());
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_containers_choice_comes_before_the_default() {
-        let external = |path: &str| Some(Runtime::External(path.into()));
-        for (default, wanted, expect) in [
-            (None, None, Some(Runtime::BuiltIn)),
-            (None, Some("runc"), Some(Runtime::BuiltIn)),
-            (None, Some("crun"), external("/bin/crun")),
-            (None, Some("/opt/runsc"), external("/opt/runsc")),
-            (None, Some("runsc"), None),
-            (Some("crun"), Some(""), external("/bin/crun")),
-            (Some("crun"), Some("swarm"), Some(Runtime::BuiltIn)),
-        ] {
-            let mut config = EngineConfig::new(PathBuf::new(), PathBuf::new(), PathBuf::new());
-            config.runtimes.insert("crun".to_owned(), "/bin/crun".into());
-            config.default_runtime = default.map(str::to_owned);
-            let host = HostConfig { runtime: wanted.map(str::to_owned), ..Default::default() };
-            assert_eq!(Runtime::choose(&config, &host).ok(), expect, "{default:?} {wanted:?}");
-        }
-    }
+    Ok(specification)
 }

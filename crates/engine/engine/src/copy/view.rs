@@ -6,11 +6,9 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use libcontainer::syscall::linux::{MOUNT_ATTR_RDONLY, MountAttr};
-use libcontainer::syscall::syscall::create_syscall;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -19,6 +17,7 @@ use nix::sys::stat::{Mode, SFlag, mknodat, umask};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use nix::unistd::{chdir, pivot_root};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::mount_tree::MountTree;
 use swarm_files::root::{Root, through_proc};
 
 use crate::mounts::destination::Destinations;
@@ -189,13 +188,7 @@ fn make_read_only(target: &Path) -> io::Result<()> {
 }
 
 fn make_tree_read_only(target: &Path) -> io::Result<()> {
-    let wanted =
-        MountAttr { attr_set: MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
-    let stage = File::open(".")?;
-    let flags = libc::AT_RECURSIVE.cast_unsigned();
-    create_syscall()
-        .mount_setattr(stage.as_fd(), target, flags, &wanted, size_of::<MountAttr>())
-        .map_err(io::Error::other)
+    MountTree::at(target)?.restrict(MsFlags::MS_RDONLY | MsFlags::MS_REC)
 }
 
 fn change(source: Option<&Path>, target: &Path, flags: MsFlags) -> io::Result<()> {

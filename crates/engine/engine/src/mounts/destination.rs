@@ -2,7 +2,7 @@
 //!
 //! Links are followed as a process in the container would follow them. They may lead to a path that does not exist yet,
 //! which Docker creates. The result is a path without links. Where another container could add one before the mount is
-//! made, the shim follows none (`late_mounts` in the crate `shim`).
+//! made, the shim follows none (`create::mount_point` in the crate `shim`).
 
 use std::collections::VecDeque;
 use std::ffi::OsString;

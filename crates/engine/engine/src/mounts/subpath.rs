@@ -31,7 +31,7 @@ pub(super) fn is_local(path: &Path) -> bool {
 
 /// Opens a path in a volume's directory. Links are followed as long as they stay in the volume.
 pub(crate) fn open(volume: &Path, subpath: &Path) -> Result<OwnedFd> {
-    let base = File::open(volume).map_err(io_error(volume.display()))?.into();
+    let base = File::open(volume).map_err(io_error(volume.display()))?;
     open_resolved(&base, subpath, OFlag::O_PATH, ResolveFlag::RESOLVE_BENEATH).map_err(|error| {
         let path = volume.join(subpath);
         Error::invalid(match error.raw_os_error() {

@@ -6,34 +6,9 @@ use std::path::Path;
 
 use nix::mount::MsFlags;
 use swarm_base::error::{Error, Result};
+use swarm_files::mount_flags::MountFlags;
 
 const KNOWN: [&str; 3] = ["type", "device", "o"];
-/// The options that are flags of mount(2): the one that sets a flag, the one that clears it, and the flag.
-const FLAGS: [(&str, Option<&str>, MsFlags); 16] = [
-    ("defaults", None, MsFlags::empty()),
-    ("auto", None, MsFlags::empty()),
-    ("ro", Some("rw"), MsFlags::MS_RDONLY),
-    ("nosuid", Some("suid"), MsFlags::MS_NOSUID),
-    ("nodev", Some("dev"), MsFlags::MS_NODEV),
-    ("noexec", Some("exec"), MsFlags::MS_NOEXEC),
-    ("sync", Some("async"), MsFlags::MS_SYNCHRONOUS),
-    ("dirsync", None, MsFlags::MS_DIRSYNC),
-    ("remount", None, MsFlags::MS_REMOUNT),
-    ("mand", Some("nomand"), MsFlags::MS_MANDLOCK),
-    ("noatime", Some("atime"), MsFlags::MS_NOATIME),
-    ("nodiratime", Some("diratime"), MsFlags::MS_NODIRATIME),
-    ("relatime", Some("norelatime"), MsFlags::MS_RELATIME),
-    ("strictatime", Some("nostrictatime"), MsFlags::MS_STRICTATIME),
-    ("bind", None, MsFlags::MS_BIND),
-    ("rbind", None, MsFlags::MS_BIND.union(MsFlags::MS_REC)),
-];
-/// Each also has a recursive form, which begins with `r`.
-const PROPAGATIONS: [(&str, MsFlags); 4] = [
-    ("private", MsFlags::MS_PRIVATE),
-    ("shared", MsFlags::MS_SHARED),
-    ("slave", MsFlags::MS_SLAVE),
-    ("unbindable", MsFlags::MS_UNBINDABLE),
-];
 
 /// A mount for a volume's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,14 +34,14 @@ impl MountOptions {
         if options.is_empty() {
             return Ok(None);
         }
+        let MountFlags { flags, propagation, data } = MountFlags::parse(words(option("o")));
         let mut mount = Self {
             kind: option("type").to_owned(),
             device: option("device").to_owned(),
-            flags: MsFlags::empty(),
-            propagation: None,
-            data: Vec::new(),
+            flags,
+            propagation,
+            data,
         };
-        words(option("o")).into_iter().for_each(|word| mount.add(word));
         // A bind mount needs no type; every other mount needs both (moby: local driver's mandatory options).
         if mount.flags.contains(MsFlags::MS_BIND) {
             mount.kind = "none".to_owned();
@@ -77,21 +52,6 @@ impl MountOptions {
             }
         }
         Ok(Some(mount))
-    }
-
-    /// Of two options that contradict each other, the later one counts.
-    fn add(&mut self, word: String) {
-        let propagation =
-            PROPAGATIONS.iter().find_map(|(name, flag)| match word.strip_suffix(name)? {
-                "" => Some(*flag),
-                "r" => Some(*flag | MsFlags::MS_REC),
-                _ => None,
-            });
-        match FLAGS.iter().find(|(set, clear, _)| *set == word || *clear == Some(&word)) {
-            Some((set, _, flag)) => self.flags.set(*flag, *set == word),
-            None if propagation.is_some() => self.propagation = propagation,
-            None => self.data.push(word),
-        }
     }
 
     /// The mount with the address of its NFS or CIFS server in `addr`, since the kernel looks up no names. Without

@@ -1,52 +1,34 @@
-//! Sets the limits for block devices in a cgroup of version 2, as runc does.
+//! Translates the limits for block devices into the files of a cgroup, as runc does.
 //!
-//! libcontainer fails on a machine that has not loaded the I/O scheduler BFQ, overflows when it converts a weight, and
-//! can't lift a rate.
+//! Which files for weights exist depends on the machine's I/O schedulers.
 
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use oci_spec::runtime::LinuxBlockIo;
 
-use oci_spec::runtime::{LinuxBlockIo, LinuxResources};
-use serde::{Deserialize, Serialize};
-
-use super::CgroupLayout;
+use super::limits::Lines;
 
 const BFQ_WEIGHT: &str = "io.bfq.weight";
 
-/// The limits for one cgroup.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct BlockIoLimits {
-    directory: PathBuf,
-    limits: LinuxBlockIo,
-}
-
-impl CgroupLayout {
-    /// Takes the limits for block devices out of `resources`, unless libcontainer can set them.
-    pub fn take_block_io(
-        &self,
-        cgroup: &Path,
-        resources: &mut LinuxResources,
-    ) -> Option<BlockIoLimits> {
-        let directory = self.directory("io", cgroup).filter(|_| self.is_unified())?;
-        Some(BlockIoLimits { directory, limits: resources.block_io_mut().take()? })
+pub(super) fn lines_v1(limits: &LinuxBlockIo, exists: impl Fn(&str) -> bool) -> Lines {
+    let mut lines = Vec::new();
+    if let Some(weight) = limits.weight() {
+        let file = if exists("blkio.weight") { "blkio.weight" } else { "blkio.bfq.weight" };
+        lines.push((file, weight.to_string()));
     }
-}
-
-impl BlockIoLimits {
-    /// Writes the limits. The cgroup must exist.
-    pub fn apply(&self) -> io::Result<()> {
-        let has_bfq = self.directory.join(BFQ_WEIGHT).exists();
-        for (file, line) in lines(&self.limits, has_bfq) {
-            fs::write(self.directory.join(file), &line).map_err(|error| {
-                io::Error::new(error.kind(), format!("writing {line:?} to {file}: {error}"))
-            })?;
+    for (file, devices) in [
+        ("blkio.throttle.read_bps_device", limits.throttle_read_bps_device()),
+        ("blkio.throttle.write_bps_device", limits.throttle_write_bps_device()),
+        ("blkio.throttle.read_iops_device", limits.throttle_read_iops_device()),
+        ("blkio.throttle.write_iops_device", limits.throttle_write_iops_device()),
+    ] {
+        for device in devices.iter().flatten() {
+            lines.push((file, format!("{}:{} {}", device.major(), device.minor(), device.rate())));
         }
-        Ok(())
     }
+    lines
 }
 
-/// The files and what to write to them, one line at a time.
-fn lines(limits: &LinuxBlockIo, has_bfq: bool) -> Vec<(&'static str, String)> {
+pub(super) fn lines_v2(limits: &LinuxBlockIo, exists: impl Fn(&str) -> bool) -> Lines {
+    let has_bfq = exists(BFQ_WEIGHT);
     let mut lines = Vec::new();
     if let Some(weight) = limits.weight().map(u32::from) {
         if has_bfq {
@@ -95,7 +77,7 @@ mod tests {
         });
         let limits = serde_json::from_value(limits).expect("limits");
         let written = |has_bfq| -> Vec<String> {
-            let lines = lines(&limits, has_bfq).into_iter();
+            let lines = lines_v2(&limits, |_| has_bfq).into_iter();
             lines.map(|(file, line)| format!("{file} {line}")).collect()
         };
         let rates = ["io.max 8:0 rbps=1024", "io.max 8:16 wiops=max"];

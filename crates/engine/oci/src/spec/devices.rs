@@ -14,8 +14,15 @@ use super::resources;
 /// Entries of /dev that are mounts or private to the host (moby skips the same).
 const SKIPPED: [&str; 7] = ["pts", "shm", "fd", "mqueue", "console", ".lxc", "lxd"];
 
-/// Nodes that every runtime creates by itself.
-const MADE_BY_RUNTIME: [&str; 7] = ["null", "zero", "full", "random", "urandom", "tty", "ptmx"];
+/// The character devices that every runtime creates by itself, with their major and minor numbers.
+pub const STANDARD_NODES: [(&str, i64, i64); 6] = [
+    ("null", 1, 3),
+    ("zero", 1, 5),
+    ("full", 1, 7),
+    ("random", 1, 8),
+    ("urandom", 1, 9),
+    ("tty", 5, 0),
+];
 
 /// A device node of the host, with its path in the container.
 #[derive(Debug, Clone)]
@@ -109,8 +116,8 @@ pub(crate) fn node(source: &Path, destination: &Path, access: &str) -> Option<Re
 /// The nodes to create in the container.
 pub(super) fn nodes(devices: &[ResolvedDevice]) -> Result<Vec<LinuxDevice>> {
     let made = |device: &&ResolvedDevice| {
-        let names = MADE_BY_RUNTIME.iter().map(|name| Path::new("/dev").join(name));
-        names.into_iter().any(|path| path == device.destination)
+        let mut names = STANDARD_NODES.iter().map(|(name, ..)| *name).chain(["ptmx"]);
+        names.any(|name| Path::new("/dev").join(name) == device.destination)
     };
     devices
         .iter()

@@ -3,7 +3,6 @@
 //! The engine decides where a volume is and whether a bind's source exists. This module only builds the OCI entries,
 //! sorted so that a parent is mounted before its children.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use oci_spec::runtime::{Mount, MountBuilder, Spec};
@@ -68,26 +67,17 @@ pub(super) fn mounts(defaults: &DefaultMounts<'_>) -> Result<Vec<Mount>> {
 }
 
 /// The user's mounts, parents before children.
-pub fn user_mounts(mounts: &[ResolvedMount]) -> Result<Vec<Mount>> {
+fn user_mounts(mounts: &[ResolvedMount]) -> Result<Vec<Mount>> {
     let mut sorted: Vec<&ResolvedMount> = mounts.iter().collect();
     sorted.sort_by_key(|m| m.destination.components().count());
     sorted.into_iter().map(user_mount).collect()
 }
 
-/// Separates the mounts at and below `/dev` from the others, if the user mounts `/dev` itself.
-pub fn split_own_dev(mounts: Vec<ResolvedMount>) -> (Vec<ResolvedMount>, Vec<ResolvedMount>) {
-    let dev = Path::new("/dev");
-    let has_own = mounts.iter().any(|m| m.destination == dev);
-    mounts.into_iter().partition(|m| has_own && m.destination.starts_with(dev))
-}
-
-/// Takes the mounts that lie inside a bind out of a specification.
-pub fn take_nested(specification: &mut Spec) -> Vec<Mount> {
-    let Some(all) = specification.mounts_mut() else { return Vec::new() };
-    let binds = all.iter().filter(|mount| mount.typ().as_deref() == Some("bind"));
-    let binds: HashSet<PathBuf> = binds.map(|mount| mount.destination().clone()).collect();
-    let is_nested = |path: &Path| path.ancestors().skip(1).any(|parent| binds.contains(parent));
-    all.extract_if(.., |mount| is_nested(mount.destination())).collect()
+/// Whether the container's `/dev` is a directory of the host.
+pub fn has_bound_dev(specification: &Spec) -> bool {
+    specification.mounts().iter().flatten().any(|mount| {
+        mount.destination() == Path::new("/dev") && mount.typ().as_deref() == Some("bind")
+    })
 }
 
 /// Whether the user has mounted something there or above it.
@@ -138,7 +128,7 @@ fn cgroup_mounts(views: &[(String, PathBuf)], mode: &str) -> Result<Vec<Mount>> 
         let options = [&[mode], &safe[..]].concat();
         return Ok(vec![entry(directory, "cgroup", Path::new("cgroup"), &options)?]);
     }
-    let options = [&safe[..], &["mode=755"]].concat();
+    let options = [&safe[..], &[mode, "mode=755"]].concat();
     let mut all = vec![entry(directory, "tmpfs", Path::new("tmpfs"), &options)?];
     for (name, source) in views {
         let options = [&["bind", mode], &safe[..]].concat();
@@ -157,10 +147,10 @@ fn user_mount(mount: &ResolvedMount) -> Result<Mount> {
                 options.push("rro");
             }
             bind(&mount.destination, source, &options)
-            // An option of the user removes the default that it contradicts.
         }
         MountSource::Tmpfs(options) => {
             let mut all = vec!["noexec", "nosuid", "nodev", "rprivate"];
+            // An option of the user removes the default that it contradicts.
             for option in options {
                 let positive = match option.as_str() {
                     "exec" => Some("noexec"),

@@ -24,17 +24,11 @@ pub(super) fn process(input: &SpecInput<'_>) -> Result<Process> {
         .args(input.args.clone())
         .env(environment(input.config, &input.user.home))
         .rlimits(ulimits::rlimits(input.host)?);
-    // libcontainer distinguishes an absent value from `false`: it warns or acts if there is one.
-    if input.no_new_privileges {
-        builder = builder.no_new_privileges(true);
-    }
     // Always set it, so that the daemon's own score is not inherited.
     let score = input.host.oom_score_adj.unwrap_or(0);
     builder = builder.oom_score_adj(i32::try_from(score).unwrap_or(1000));
     let mut process = built(builder.build())?;
-    if !input.no_new_privileges {
-        process.set_no_new_privileges(None);
-    }
+    process.set_no_new_privileges(input.no_new_privileges.then_some(true));
     if input.config.tty == Some(true) {
         process.set_console_size(console_size(terminal_size(input.host.console_size.as_deref()))?);
     }

@@ -24,17 +24,11 @@ pub(super) fn resources(
     support: &LimitSupport,
 ) -> Result<LinuxResources> {
     let mut builder = LinuxResourcesBuilder::default().devices(devices).cpu(cpu(host)?);
-    // With version 1, libcontainer requires the controller even for an empty section.
     if support.memory {
         builder = builder.memory(memory(host, support.swap)?);
     }
     if let Some(limit) = host.pids_limit.filter(|limit| *limit > 0) {
         builder = builder.pids(built(LinuxPidsBuilder::default().limit(limit).build())?);
-    }
-    // libcontainer takes the difference of 0 for "not set", which would leave swap unlimited.
-    let has_no_swap = positive(host.memory).is_some() && host.memory_swap == host.memory;
-    if has_no_swap && support.swap && support.is_unified {
-        builder = builder.unified([("memory.swap.max".to_owned(), "0".to_owned())]);
     }
     if let Some(limits) = block_io::limits(host, host)? {
         builder = builder.block_io(limits);
@@ -61,7 +55,9 @@ pub fn change(
         changed.set_pids(Some(built(LinuxPidsBuilder::default().limit(-1).build())?));
     }
     if is_lifted(|host| host.memory) {
-        changed.set_memory(Some(built(LinuxMemoryBuilder::default().limit(-1).build())?));
+        let unlimited = LinuxMemoryBuilder::default().limit(-1);
+        let unlimited = if support.swap { unlimited.swap(-1) } else { unlimited };
+        changed.set_memory(Some(built(unlimited.build())?));
     }
 
     let mut cpu = cpu(to)?;
@@ -151,6 +147,8 @@ pub(super) fn default_device_rules() -> Result<Vec<LinuxDeviceCgroup>> {
         (5, Some(0)),
         (5, Some(1)),
         (5, Some(2)),
+        // As in runc, a container may create `/dev/net/tun`. Using it takes CAP_NET_ADMIN.
+        (10, Some(200)),
         (136, None),
     ];
     for (major, minor) in devices {
@@ -189,18 +187,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn swap_equal_to_memory_means_none_in_version_2() {
+    fn swap_is_as_large_as_memory_by_default() {
         let support =
             LimitSupport { is_unified: true, memory: true, swap: true, ..LimitSupport::default() };
-        for (memory, swap, total, own_file) in
-            [(8, 8, Some(8), Some("0")), (8, 0, Some(16), None), (0, -1, None, None)]
-        {
+        for (memory, swap, total) in [(8, 8, Some(8)), (8, 0, Some(16)), (0, -1, None)] {
             let host =
                 HostConfig { memory: Some(memory), memory_swap: Some(swap), ..Default::default() };
             let set = resources(&host, Vec::new(), &support).expect("valid");
             assert_eq!(set.memory().expect("has memory").swap(), total);
-            let written = set.unified().as_ref().map(|files| files["memory.swap.max"].as_str());
-            assert_eq!(written, own_file);
         }
     }
 

@@ -2,11 +2,13 @@
 
 use std::process::Stdio;
 
+use nix::sys::signal::{Signal, kill};
 use swarm_e2e::{IMAGE, PATIENCE};
 use swarm_testkit::{Engine, require_buildkit_client, wait_until};
 
 use super::ways::STARTS;
 use super::{Site, assert_refused};
+use crate::containers::spawner::{parent, shim_of};
 
 fn site() -> Option<Site> {
     require_buildkit_client().then(|| Site::start(&[]))?
@@ -127,27 +129,25 @@ fn mounts_inside_a_volume_work() {
     site.assert_outside_is_unchanged("a device below a link");
 }
 
-/// A hook of a CDI device holds each start between the daemon's look at the volume and the mount.
+/// A stopped spawner holds each start between the daemon's look at the volume and the mount.
 #[test]
 fn a_link_that_appears_in_a_shared_volume_fails_the_start() {
-    let hold = ": >$0/held; while [ -e $0/held ]; do /bin/sleep 0.05; done";
-    let Some(site) = Site::with_hook("createRuntime", hold) else { return };
-    let held = std::path::PathBuf::from(site.path("held"));
+    let Some(site) = Site::start(&[]) else { return };
+    let other = site.docker_line(&format!("run --detach {IMAGE} sleep 600")).ok();
+    let spawner = parent(shim_of(&site.daemon, &other));
     site.sh("mkdir shared; mount --bind shared shared; mount --make-shared shared");
     for (propagation, target) in [("rprivate", "/"), ("rslave", "/proc")] {
         site.sh("rm -rf shared/*; mkdir -p shared/folder/sys");
-        let binds = [
-            format!("{}:/shared:{propagation}", site.path("shared")),
-            "inner:/shared/folder/sys".into(),
-        ];
-        site.create_with_hook(propagation, &["true"], &binds);
-        let mut start = site.daemon.docker_command(&["start", propagation]);
+        let binds =
+            format!("-v {}:/shared:{propagation} -v inner:/shared/folder/sys", site.path("shared"));
+        let id = site.docker_line(&format!("create {binds} {IMAGE} true")).ok();
+        kill(spawner, Signal::SIGSTOP).expect("stop the spawner");
+        let mut start = site.daemon.docker_command(&["start", &id]);
         let start = start.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("docker");
-        wait_until(PATIENCE, "the hook", || held.exists().then_some(()));
-        site.sh(&format!(
-            "mv shared/folder shared/moved; ln -s {target} shared/folder; rm {}",
-            held.display()
-        ));
+        let specification = site.path(&format!("exec/containers/{id}/config.json"));
+        wait_until(PATIENCE, "the bundle", || std::fs::metadata(&specification).ok());
+        site.sh(&format!("mv shared/folder shared/moved; ln -s {target} shared/folder"));
+        kill(spawner, Signal::SIGCONT).expect("continue the spawner");
         let error =
             String::from_utf8(start.wait_with_output().expect("docker").stderr).expect("text");
         assert!(error.contains("\"folder\" has become a symbolic link"), "{propagation}: {error}");

@@ -164,7 +164,7 @@ fn the_host_s_network_has_no_abstract_socket_of_ours() {
 fn a_hook_that_runs_a_program_of_the_image_is_confined() {
     let script = "grep -e CapEff -e Seccomp: /proc/self/status > /seen; cat >> /seen";
     let Some(site) = Site::with_hook("startContainer", script) else { return };
-    site.create_with_hook("hooked", &["sh", "-c", "echo $(cat /seen)"], &[]);
+    site.create_with_hook("hooked", &["sh", "-c", "echo $(cat /seen)"]);
     let seen = site.docker_line("start --attach hooked").ok();
     assert!(seen.starts_with("CapEff: 00000000a80425fb Seccomp: 2 {"), "{seen}");
     assert!(seen.contains(r#""status":"created""#), "{seen}");

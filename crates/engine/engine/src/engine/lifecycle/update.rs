@@ -101,11 +101,9 @@ impl Engine {
         // The record may be from a boot with more controllers.
         let mut from = from.clone();
         unsupported_limits::discard(&mut from, &support)?;
-        let mut resources = resources::change(&from, to, &support)?;
-        let block_io = self.inner.machine.cgroups.take_block_io(&container.cgroup, &mut resources);
-        swarm_oci::cgroup::limit(&container.cgroup, &resources, to.oom_kill_disable == Some(true))?;
-        let applied = block_io.map_or(Ok(()), |limits| limits.apply());
-        applied.map_err(io_error("limiting block I/O"))
+        let resources = resources::change(&from, to, &support)?;
+        let limited = self.inner.machine.cgroups.limit(&container.cgroup, &resources);
+        limited.map_err(io_error("error setting cgroup config"))
     }
 }
 

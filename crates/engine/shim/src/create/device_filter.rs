@@ -1,8 +1,7 @@
 //! Device rules on cgroup v2, which has no devices controller: an eBPF program on the container's cgroup enforces them.
 //!
-//! Without libbpf, libcontainer does not do this. Mirrors the program that runc generates: rules are tried from last to
-//! first, the first match decides, and devices without a match are refused. Building the program has no side effects;
-//! `sys` loads it.
+//! Mirrors the program that runc generates: rules are tried from last to first, the first match decides, and devices
+//! without a match are refused. Building the program has no side effects; `sys` loads it.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +9,7 @@ use std::path::Path;
 
 use oci_spec::runtime::{LinuxDeviceCgroup, LinuxDeviceType};
 
-use super::sys;
+use crate::sys;
 
 /// Device types and access flags as the kernel passes them (`linux/bpf.h`).
 const KIND_BLOCK: i32 = 1;
