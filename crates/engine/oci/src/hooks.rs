@@ -1,15 +1,20 @@
 //! Runs the hooks of a specification, which come from CDI devices.
 
+use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use oci_spec::runtime::{ContainerState, Hook, Hooks, Spec, State};
 
 /// How often to check whether a hook with a timeout has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How much of a failed hook's standard error is reported.
+const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// A moment at which hooks run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,12 +93,21 @@ fn execute(hook: &Hook, environment: &[String], state: &State) -> io::Result<()>
         command.arg0(name).args(arguments);
     }
     command.env_clear().envs(environment.iter().filter_map(|variable| variable.split_once('=')));
-    let mut child = command.stdin(input).stdout(Stdio::null()).spawn()?;
+    // Unlike a pipe, a file neither fills up nor has to be closed by the hook's children.
+    let errors = File::from(memfd_create("hook", MFdFlags::MFD_CLOEXEC)?);
+    let mut child =
+        command.stdin(input).stdout(Stdio::null()).stderr(errors.try_clone()?).spawn()?;
     let status = match hook.timeout() {
         Some(seconds) => wait_or_kill(child, Duration::from_secs(seconds.unsigned_abs()))?,
         None => child.wait()?,
     };
-    if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) }
+    if status.success() {
+        return Ok(());
+    }
+    let mut message = [0; MESSAGE_BYTES_MAX];
+    let length = errors.read_at(&mut message, 0)?;
+    let message = String::from_utf8_lossy(&message[..length]);
+    Err(io::Error::other(format!("{status}, stderr: {:?}", message.trim())))
 }
 
 fn wait_or_kill(mut child: Child, timeout: Duration) -> io::Result<ExitStatus> {
@@ -132,10 +146,13 @@ mod tests {
 
     #[test]
     fn only_a_hook_in_the_container_gets_its_environment() {
-        let script = r#"test "$TERM" = xterm"#;
+        let script = r#"echo why >&2; test "$TERM" = xterm"#;
         assert_eq!(run(Stage::StartContainer, script, 60), Ok(()));
         let error = run(Stage::CreateRuntime, script, 60).expect_err("a failure");
-        assert_eq!(error, "error running createRuntime hook /bin/sh: exit status: 1");
+        assert_eq!(
+            error,
+            "error running createRuntime hook /bin/sh: exit status: 1, stderr: \"why\""
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The built-in runtime: creates a container from the specification that the daemon has written.
 //!
-//! The shim forks the container's first process, which enters its `namespaces` and mounts its `rootfs`. Meanwhile the shim
-//! sets the limits. The process waits for that at a `checkpoint`, changes its root, and hands over to the executor.
+//! The shim forks the container's first process, which enters its `namespaces` and mounts its `rootfs`. It waits at a
+//! `checkpoint` while the shim sets the limits. Then it changes its root, and hands over to the executor.
 //!
 //! This is no general OCI runtime: it reads only the fields that the crate `oci` writes.
 
@@ -21,6 +21,8 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
+use nix::sys::resource::Resource::RLIMIT_NOFILE;
+use nix::sys::resource::{getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
@@ -104,6 +106,11 @@ impl<'a> Container<'a> {
         checkpoint: ShimEnd,
         pipes: Option<OurEnds>,
     ) -> Result<OurEnds, Failure> {
+        let terminal = checkpoint.await_process().during("container init")?;
+        let ends = pipes.or(terminal.map(OurEnds::terminal));
+        let ends = ends.ok_or(io::ErrorKind::NotFound).during("terminal")?;
+
+        // The process must be waiting: while the rules of version 1 are written, it may use no device at all.
         let resources = self.linux.resources().clone().unwrap_or_default();
         self.layout.limit(self.cgroup, &resources).during("error setting cgroup config")?;
         if let Some(cgroup) = self.layout.device_program_target(self.cgroup) {
@@ -111,9 +118,6 @@ impl<'a> Container<'a> {
             device_filter::apply(&cgroup, rules).during("restricting devices")?;
         }
 
-        let terminal = checkpoint.await_process().during("container init")?;
-        let ends = pipes.or(terminal.map(OurEnds::terminal));
-        let ends = ends.ok_or(io::ErrorKind::NotFound).during("terminal")?;
         self.hooks.run(Stage::CreateRuntime, Some(pid))?;
         checkpoint.release(pid).during("container init")?;
         Ok(ends)
@@ -137,6 +141,9 @@ impl<'a> Container<'a> {
             sys::loopback_up().during("loopback interface")?;
         }
 
+        // Each mount takes a descriptor until the root is complete. If `fs.nr_open` forbids changes, the limit stays.
+        let (soft, hard) = getrlimit(RLIMIT_NOFILE).during("limits")?;
+        let _ = setrlimit(RLIMIT_NOFILE, hard, hard);
         let rootfs = Rootfs::mount(spec, linux, config.mount_label.as_deref(), empty)?;
         let (terminal, streams) = match pipes {
             Some(pipes) => (None, pipes),
@@ -148,6 +155,7 @@ impl<'a> Container<'a> {
         let pid_on_host = checkpoint.pass(terminal);
         self.hooks.run(Stage::CreateContainer, Some(pid_on_host))?;
         rootfs.enter()?;
+        let _ = setrlimit(RLIMIT_NOFILE, soft, hard);
 
         streams::take(&streams, config.tty).during("streams")?;
         streams::replace_null_input().during("streams")?;

@@ -3,6 +3,8 @@
 use swarm_e2e::{IMAGE, can_run, load_image};
 use swarm_testkit::{Daemon, Engine, Lab, Output};
 
+use super::spawner::{parent, shim_of};
+
 /// Prints what a container has, without the numbers and names that differ between two runs. It also leaves out the
 /// directory of the hierarchies, which only runc leaves writable.
 const SURVEY: &str = r"
@@ -95,4 +97,21 @@ fn a_bind_may_contain_the_file_of_a_mount_namespace() {
     );
     daemon.host().shell(&script).ok();
     assert_eq!(run(&daemon, &format!("-v {directory}:/snaps"), "ls /snaps").ok(), "app.mnt");
+}
+
+#[test]
+fn a_tmpfs_at_dev_has_devices_that_work() {
+    let Some(daemon) = start() else { return };
+    assert_eq!(run(&daemon, "--tmpfs /dev", "head -c 3 /dev/zero | wc -c").ok(), "3");
+}
+
+#[test]
+fn a_container_may_have_more_mounts_than_open_files() {
+    let Some(daemon) = start() else { return };
+    let other = daemon.docker_line(&format!("run --detach {IMAGE} sleep 600")).ok();
+    let spawner = parent(shim_of(&daemon, &other));
+    daemon.host().shell(&format!("prlimit --pid {spawner} --nofile=64:")).ok();
+    let flags: Vec<_> = (0..100).map(|number| format!("--tmpfs /m/{number}")).collect();
+    let script = "grep -c ' /m/' /proc/mounts; ulimit -n";
+    assert_eq!(run(&daemon, &flags.join(" "), script).ok(), "100\n64");
 }

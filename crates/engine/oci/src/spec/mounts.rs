@@ -150,6 +150,9 @@ fn user_mount(mount: &ResolvedMount) -> Result<Mount> {
         }
         MountSource::Tmpfs(options) => {
             let mut all = vec!["noexec", "nosuid", "nodev", "rprivate"];
+            if mount.destination == Path::new("/dev") {
+                all.retain(|option| *option != "nodev");
+            }
             // An option of the user removes the default that it contradicts.
             for option in options {
                 let positive = match option.as_str() {

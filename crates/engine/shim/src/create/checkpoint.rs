@@ -21,15 +21,13 @@ impl ShimEnd {
     /// Waits until the process has arrived. Returns our end of its terminal, if it has one.
     pub(super) fn await_process(&self) -> io::Result<Option<OwnedFd>> {
         match sys::receive_file(&self.0, &mut [0; ARRIVED.len()])? {
-            (0, _) => {
-                Err(io::Error::other("the process was killed (is its memory limit too low?)"))
-            }
+            (0, _) => Err(killed()),
             (_, terminal) => Ok(terminal),
         }
     }
 
     pub(super) fn release(mut self, pid: i32) -> io::Result<()> {
-        self.0.write_all(&pid.to_ne_bytes())
+        self.0.write_all(&pid.to_ne_bytes()).map_err(|_| killed())
     }
 }
 
@@ -47,4 +45,8 @@ impl ProcessEnd {
         }
         i32::from_ne_bytes(pid)
     }
+}
+
+fn killed() -> io::Error {
+    io::Error::other("the process was killed before its program began")
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use nix::mount::MsFlags;
 use nix::unistd::symlinkat;
-use oci_spec::runtime::Mount;
+use oci_spec::runtime::{Linux, LinuxNamespaceType, Mount};
 use swarm_files::mount_flags::MountFlags;
 use swarm_files::mount_tree::{MountTree, Submounts};
 use swarm_oci::cgroup::CGROUP_DIRECTORY;
@@ -61,6 +61,17 @@ impl NewMount {
             self.tree.restrict(self.options.flags & MsFlags::MS_RDONLY)
         };
         if is_bind(&self.mount) { Ok(()) } else { explain(seal(), &self.mount) }
+    }
+}
+
+/// Turns the mount of cgroups into a bind if the container stays in the host's cgroup namespace. There, a new mount
+/// would reset the options of the host's, such as `nsdelegate`.
+pub(super) fn bind_host_cgroups(mounts: &mut [Mount], linux: &Linux) {
+    if linux.namespaces().iter().flatten().any(|it| it.typ() == LinuxNamespaceType::Cgroup) {
+        return;
+    }
+    for mount in mounts.iter_mut().filter(|mount| mount.typ().as_deref() == Some("cgroup")) {
+        mount.set_typ(Some("bind".to_owned())).set_source(Some(CGROUP_DIRECTORY.into()));
     }
 }
 

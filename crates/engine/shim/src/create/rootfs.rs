@@ -111,6 +111,7 @@ impl<'a> Rootfs<'a> {
         root.set_propagation(ALL_PRIVATE).during(ROOT)?;
 
         let mut wanted = spec.mounts().clone().unwrap_or_default();
+        mounts::bind_host_cgroups(&mut wanted, linux);
         let mut devices = (!has_bound_dev(spec)).then(|| devices::all(linux));
         let is_in_user_namespace = !maps_all_groups();
         if let Some(devices) = devices.as_mut().filter(|_| is_in_user_namespace) {
