@@ -100,6 +100,22 @@ fn a_bind_may_contain_the_file_of_a_mount_namespace() {
 }
 
 #[test]
+fn a_device_may_replace_a_standard_one() {
+    let Some(daemon) = start() else { return };
+    assert_eq!(
+        run(&daemon, "--device /dev/urandom:/dev/random", "stat -c %t:%T /dev/random").ok(),
+        "1:9"
+    );
+}
+
+#[test]
+fn a_tmpfs_gets_the_flags_of_its_file_system() {
+    let Some(daemon) = start() else { return };
+    let mount = run(&daemon, "--tmpfs /a:sync,dirsync", "grep ' /a ' /proc/mounts").ok();
+    assert!(mount.contains(",sync,dirsync"), "{mount}");
+}
+
+#[test]
 fn a_tmpfs_at_dev_has_devices_that_work() {
     let Some(daemon) = start() else { return };
     assert_eq!(run(&daemon, "--tmpfs /dev", "head -c 3 /dev/zero | wc -c").ok(), "3");

@@ -19,7 +19,7 @@ impl CgroupLayout {
     /// Version 2 has no files for the device rules: see [`CgroupLayout::device_program_target`].
     pub fn limit(&self, cgroup: &Path, resources: &LinuxResources) -> io::Result<()> {
         let path = |file: &str| Some(self.directory(file.split('.').next()?, cgroup)?.join(file));
-        let is_v1 = |controller: &str| self.v1(controller).is_some();
+        let is_v1 = |controller: &str| self.v1(controller).is_some() || self.unified().is_none();
         let exists = |file: &str| path(file).is_some_and(|path| path.exists());
         for (file, line) in lines(resources, is_v1, exists) {
             let path =
@@ -163,6 +163,15 @@ mod tests {
             assert_eq!(written(&resources, true), v1);
             assert_eq!(written(&resources, false), v2);
         }
+    }
+
+    #[test]
+    fn device_rules_that_nothing_can_enforce_are_an_error() {
+        let resources =
+            serde_json::from_value(json!({ "devices": [{ "allow": false }] })).expect("resources");
+        let error =
+            CgroupLayout::default().limit(Path::new("/c"), &resources).expect_err("a refusal");
+        assert_eq!(error.to_string(), "no cgroup has devices.deny");
     }
 
     #[test]

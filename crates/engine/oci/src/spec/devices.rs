@@ -115,13 +115,9 @@ pub(crate) fn node(source: &Path, destination: &Path, access: &str) -> Option<Re
 
 /// The nodes to create in the container.
 pub(super) fn nodes(devices: &[ResolvedDevice]) -> Result<Vec<LinuxDevice>> {
-    let made = |device: &&ResolvedDevice| {
-        let mut names = STANDARD_NODES.iter().map(|(name, ..)| *name).chain(["ptmx"]);
-        names.any(|name| Path::new("/dev").join(name) == device.destination)
-    };
     devices
         .iter()
-        .filter(|device| !made(device))
+        .filter(|device| !is_made_by_runtime(device))
         .map(|device| {
             built(
                 LinuxDeviceBuilder::default()
@@ -136,6 +132,15 @@ pub(super) fn nodes(devices: &[ResolvedDevice]) -> Result<Vec<LinuxDevice>> {
             )
         })
         .collect()
+}
+
+/// Whether the container has this node anyway. Another device may take a standard name, as `/dev/urandom` often takes
+/// that of `/dev/random`. `/dev/null` hides paths and `/dev/ptmx` is a link, so those two stay as they are.
+fn is_made_by_runtime(device: &ResolvedDevice) -> bool {
+    let is_named = |name: &str| Path::new("/dev").join(name) == device.destination;
+    let is_same =
+        |(name, major, minor)| is_named(name) && (major, minor) == (device.major, device.minor);
+    is_named("null") || is_named("ptmx") || STANDARD_NODES.into_iter().any(is_same)
 }
 
 /// The rules of the device cgroup.

@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use nix::fcntl::AtFlags;
 use nix::sys::stat::{Mode, SFlag, makedev, mknodat, umask};
 use nix::unistd::{fchownat, symlinkat};
-use oci_spec::runtime::{Linux, LinuxDevice, LinuxDeviceType, Mount};
+use oci_spec::runtime::{Linux, LinuxDevice, LinuxDeviceType};
 use swarm_files::mount_tree::MountTree;
 use swarm_oci::spec::devices::STANDARD_NODES;
 
@@ -25,7 +25,7 @@ const LINKS: [(&str, &str); 5] = [
 ];
 
 /// The specification's devices, and those of every container.
-pub(super) fn all(linux: &Linux) -> Vec<LinuxDevice> {
+fn all(linux: &Linux) -> Vec<LinuxDevice> {
     let standard = STANDARD_NODES.map(|(name, major, minor)| {
         let mut device = LinuxDevice::default();
         device.set_path(Path::new(DEV).join(name)).set_typ(LinuxDeviceType::C);
@@ -35,18 +35,10 @@ pub(super) fn all(linux: &Linux) -> Vec<LinuxDevice> {
     linux.devices().iter().flatten().cloned().chain(standard).collect()
 }
 
-/// A bind of the host's node, for a daemon that may not create any.
-pub(super) fn as_bind(device: LinuxDevice) -> Mount {
-    let mut mount = Mount::default();
-    mount.set_typ(Some("bind".to_owned())).set_source(Some(device.path().clone()));
-    mount.set_destination(device.path().clone());
-    mount
-}
-
 /// Creates the nodes and the usual links, except where the user has mounted something.
-pub(super) fn create(root: &MountTree, devices: &[LinuxDevice]) -> Result<(), Failure> {
+pub(super) fn create(root: &MountTree, linux: &Linux) -> Result<(), Failure> {
     let mask = umask(Mode::empty());
-    let created = devices.iter().try_for_each(|device| {
+    let created = all(linux).iter().try_for_each(|device| {
         create_node(root, device)
             .during(format_args!("error creating device {}", device.path().display()))
     });

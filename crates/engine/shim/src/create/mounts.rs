@@ -120,6 +120,9 @@ fn create(mount: &Mount, options: &MountFlags, label: Option<&str>) -> io::Resul
         kind => kind,
     };
     let mut data = options.data.clone();
+    for (flag, name) in [(MsFlags::MS_SYNCHRONOUS, "sync"), (MsFlags::MS_DIRSYNC, "dirsync")] {
+        data.extend(options.flags.contains(flag).then(|| name.to_owned()));
+    }
     // The other file systems exist already, so the kernel refuses the option for them.
     data.extend(label_option(label).filter(|_| matches!(kind, "tmpfs" | "devpts")));
     let tree = MountTree::create(kind, source(mount), &data)?;

@@ -9,10 +9,9 @@ use std::path::Path;
 
 use nix::mount::MsFlags;
 use nix::sched::{CloneFlags, unshare};
-use oci_spec::runtime::{Linux, LinuxDevice, Spec};
+use oci_spec::runtime::{Linux, Spec};
 use swarm_files::mount_tree::{MountTree, Submounts};
 use swarm_oci::spec::mounts::has_bound_dev;
-use swarm_oci::spec::sysctls::maps_all_groups;
 
 use super::devices;
 use super::masks::{self, Masks};
@@ -31,8 +30,6 @@ pub(super) struct Rootfs<'a> {
     mounts: Vec<NewMount>,
     /// The destinations of the shared binds.
     shared: Vec<&'a Path>,
-    /// `None` if `/dev` is a directory of the host.
-    devices: Option<Vec<LinuxDevice>>,
     masks: Masks,
 }
 
@@ -112,15 +109,10 @@ impl<'a> Rootfs<'a> {
 
         let mut wanted = spec.mounts().clone().unwrap_or_default();
         mounts::bind_host_cgroups(&mut wanted, linux);
-        let mut devices = (!has_bound_dev(spec)).then(|| devices::all(linux));
-        let is_in_user_namespace = !maps_all_groups();
-        if let Some(devices) = devices.as_mut().filter(|_| is_in_user_namespace) {
-            wanted.extend(devices.drain(..).map(devices::as_bind));
-        }
         let mounts = wanted.iter().map(|mount| NewMount::open(mount.clone(), label));
         let mounts = mounts.collect::<Result<_, _>>()?;
         let masks = Masks::open(&wanted, label).during(ROOT)?;
-        Ok(Self { spec, linux, label, root, mounts, shared: shared_binds(spec), devices, masks })
+        Ok(Self { spec, linux, label, root, mounts, shared: shared_binds(spec), masks })
     }
 
     fn attach(&self, mount_point: &File) -> Result<(), Failure> {
@@ -128,7 +120,7 @@ impl<'a> Rootfs<'a> {
         for mount in &self.mounts {
             mount.attach(&self.root)?;
         }
-        self.devices.as_ref().map_or(Ok(()), |devices| devices::create(&self.root, devices))
+        if has_bound_dev(self.spec) { Ok(()) } else { devices::create(&self.root, self.linux) }
     }
 }
 
