@@ -131,7 +131,7 @@ struct Batch {
 
 #[derive(prost::Message)]
 struct BatchPart {
-    /// An envelope with an event.
+    /// An envelope, usually with an event.
     #[prost(bytes, tag = "1")]
     payload: Vec<u8>,
 }
@@ -143,15 +143,9 @@ impl Message {
                 let kind = if has_left { LEAVE } else { JOIN };
                 envelope(NETWORK_EVENT, &NetworkEvent { kind, time, member, network })
             }
-            Self::Events(events) => {
-                let part = |event| BatchPart { payload: envelope(TABLE_EVENT, event) };
-                envelope(BATCH, &Batch { parts: events.iter().map(part).collect() })
-            }
+            Self::Events(events) => batch(&events, None),
             Self::Networks(state) => envelope(NETWORK_STATE, &state),
-            Self::BulkSync(BulkSync { time, wants_answer, sender, networks, events }) => {
-                let payload = Self::Events(events).encode();
-                envelope(BULK_SYNC, &BulkSyncBody { time, wants_answer, sender, networks, payload })
-            }
+            Self::BulkSync(sync) => sync.encode(None),
         }
     }
 
@@ -176,6 +170,35 @@ impl Message {
             _ => return Ok(None),
         }))
     }
+}
+
+impl BulkSync {
+    /// Encodes a request for a stock engine. It ends with an empty answer, which our own members would refuse.
+    ///
+    /// When the engine answers a request, it forgets its own open request to the same member, and waits the whole 30 s.
+    /// The empty answer completes such a request just before.
+    pub(crate) fn encode_stock_request(self) -> Vec<u8> {
+        let answer = Self {
+            time: self.time,
+            wants_answer: false,
+            sender: self.sender.clone(),
+            networks: Vec::new(),
+            events: Vec::new(),
+        };
+        self.encode(Some(answer.encode(None)))
+    }
+
+    fn encode(self, trailer: Option<Vec<u8>>) -> Vec<u8> {
+        let Self { time, wants_answer, sender, networks, events } = self;
+        let payload = batch(&events, trailer);
+        envelope(BULK_SYNC, &BulkSyncBody { time, wants_answer, sender, networks, payload })
+    }
+}
+
+/// `trailer` is the envelope of a message that follows the events.
+fn batch(events: &[TableEvent], trailer: Option<Vec<u8>>) -> Vec<u8> {
+    let parts = events.iter().map(|event| envelope(TABLE_EVENT, event)).chain(trailer);
+    envelope(BATCH, &Batch { parts: parts.map(|payload| BatchPart { payload }).collect() })
 }
 
 fn envelope(kind: i32, body: &impl prost::Message) -> Vec<u8> {

@@ -15,6 +15,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// What `dockerd` says where the machine is too busy for its own patience.
 const TOO_BUSY: &str = "timeout waiting for containerd to start";
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Every start logs about a hundred lines with these texts, which would bury the cause of a test's failure.
+const NOISE: [&str; 3] =
+    ["loading plugin", "info msg=\"[core]", "error reading the kernel parameter"];
 
 /// A `dockerd` on a host. It can be killed and restarted; its data stays on the host.
 #[derive(Debug)]
@@ -127,7 +130,9 @@ impl StockEngine {
 impl Drop for StockEngine {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            crate::print_log(self.host.name(), &self.log());
+            let log = self.log();
+            let lines = log.lines().filter(|line| !NOISE.iter().any(|noise| line.contains(noise)));
+            crate::print_log(self.host.name(), &lines.collect::<Vec<_>>().join("\n"));
         }
         self.kill_machine();
     }

@@ -13,7 +13,7 @@ use swarm_testkit::{Daemon, Engine, Host, Lab, wait_until};
 use crate::support::probe::{IMAGE, Place};
 use site::{
     PORT, Traffic, await_check, await_gone, await_reach, can_mix, create_network, create_server,
-    has_gossip_port, init, join, ours, server, stock,
+    has_gossip_port, init, join, join_stock, ours, server, stock,
 };
 
 #[test]
@@ -31,7 +31,7 @@ fn tasks_of_both_kinds_share_a_network_under_our_leader() {
     assert!(!has_gossip_port(&manager) && !has_gossip_port(&worker));
 
     let engine = stock(&lab, "stock");
-    join(&engine, &manager, "worker");
+    join_stock(&engine, &manager, "worker");
     let theirs = share_a_network(&manager, &mut worker, &engine);
     await_reach(&theirs, "early");
     await_reach(&early, "theirs");
@@ -198,7 +198,7 @@ fn a_shared_network_can_have_several_subnets() {
     let manager = ours(&lab, "manager");
     let engine = stock(&lab, "stock");
     init(&manager);
-    join(&engine, &manager, "worker");
+    join_stock(&engine, &manager, "worker");
     create_network(
         &manager,
         "net",
@@ -263,7 +263,7 @@ fn the_port_of_the_gossip_withstands_strangers_and_its_faults_are_reported() {
     let rival =
         manager.host().in_network(|| TcpListener::bind("0.0.0.0:7946")).expect("a free port");
     init(&manager);
-    join(&engine, &manager, "worker");
+    join_stock(&engine, &manager, "worker");
     await_nodes(&manager, &["manager: Ready Leader", "stock: Ready"]);
     await_check(&manager, "can't open port 7946");
     drop(rival);

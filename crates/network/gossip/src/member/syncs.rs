@@ -262,7 +262,12 @@ impl Member {
             events: self.database.events(now, &self.roster, &networks),
             networks,
         };
-        let stream = self.seal_stream(&Message::User(networkdb::Message::BulkSync(sync).encode()));
+        let message = if wants_answer && !to.is_ours() {
+            sync.encode_stock_request()
+        } else {
+            networkdb::Message::BulkSync(sync).encode()
+        };
+        let stream = self.seal_stream(&Message::User(message));
         self.output.push(Output::Stream(address, stream));
     }
 }

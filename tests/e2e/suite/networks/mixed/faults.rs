@@ -6,11 +6,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use swarm_e2e::PATIENCE;
+use swarm_e2e::{PATIENCE, await_output};
 use swarm_testkit::{Daemon, Engine, Lab, StockEngine, wait_until};
 
 use super::site::{
-    Traffic, await_gone, await_reach, can_mix, create_network, init, join, ours, server, stock,
+    Traffic, await_check, await_gone, await_reach, can_mix, create_network, create_server, init,
+    join, join_stock, ours, server, stock, task_of,
 };
 use crate::support::probe::{IMAGE, Place};
 
@@ -31,7 +32,7 @@ impl Site {
         let engine = stock(&lab, "stock");
         init(&manager);
         join(&worker, &manager, "worker");
-        join(&engine, &manager, "worker");
+        join_stock(&engine, &manager, "worker");
         create_network(&manager, "net", "");
         let mine = server(&manager, &worker, "mine", "--network net");
         let theirs = server(&manager, &engine, "theirs", "--network net");
@@ -45,6 +46,33 @@ fn report(what: &str, wait: impl FnOnce()) {
     let start = Instant::now();
     wait();
     println!("{what}: {:.1?}", start.elapsed());
+}
+
+#[test]
+fn a_stock_task_starts_although_the_bulk_syncs_of_both_sides_cross() {
+    if !can_mix() {
+        return;
+    }
+    let lab = Lab::new();
+    let manager = ours(&lab, "manager");
+    let engine = stock(&lab, "stock");
+    init(&manager);
+    create_network(&manager, "net", "");
+    server(&manager, &manager, "mine", "--network net");
+    join_stock(&engine, &manager, "worker");
+    await_check(&manager, "2 of 2.");
+
+    // The engine's request can't arrive, while ours does.
+    manager.host().drop_packets("tcp dport 7946 drop");
+    create_server(&manager, "stock", "theirs", "--network net");
+    await_output(&engine, &["network", "inspect", "--verbose", "net"], |said| {
+        said.contains("mine")
+    });
+    manager.host().drop_packets("");
+
+    await_reach(&task_of(&engine, "theirs"), "mine");
+    let is_timeout = |line: &&str| line.contains("Bulk sync") && line.contains("timed out");
+    assert_eq!(engine.log().lines().find(is_timeout), None);
 }
 
 #[test]

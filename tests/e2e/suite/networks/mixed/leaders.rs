@@ -9,7 +9,7 @@ use swarm_testkit::{Daemon, Engine, Lab, Software, wait_until};
 
 use super::site::{
     PORT, Traffic, await_check, await_reach, can_mix, create_network, create_server, init, join,
-    ours, server, stock, task_of,
+    join_stock, ours, server, stock, task_of,
 };
 use crate::support::probe::Place;
 
@@ -49,7 +49,7 @@ fn a_stock_leader_serves_our_swarm_at_once_and_keeps_our_follower() {
     let founder = ours(&lab, "founder");
     let engine = stock(&lab, "stock");
     init(&founder);
-    join(&engine, &founder, "manager");
+    join_stock(&engine, &founder, "manager");
     await_nodes_as(&founder, &["true"; 2], |line| line.contains("Ready").to_string());
     founder.docker_line("node demote founder").ok();
     wait_until(PATIENCE, "the founder to be a worker", || {
@@ -84,9 +84,9 @@ fn no_request_fails_while_the_lead_goes_from_stock_to_us_and_back() {
     let mut first = ours(&lab, "our-manager");
     let worker = ours(&lab, "our-worker");
     init(&founder);
-    join(&second, &founder, "manager");
+    join_stock(&second, &founder, "manager");
     join(&first, &founder, "manager");
-    join(&stock_worker, &founder, "worker");
+    join_stock(&stock_worker, &founder, "worker");
     join(&worker, &founder, "worker");
     Software::Nginx.load_into(&stock_worker);
     [&first, &worker].into_iter().for_each(|node| Software::Nginx.load_into(node));

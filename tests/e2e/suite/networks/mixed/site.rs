@@ -41,6 +41,13 @@ pub(super) fn join(node: &impl Engine, manager: &impl Engine, role: &str) {
     node.docker_line(&format!("swarm join --token {token} {}:2377", manager.host().address())).ok();
 }
 
+/// Also waits until the engine is on the ingress network. If it joins two networks at the same moment, it can forget one
+/// of the two bulk syncs, and wait 30 s for it.
+pub(super) fn join_stock(engine: &StockEngine, manager: &impl Engine, role: &str) {
+    join(engine, manager, role);
+    await_output(engine, &["network", "inspect", "ingress"], |said| said.contains("ingress-sbox"));
+}
+
 pub(super) fn create_network(manager: &impl Engine, name: &str, flags: &str) {
     manager
         .docker_line(&format!("network create --driver overlay --attachable {flags} {name}"))
