@@ -193,7 +193,8 @@ impl Database {
         now: Instant,
         sync: &'a BulkSync,
     ) -> Vec<&'a TableEvent> {
-        self.clock = self.clock.max(sync.time);
+        // Newer stock engines take only a later time as the answer to their request.
+        self.clock = self.clock.max(sync.time.saturating_add(1));
         let sender = MemberName(sync.sender.clone());
         let own = sync.events.iter().filter(|event| event.owner == sync.sender);
         let listed: BTreeSet<_> = own.map(|it| (it.network.as_str(), RecordKey::of(it))).collect();

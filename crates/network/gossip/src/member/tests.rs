@@ -7,7 +7,7 @@ use proptest::test_runner::RngSeed;
 use rand::Rng;
 
 use super::*;
-use crate::networkdb::{Operation, TableEvent};
+use crate::networkdb::{BulkSync, Operation, TableEvent};
 use crate::{Listing, PORT, Service};
 
 const MEMBERS: usize = 4;
@@ -241,6 +241,25 @@ fn an_accused_member_refutes_and_another_members_ping_gets_no_answer() {
         let answer = member.handle(now, ping).unwrap();
         assert_eq!(answer, is_answered.then_some(Message::Ack { sequence: 5 }));
     }
+}
+
+#[test]
+fn the_answer_to_a_bulk_sync_has_a_later_time() {
+    let World { mut members, now, .. } = World::settled();
+    let request = BulkSync {
+        time: 5000,
+        wants_answer: true,
+        sender: members[1].name.to_string(),
+        networks: Vec::new(),
+        events: Vec::new(),
+    };
+    members[0].hear_bulk_sync(now, &request);
+    let [Output::Stream(_, stream)] = &members[0].take_output()[..] else { panic!("no answer") };
+    let Ok(Message::User(bytes)) = members[1].open_stream(stream) else {
+        panic!("no user message")
+    };
+    let answer = networkdb::Message::decode(&bytes).unwrap();
+    assert!(matches!(answer, Some(networkdb::Message::BulkSync(sync)) if sync.time > request.time));
 }
 
 #[test]
