@@ -17,9 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// A moment at which hooks run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Stage {
-    /// On the host, once the container has its mounts.
+    /// On the host, once the container has its mounts. The deprecated `prestart` is the same moment.
+    #[serde(alias = "prestart")]
     CreateRuntime,
     /// In the container's namespaces, while the root is still the host's.
     CreateContainer,

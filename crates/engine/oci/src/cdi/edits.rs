@@ -3,7 +3,8 @@
 use oci_spec::runtime::{Hook, LinuxDeviceType, Spec};
 use swarm_base::error::{Error, Result};
 
-use super::file::{self, ContainerEdits, DeviceNode, Stage};
+use super::file::{self, ContainerEdits, DeviceNode};
+use crate::hooks::Stage;
 use crate::spec::devices::{self, ResolvedDevice};
 use crate::spec::mounts::{MountSource, ResolvedMount};
 
@@ -87,18 +88,17 @@ impl Edits {
         if self.hooks.is_empty() {
             return;
         }
-        let of = |stages: &[Stage]| {
-            let hooks = self.hooks.iter().filter(|hook| stages.contains(&hook.hook_name));
+        let of = |stage| {
+            let hooks = self.hooks.iter().filter(|hook| hook.hook_name == stage);
             Some(hooks.map(hook).collect::<Vec<_>>()).filter(|hooks| !hooks.is_empty())
         };
         spec.hooks_mut()
             .get_or_insert_default()
-            // `createRuntime` is the successor of `prestart`, and runs at the same moment.
-            .set_create_runtime(of(&[Stage::Prestart, Stage::CreateRuntime]))
-            .set_create_container(of(&[Stage::CreateContainer]))
-            .set_start_container(of(&[Stage::StartContainer]))
-            .set_poststart(of(&[Stage::Poststart]))
-            .set_poststop(of(&[Stage::Poststop]));
+            .set_create_runtime(of(Stage::CreateRuntime))
+            .set_create_container(of(Stage::CreateContainer))
+            .set_start_container(of(Stage::StartContainer))
+            .set_poststart(of(Stage::Poststart))
+            .set_poststop(of(Stage::Poststop));
     }
 }
 

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
+use crate::hooks::Stage;
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SpecFile {
@@ -71,17 +73,6 @@ pub(super) struct Hook {
     pub(super) args: Option<Vec<String>>,
     pub(super) env: Option<Vec<String>>,
     pub(super) timeout: Option<u32>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) enum Stage {
-    Prestart,
-    CreateRuntime,
-    CreateContainer,
-    StartContainer,
-    Poststart,
-    Poststop,
 }
 
 /// Why a specification file can't be used.
