@@ -1,11 +1,14 @@
 //! The kernel's network settings, in the namespace of the calling thread.
 //!
-//! Looking up a setting takes longer with every namespace of the machine, so a change does it only once.
+//! Looking up a setting takes longer with every namespace that has used the same procfs, so a change does it only once.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+
+use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
 
 use crate::{Error, Result};
 
@@ -23,6 +26,23 @@ pub fn set(name: &str, value: &str) -> Result<()> {
 /// Like [`set`], but does nothing if the kernel lacks the setting, as a kernel without IPv6 does.
 pub fn set_if_present(name: &str, value: &str) -> Result<()> {
     set(name, value).or_else(|error| if exists(name) { Err(error) } else { Ok(()) })
+}
+
+/// Turns IPv6 off on a container's link, if the kernel has IPv6. Nearly every container needs this, so it uses a new
+/// procfs where it can, which keeps the lookups in the host's fast.
+pub fn disable_ipv6_in_container(link: &str) -> Result<()> {
+    let name = format!("ipv6/conf/{link}/disable_ipv6");
+    let changed = new_procfs().and_then(|proc| {
+        change(format!("/proc/self/fd/{}/sys/net/{name}", proc.as_raw_fd()).as_ref(), "1")
+    });
+    changed.or_else(|_| set_if_present(&name, "1"))
+}
+
+/// A procfs that is mounted nowhere, and ends with its descriptor.
+fn new_procfs() -> io::Result<OwnedFd> {
+    let context = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC)?;
+    fsconfig_create(&context)?;
+    Ok(fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())?)
 }
 
 /// Writes only a different value, since writing some settings resets others.

@@ -1,10 +1,14 @@
 //! Applies a container's kernel settings, and refuses those that would change the host.
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
 
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::Mode;
 use oci_spec::runtime::LinuxNamespaceType::{Ipc, Network, Uts};
 use oci_spec::runtime::{Linux, LinuxNamespaceType};
+use swarm_files::mount_tree::MountTree;
 
 use crate::failure::{During as _, Failure};
 
@@ -12,8 +16,8 @@ use crate::failure::{During as _, Failure};
 const OF_IPC: [&str; 8] =
     ["msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax", "shmmni", "shm_rmid_forced"];
 
-/// This process must be in the container's namespaces. It must still have the host's `/proc`, in which no mount of the
-/// container can stand in for a setting.
+/// This process must be in the container's namespaces. It uses a new procfs, in which no mount of the container can
+/// stand in for a setting. In the host's, a lookup would take longer with every container.
 pub(super) fn apply(linux: &Linux) -> Result<(), Failure> {
     let own: Vec<_> =
         linux.namespaces().iter().flatten().map(|namespace| namespace.typ()).collect();
@@ -24,12 +28,14 @@ pub(super) fn apply(linux: &Linux) -> Result<(), Failure> {
             return Err(Failure { exit_code: 128, message: format!("sysctl {name} {why}") });
         }
     }
+    let proc = MountTree::create("proc", Path::new("proc"), &[]).during("procfs")?;
     for (name, value) in settings() {
         // No `..` survives this.
-        let path = format!("/proc/sys/{}", name.replace('.', "/"));
-        let file = File::options().write(true).open(&path);
-        file.and_then(|mut file| file.write_all(value.as_bytes()))
-            .during(format_args!("sysctl {name}: write {path}"))?;
+        let path = format!("sys/{}", name.replace('.', "/"));
+        let file = openat(&proc, path.as_str(), OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty());
+        file.map_err(io::Error::from)
+            .and_then(|file| File::from(file).write_all(value.as_bytes()))
+            .during(format_args!("sysctl {name}: write /proc/{path}"))?;
     }
     Ok(())
 }

@@ -99,7 +99,7 @@ pub(crate) fn set_up_inside(
         sysctl::set(&format!("ipv6/conf/{name}/ndisc_notify"), "1")?;
         sysctl::set(&format!("ipv6/conf/{name}/disable_ipv6"), "0")?;
     } else {
-        sysctl::set_if_present(&format!("ipv6/conf/{name}/disable_ipv6"), "1")?;
+        sysctl::disable_ipv6_in_container(name)?;
     }
     let mut netlink = Netlink::open()?;
     let index = netlink.link_index(name)?;

@@ -166,7 +166,7 @@ fn add_addresses(netlink: &mut Netlink, request: &AttachRequest, own: &Attachmen
         sysctl::set(&setting("accept_dad"), "0")?;
         sysctl::set(&setting("disable_ipv6"), "0")?;
     } else {
-        sysctl::set_if_present(&setting("disable_ipv6"), "1")?;
+        sysctl::disable_ipv6_in_container(&own.interface)?;
     }
     let link = netlink.start_link(&own.interface)?;
     let ipv4 = Ipv4Net::new_assert(own.ipv4, own.prefix_len).into();
