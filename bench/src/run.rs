@@ -9,6 +9,7 @@ use crate::measure::{
 };
 use crate::side::Side;
 use crate::table::{Row, Table, progress};
+use crate::usage::await_quiet;
 use crate::{Arguments, catch_panic, in_memory, pool, register};
 
 struct Run<'a> {
@@ -56,7 +57,9 @@ impl Run<'_> {
         let mut sides = None;
         for (name, measure) in suite.measures {
             let run_on = |side: &mut Result<Side>| match side {
-                Ok(side) => catch_panic(|| measure(side)).inspect_err(|_| side.print_logs()),
+                Ok(side) => await_quiet()
+                    .and_then(|()| catch_panic(|| measure(side)))
+                    .inspect_err(|_| side.print_logs()),
                 Err(error) => Err(anyhow!("no swarm to measure: {error:#}")),
             };
             self.step(name, || {

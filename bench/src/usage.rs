@@ -1,8 +1,31 @@
 //! How busy the machine's cores are during a measurement. That shows whether they limit it.
 
-use std::{fmt, fs};
+use std::time::Duration;
+use std::{fmt, fs, thread};
 
 use anyhow::{Context, Result, bail};
+
+/// The machine is quiet if its cores are this idle for one period.
+const QUIET_IDLE_PERCENT: u64 = 85;
+const QUIET_PERIOD: Duration = Duration::from_millis(500);
+/// After so many periods, the load is taken to be permanent.
+const QUIET_PERIODS_MAX: usize = 10;
+
+/// Waits until earlier work has ended, so that neither side pays for the other's. For example, dockerd sets up its ingress
+/// network after `swarm init` has returned.
+pub(crate) fn await_quiet() -> Result<()> {
+    for _ in 0..QUIET_PERIODS_MAX {
+        let mut usage = Usage::default();
+        usage.record(|| {
+            thread::sleep(QUIET_PERIOD);
+            crate::interrupt::check()
+        })?;
+        if usage.percent(usage.idle) >= QUIET_IDLE_PERCENT {
+            break;
+        }
+    }
+    Ok(())
+}
 
 /// The ticks of all cores together.
 #[derive(Debug, Default, Clone, Copy)]
@@ -24,6 +47,11 @@ impl Usage {
         Ok(result)
     }
 
+    fn percent(&self, ticks: u64) -> u64 {
+        let all = (self.user + self.kernel + self.idle).max(1);
+        (100 * ticks + all / 2) / all
+    }
+
     fn since_boot() -> Result<Self> {
         Self::parse(&fs::read_to_string("/proc/stat")?).context("read /proc/stat")
     }
@@ -40,8 +68,7 @@ impl Usage {
 
 impl fmt::Display for Usage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = (self.user + self.kernel + self.idle).max(1);
-        let [kernel, idle] = [self.kernel, self.idle].map(|ticks| (100 * ticks + all / 2) / all);
+        let [kernel, idle] = [self.kernel, self.idle].map(|ticks| self.percent(ticks));
         write!(formatter, "cores {kernel}% in the kernel, {idle}% idle")
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn leader(side: &mut Side) -> Result<Vec<Samples>> {
     let figures = [
         "leader's cable pulled: first accepted write",
         "leader's cable pulled: longest wait for an answer",
-        "leader's cable pulled: longest wait on its side",
+        "leader's cable pulled: longest wait at a cut-off manager",
     ];
     Scenario { cut: Cut::Cable, with_leader: true, count: 1, figures }.measure(side)
 }
@@ -50,7 +50,7 @@ pub(super) fn mute_leader(side: &mut Side) -> Result<Vec<Samples>> {
     let figures = [
         "leader not heard: first accepted write",
         "leader not heard: longest wait for an answer",
-        "leader not heard: longest wait on its side",
+        "leader not heard: longest wait at a cut-off manager",
     ];
     Scenario { cut: Cut::Mute, with_leader: true, count: 1, figures }.measure(side)
 }
@@ -60,7 +60,7 @@ pub(super) fn deaf_leader(side: &mut Side) -> Result<Vec<Samples>> {
     let figures = [
         "leader deaf: first accepted write",
         "leader deaf: longest wait for an answer",
-        "leader deaf: longest wait on its side",
+        "leader deaf: longest wait at a cut-off manager",
     ];
     Scenario { cut: Cut::Deaf, with_leader: true, count: 1, figures }.measure(side)
 }
@@ -70,7 +70,7 @@ pub(super) fn follower(side: &mut Side) -> Result<Vec<Samples>> {
     let figures = [
         "follower's cable pulled: first accepted write",
         "follower's cable pulled: longest wait for an answer",
-        "follower's cable pulled: longest wait on its side",
+        "follower's cable pulled: longest wait at a cut-off manager",
     ];
     Scenario { cut: Cut::Cable, with_leader: false, count: 1, figures }.measure(side)
 }
@@ -80,7 +80,7 @@ pub(super) fn two_of_five(side: &mut Side) -> Result<Vec<Samples>> {
     let figures = [
         "leader and follower of five cut off: first accepted write",
         "leader and follower of five cut off: longest wait for an answer",
-        "leader and follower of five cut off: longest wait on its side",
+        "leader and follower of five cut off: longest wait at a cut-off manager",
     ];
     Scenario { cut: Cut::Silent, with_leader: true, count: 2, figures }.measure(side)
 }

@@ -60,7 +60,7 @@ pub(crate) fn run_dns() -> Result<()> {
 fn samples(figure: &'static str, goal: Goal, costs: &[Cost]) -> Samples {
     let median = |part: fn(&Cost) -> f64| median_of(&costs.iter().map(part).collect::<Vec<_>>());
     let note = format!(
-        "daemon {:.1}, DNS {:.1}, kernel threads {:.1}; {:.1} ms elapsed",
+        "daemon {:.1} ms, DNS {:.1} ms, kernel threads {:.1} ms; {:.1} ms elapsed",
         median(|cost| cost.daemon),
         median(|cost| cost.dns),
         median(|cost| cost.kernel),
