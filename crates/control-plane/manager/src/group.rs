@@ -21,6 +21,7 @@ mod last_seen;
 mod membership;
 mod merge;
 mod raft_runtime;
+mod receipts;
 mod sender;
 mod service;
 mod transport;

@@ -1,11 +1,11 @@
 //! The connection to another member, with the open call that carries the Raft messages.
 //!
-//! With one call for all messages, each message costs one frame in each direction. A separate call for each would also
+//! With one call for all messages, each message costs one frame, and its receipt another. A separate call for each would also
 //! cost headers, trailers and a task on both sides. Members that do not support the streaming call, such as stock
 //! managers, get a separate call for each message.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_ca::{NodeCertificate, TlsMaterials};
 use swarm_proto::Channel;
@@ -24,6 +24,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::headers::ADDRESS_HEADER;
+use super::receipts::Receipts;
 
 /// The additional time for the TLS handshake and for opening the call, once the member's machine has accepted the
 /// connection. They take several round trips, and seconds on a slow machine.
@@ -52,15 +53,34 @@ pub(super) struct Connection {
 /// How messages are sent. This also distinguishes our managers from stock ones.
 enum Carrier {
     Unopened,
-    Open {
-        messages: mpsc::Sender<CarryRaftMessagesRequest>,
-        answers: Box<Answers>,
-    },
+    Open(Box<Call>),
     /// A separate call for each message, as the member does not support the streaming call.
     Calls,
 }
 
-type Answers = Streaming<CarryRaftMessagesResponse>;
+/// The streaming call.
+struct Call {
+    messages: mpsc::Sender<CarryRaftMessagesRequest>,
+    answers: Streaming<CarryRaftMessagesResponse>,
+    receipts: Receipts,
+}
+
+impl Call {
+    /// Sends a message, or asks only for a receipt.
+    async fn send(&mut self, message: Option<Message>) -> Result<(), Status> {
+        let omit_receipt =
+            message.as_ref().is_some_and(|message| self.receipts.waive(Instant::now(), message));
+        let sent = self.messages.send(CarryRaftMessagesRequest { message, omit_receipt }).await;
+        if omit_receipt && sent.is_ok() {
+            return Ok(());
+        }
+        // If the call has ended, the error is in its answers.
+        let receipt = self.answers.message().await?;
+        let receipt = receipt.ok_or_else(|| Status::unavailable("the member ended the call"))?;
+        self.receipts.note(Instant::now(), receipt);
+        Ok(())
+    }
+}
 
 impl Connection {
     /// Creates a connection to the member on the node `node_id` at `addr`. It connects on first use. `own_addr` is the
@@ -96,7 +116,7 @@ impl Connection {
         self.answering.is(node_id)
     }
 
-    /// Delivers a message. After an error the connection must not be used again.
+    /// Sends a message, and waits for its receipt if it needs one. After an error the connection must not be used again.
     pub(super) async fn deliver(
         &mut self,
         message: Message,
@@ -106,11 +126,21 @@ impl Connection {
         timeout(limit, self.carry(message)).await.unwrap_or_else(|_| Err(no_answer()))
     }
 
+    /// Waits until the member has all messages so far.
+    pub(super) async fn flush(&mut self, limit: Duration) -> Result<(), Status> {
+        match &mut self.carrier {
+            Carrier::Open(call) if call.receipts.has_unconfirmed() => {
+                timeout(limit, call.send(None)).await.unwrap_or_else(|_| Err(no_answer()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the member is a stock manager; `None` before the first message.
     pub(super) fn is_stock(&self) -> Option<bool> {
         match self.carrier {
             Carrier::Unopened => None,
-            Carrier::Open { .. } => Some(false),
+            Carrier::Open(_) => Some(false),
             Carrier::Calls => Some(true),
         }
     }
@@ -118,7 +148,7 @@ impl Connection {
     /// Whether the member can reassemble a split entry.
     pub(super) async fn joins_entries(&mut self, limit: Duration) -> Result<bool, Status> {
         self.opened(limit).await?;
-        Ok(matches!(self.carrier, Carrier::Open { .. }))
+        Ok(matches!(self.carrier, Carrier::Open(_)))
     }
 
     /// Delivers one message in chunks.
@@ -152,23 +182,23 @@ impl Connection {
     }
 
     async fn carry(&mut self, message: Message) -> Result<(), Status> {
-        let Carrier::Open { messages, answers } = &mut self.carrier else {
+        let Carrier::Open(call) = &mut self.carrier else {
             let request = self.request(ProcessRaftMessageRequest { message: Some(message) });
             return self.client.process_raft_message(request).await.map(drop);
         };
-        let request = CarryRaftMessagesRequest { message: Some(message) };
-        // If the call has ended, the error is in its answers.
-        let _ = messages.send(request).await;
-        let answer = answers.message().await?;
-        answer.map(drop).ok_or_else(|| Status::unavailable("the member ended the call"))
+        call.send(Some(message)).await
     }
 
     async fn open(&mut self) -> Result<Carrier, Status> {
-        // Only one message is in flight at a time.
+        // Messages wait in the sender's queue, where they can be merged.
         let (messages, waiting) = mpsc::channel(1);
         let request = self.request(ReceiverStream::new(waiting));
         match self.client.carry_raft_messages(request).await {
-            Ok(answers) => Ok(Carrier::Open { messages, answers: Box::new(answers.into_inner()) }),
+            Ok(answers) => Ok(Carrier::Open(Box::new(Call {
+                messages,
+                answers: answers.into_inner(),
+                receipts: Receipts::default(),
+            }))),
             Err(status) if status.code() == Code::Unimplemented => Ok(Carrier::Calls),
             Err(status) => Err(status),
         }

@@ -173,6 +173,8 @@ impl Sender {
     }
 
     async fn stream(&mut self, chunks: Vec<Message>) -> Result<(), Status> {
+        // The chunks take a call of their own, which must not overtake earlier appends.
+        self.connection()?.flush(BULK_TIMEOUT).await?;
         let (progress, mut taken) = watch::channel(());
         let chunks = tokio_stream::iter(chunks).map(move |chunk| {
             progress.send_replace(());

@@ -30,7 +30,7 @@ use super::heartbeats::HeartbeatNumber;
 use super::{ChangeError, Group};
 use crate::raft_senders::{Listener, RaftSender, Refusal};
 
-/// One answer for each message. An error ends the stream.
+/// The receipts that the sender wants. An error ends the stream.
 type CarryAnswers =
     Pin<Box<dyn Stream<Item = Result<CarryRaftMessagesResponse, Status>> + Send + 'static>>;
 
@@ -210,7 +210,7 @@ impl Raft for RaftService {
         let is_removed = standing(&self.group.store.view(), node_id) == Admission::Removed;
         let service = self.clone();
         let answers = request.into_inner().map(move |request| {
-            let message = request?.message;
+            let CarryRaftMessagesRequest { message, omit_receipt } = request?;
             // If a node was removed, so was its member. This is how the member finds out.
             if is_removed {
                 return Err(service.refuse_removed_node(&source, message.as_ref()).into());
@@ -218,9 +218,9 @@ impl Raft for RaftService {
             if let Some(message) = message {
                 service.receive(&source, message)?;
             }
-            Ok(CarryRaftMessagesResponse {})
+            Ok((!omit_receipt).then_some(CarryRaftMessagesResponse { can_omit_receipts: true }))
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(answers.filter_map(Result::transpose))))
     }
 
     async fn stream_raft_message(
