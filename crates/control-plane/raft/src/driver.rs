@@ -7,6 +7,7 @@
 mod config;
 mod gauges;
 mod inbox;
+mod keepalive;
 mod manual;
 mod node;
 mod outstanding;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use swarm_raft::log::MemoryLog;
@@ -17,6 +17,8 @@ use swarm_raft::{
 #[derive(Clone, Default)]
 struct Network {
     nodes: Arc<Mutex<BTreeMap<u64, RaftNode>>>,
+    /// The number of messages that each member has sent.
+    sent: Arc<Mutex<BTreeMap<u64, usize>>>,
 }
 
 impl Network {
@@ -26,6 +28,10 @@ impl Network {
 
     fn get(&self, id: u64) -> Option<RaftNode> {
         self.nodes.lock().get(&id).cloned()
+    }
+
+    fn sent_by(&self, id: u64) -> usize {
+        self.sent.lock().get(&id).copied().unwrap_or_default()
     }
 
     /// The transport for this member.
@@ -48,6 +54,7 @@ impl Transport for MemberTransport {
                 // The member may have stopped.
                 let _ = from.report_snapshot(message.to, arrived);
             }
+            *self.network.sent.lock().entry(self.from).or_default() += 1;
         }
     }
 }
@@ -142,11 +149,14 @@ async fn a_late_member_gets_a_snapshot_while_more_entries_are_committed() {
     leader.shutdown();
 }
 
-/// Two members that run only when they are told to. The first one leads.
-fn manual_pair(network: &Network) -> [(RaftNode, ManualNode, Bytes); 2] {
-    let mut pair = [1, 2].map(|id| {
+type Manual = (RaftNode, ManualNode, Bytes);
+
+/// Members that run only when they are told to. The first one leads.
+fn manual_group<const N: usize>(network: &Network, ids: [u64; N]) -> [Manual; N] {
+    let mut group = ids.map(|id| {
         let mut config = RaftConfig::new(id, "");
-        config.initial_members = [1, 2].map(|id| Peer { id, context: Vec::new() }).into();
+        config.initial_members = ids.map(|id| Peer { id, context: Vec::new() }).into();
+        (config.snapshot_entries, config.keep_entries) = (50, 5);
         let machine = Bytes::default();
         let log = Box::new(MemoryLog::default());
         let (node, mut manual) =
@@ -156,16 +166,84 @@ fn manual_pair(network: &Network) -> [(RaftNode, ManualNode, Bytes); 2] {
         network.put(id, &node);
         (node, manual, machine)
     });
-    pair[0].0.campaign().expect("runs");
+    group[0].0.campaign().expect("runs");
+    run(&mut group);
+    group
+}
+
+/// Runs these members for ten ticks of the first one.
+fn run(group: &mut [Manual]) {
     for _ in 0..10 {
-        pair.iter_mut().for_each(|(_, manual, _)| manual.run_once(false).expect("runs"));
+        for (number, (_, manual, _)) in group.iter_mut().enumerate() {
+            manual.run_once(number == 0).expect("runs");
+        }
     }
-    pair
+}
+
+fn write(group: &mut [Manual], entries: u8) {
+    for number in 0..entries {
+        group[0].0.submit(vec![number], number.into()).expect("runs");
+        run(group);
+    }
+}
+
+#[test]
+fn a_follower_needs_a_snapshot_only_after_a_long_absence() {
+    for (missed, restores) in [(45, 0), (120, 1)] {
+        let network = Network::default();
+        let mut group = manual_group(&network, [1, 2, 3]);
+        write(&mut group, 20);
+        network.nodes.lock().remove(&3);
+        write(&mut group[..2], missed);
+        assert!(group[0].0.status().first > 1, "the leader has compacted its log");
+        network.put(3, &group[2].0);
+        write(&mut group, 2);
+        assert_eq!(group[2].2.applied(), group[0].2.applied());
+        assert_eq!(*group[2].2.restores.lock(), restores, "after {missed} entries");
+    }
+}
+
+#[test]
+fn a_leader_stays_while_its_only_follower_installs_a_snapshot() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let network = Network::default();
+    let mut group = manual_group(&network, [1]);
+    write(&mut group, 60);
+    let [(node, mut leader, state)] = group;
+    let term = node.status().term;
+    let (follower, restored) = start(&network, dir.path(), 2);
+    // The follower's restore waits for this lock.
+    let blocked = restored.restores.lock();
+    drop(node.propose_change(MemberChange::Added { id: 2, context: Vec::new() }));
+    // The leader's clock advances only when the follower has sent something, so the machine's speed does not matter.
+    let mut tick = || {
+        let (sent, deadline) = (network.sent_by(2), Instant::now() + Duration::from_secs(20));
+        leader.run_once(true).expect("runs");
+        while network.sent_by(2) == sent {
+            assert!(Instant::now() < deadline, "the follower is silent");
+            std::thread::yield_now();
+        }
+    };
+    while restored.applied().is_empty() {
+        tick();
+    }
+    let (mut written, mut read) = (node.propose(vec![60]), node.read_index());
+    (0..25).for_each(|_| tick());
+    assert_eq!((node.status().serving, node.status().term), (true, term));
+    assert!(written.try_recv().is_err() && read.try_recv().is_err(), "nothing is confirmed yet");
+
+    drop(blocked);
+    while state.applied().len() == 60 && node.status().serving {
+        tick();
+    }
+    written.try_recv().expect("answered").expect("committed");
+    follower.shutdown();
 }
 
 #[test]
 fn submissions_wait_for_the_previous_commit_and_then_share_a_round() {
-    let [(node, mut leader, state), (_, mut follower, _)] = manual_pair(&Network::default());
+    let [(node, mut leader, state), (_, mut follower, _)] =
+        manual_group(&Network::default(), [1, 2]);
     for number in 1..=4 {
         node.submit(vec![number], number.into()).expect("runs");
         leader.run_once(false).expect("runs");
@@ -179,7 +257,8 @@ fn submissions_wait_for_the_previous_commit_and_then_share_a_round() {
 
 #[test]
 fn a_leader_commits_waiting_submissions_before_it_hands_over() {
-    let [(node, mut leader, state), (next, mut follower, _)] = manual_pair(&Network::default());
+    let [(node, mut leader, state), (next, mut follower, _)] =
+        manual_group(&Network::default(), [1, 2]);
     for number in 1..=2 {
         node.submit(vec![number], number.into()).expect("runs");
         leader.run_once(false).expect("runs");

@@ -390,6 +390,21 @@ impl Member {
         self.raw.store().compaction_point(index, entries_max, bytes_max)
     }
 
+    /// The last entry that each member has acknowledged. Only a leader knows any.
+    pub fn matched_indexes(&self) -> impl Iterator<Item = u64> {
+        let members = self.raw.raft.prs().iter().filter(|_| self.is_leader());
+        members.map(|(_, progress)| progress.matched)
+    }
+
+    /// A message that only tells the leader that this member is alive. It acknowledges no entry and confirms no read,
+    /// so it may be sent at any time.
+    pub fn keepalive(&self) -> Option<Message> {
+        let (from, to, term) = (self.id(), self.leader()?, self.term());
+        let mut message = Message { from, to, term, ..Message::default() };
+        message.set_msg_type(MessageType::MsgHeartbeatResponse);
+        Some(message)
+    }
+
     /// Drops the entries up to `upto`, which a snapshot covers. Returns what the log must drop.
     pub fn compact(&mut self, upto: u64) -> Compact {
         Compact { to: self.raw.mut_store().compact(upto), all: false }

@@ -49,7 +49,8 @@ pub struct RaftConfig {
     pub snapshot_entries: u64,
     /// Also takes a snapshot after this many bytes of entries.
     pub snapshot_bytes: u64,
-    /// Keeps this many entries before a snapshot for followers that are slightly behind.
+    /// Keeps this many entries before a snapshot for followers that are slightly behind. A leader keeps up to
+    /// `snapshot_entries` if a follower lacks them.
     pub keep_entries: u64,
     /// But keeps no more than this many bytes of them.
     pub keep_bytes: u64,

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::gauges::Gauges;
 use super::inbox::Input;
+use super::keepalive::Keepalive;
 use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
 use super::{Committed, Leadership, Outgoing, RaftConfig, StateMachine, Status, Transport};
@@ -335,6 +336,7 @@ impl Driver {
             if commands.is_empty() {
                 break;
             }
+            let _keepalive = self.keepalive_for(&commands);
             for command in commands {
                 self.execute(command)?;
             }
@@ -352,6 +354,16 @@ impl Driver {
             is_changed
         });
         Ok(())
+    }
+
+    /// Starts a keepalive if these commands install a snapshot. Simulations have no threads, and need none.
+    fn keepalive_for(&self, commands: &[Command]) -> Option<Keepalive> {
+        let installs = commands.iter().any(|command| matches!(command, Command::Restore(_)));
+        if !installs || self.snapshots.is_inline {
+            return None;
+        }
+        let message = outgoing(&self.member.keepalive()?);
+        Some(Keepalive::start(self.transport.clone(), message, self.config.tick))
     }
 
     fn execute(&mut self, command: Command) -> Result<(), RaftError> {
@@ -459,8 +471,12 @@ impl Driver {
         let index = position(&snapshot).index;
         let is_whole = self.snapshots.is_reseal();
         if self.snapshots.is_new(index) || is_whole {
-            let RaftConfig { keep_entries, keep_bytes, .. } = self.config;
-            let upto = self.member.compaction_point(index, keep_entries, keep_bytes);
+            let RaftConfig { keep_entries, keep_bytes, snapshot_entries, .. } = self.config;
+            let usual = self.member.compaction_point(index, keep_entries, keep_bytes);
+            // A follower that was away briefly catches up much faster from the log than from a snapshot.
+            let earliest = self.member.compaction_point(index, snapshot_entries, keep_bytes);
+            let followers = self.member.matched_indexes().filter(|matched| *matched >= earliest);
+            let upto = followers.fold(usual, u64::min);
             let compact = Some(self.member.compact(upto));
             let hard_state = self.unflushed.take();
             let entries = if is_whole { self.member.window_entries() } else { Vec::new() };
