@@ -6,11 +6,13 @@
 
 pub mod command;
 pub mod member;
+mod options;
 pub mod window;
 
 #[cfg(test)]
 mod tests;
 
 pub use command::{Command, Persist};
-pub use member::{Member, MemberOptions};
+pub use member::Member;
+pub use options::MemberOptions;
 pub use window::Window;
