@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ipnet::{Ipv4Net, Ipv6Net};
 use parking_lot::Mutex;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::ipam::Ipam;
 use crate::ports::{PortError, PortTable};
@@ -44,6 +45,8 @@ pub(super) struct Allocations {
 #[derive(Debug)]
 struct Endpoint {
     attachment: Attachment,
+    /// The attachment for the state file, which every change of another endpoint writes again.
+    json: Arc<RawValue>,
     sockets: Sockets,
 }
 
@@ -258,8 +261,10 @@ impl Allocations {
         published
     }
 
-    pub(super) fn record(&self, subnet: Ipv4Net) -> Record {
-        Record::new(subnet, self.attachments())
+    pub(super) fn record(&self, subnet: Ipv4Net) -> Record<Arc<RawValue>> {
+        let endpoints =
+            self.endpoints.iter().map(|(id, endpoint)| (id.clone(), endpoint.json.clone()));
+        Record::new(subnet, endpoints.collect())
     }
 
     fn plan_address(&mut self, requested: Option<Ipv4Addr>) -> Result<Ipv4Addr> {
@@ -343,7 +348,8 @@ impl Allocations {
 
     fn insert(&mut self, container_id: &str, attachment: Attachment, sockets: Sockets) {
         self.note_change(&attachment);
-        self.endpoints.insert(container_id.into(), Endpoint { attachment, sockets });
+        let json = to_raw_value(&attachment).expect("an attachment has only plain fields").into();
+        self.endpoints.insert(container_id.into(), Endpoint { attachment, json, sockets });
     }
 
     fn note_change(&mut self, attachment: &Attachment) {

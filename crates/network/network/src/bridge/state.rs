@@ -20,18 +20,18 @@ use super::Attachment;
 /// The version of the format. Files with another version are ignored.
 const VERSION: u32 = 1;
 
-/// The file's content.
+/// The file's content. `E` is an [`Attachment`], or the JSON text of one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct Record<E = Attachment> {
     version: u32,
     pub(crate) subnet: Ipv4Net,
     /// Unused, but version 1 of the format requires it.
     cursor: Ipv4Addr,
-    pub(crate) endpoints: BTreeMap<String, Attachment>,
+    pub(crate) endpoints: BTreeMap<String, E>,
 }
 
-impl Record {
-    pub(crate) fn new(subnet: Ipv4Net, endpoints: Vec<(String, Attachment)>) -> Self {
+impl<E> Record<E> {
+    pub(crate) fn new(subnet: Ipv4Net, endpoints: Vec<(String, E)>) -> Self {
         let cursor = subnet.addr();
         Self { version: VERSION, subnet, cursor, endpoints: endpoints.into_iter().collect() }
     }
@@ -70,7 +70,7 @@ impl StateFile {
     }
 
     /// Replaces the file with the record.
-    pub(crate) fn save(&self, record: impl FnOnce() -> Record) -> Result<()> {
+    pub(crate) fn save<E: Serialize>(&self, record: impl FnOnce() -> Record<E>) -> Result<()> {
         let _saving = self.saving.lock();
         let write = || {
             let text = serde_json::to_vec(&record())?;
