@@ -5,6 +5,7 @@ pub(crate) mod entry;
 pub(crate) mod esp;
 mod holders;
 mod ingress;
+mod members;
 mod mixed_ingress;
 mod names;
 mod recipients;
@@ -30,6 +31,7 @@ pub(crate) use balancing::{LostBackends, router_address};
 use entry::{Key, PlanEntry, Value};
 pub(crate) use holders::Holders;
 pub(crate) use ingress::{HostLink, Port, answering_ports};
+pub(crate) use members::Members;
 pub use recipients::published_mac;
 use sets::{Field, HAIRPINS};
 
@@ -56,7 +58,7 @@ impl<'a> Plan<'a> {
         let second = self.locals.values().flat_map(|local| &local.routing.second_addresses);
         let addresses = self.network.endpoints.keys().chain(self.locals.keys()).chain(second);
         let balancers = self.peers.keys().filter_map(|number| self.balancer(*number));
-        let services = self.network.services.keys().cloned().map(Part::Service);
+        let services = self.network.services.keys().flat_map(|id| Part::of_service(id));
         let peers = self.peers.keys().copied().map(Part::Peer);
         addresses
             .copied()
@@ -77,6 +79,7 @@ impl<'a> Plan<'a> {
                 .collect(),
             Part::Endpoint(address) => self.endpoint_entries(*address),
             Part::Service(id) => self.service_entries(id),
+            Part::StartedTasks(_) => Vec::new(),
         }
     }
 

@@ -178,7 +178,7 @@ impl OverlayState {
             }
             let updated = match outdated {
                 Outdated::Parts(parts) if !self.failures.contains_key(&id) => {
-                    self.update(&id, &parts).or_else(|error| {
+                    self.update(&id, parts).or_else(|error| {
                         tracing::info!(network.id = %id, error = causes(&error), "a change failed");
                         self.synchronize(&id)
                     })
@@ -218,7 +218,7 @@ impl OverlayState {
             && self.shared.locals(id).is_empty()
     }
 
-    fn update(&mut self, id: &str, parts: &BTreeSet<Part>) -> Result<()> {
+    fn update(&mut self, id: &str, mut parts: BTreeSet<Part>) -> Result<()> {
         let Some(router) = self.routers.get_mut(id) else { return self.synchronize(id) };
         let definition = router.definition.clone();
         let locals = self.shared.locals(id);
@@ -231,9 +231,9 @@ impl OverlayState {
                 self.esp.update(&self.view)?;
             }
         }
-        self.filter.update(id, &plan, parts)?;
-        router.update(&plan, parts)?;
-        self.zone_changes.push(plan.zone_change(id, parts));
+        self.filter.update(id, &plan, &parts)?;
+        router.update(&plan, &mut parts)?;
+        self.zone_changes.push(plan.zone_change(id, &parts));
         if definition.is_ingress {
             self.publish_ports(id, false)?;
         }

@@ -38,6 +38,14 @@ pub(crate) enum Part {
     Peer(NodeNumber),
     Endpoint(Ipv4Addr),
     Service(ServiceId),
+    /// The record of `peers.SERVICE`.
+    StartedTasks(ServiceId),
+}
+
+impl Part {
+    pub(crate) fn of_service(id: &str) -> [Self; 2] {
+        [Self::Service(id.into()), Self::StartedTasks(id.into())]
+    }
 }
 
 /// What must be planned again on one network.
@@ -180,13 +188,13 @@ impl OverlayView {
         let mut parts = Vec::new();
         for service in update.removed_services {
             network.services.remove(&service);
-            parts.push(Part::Service(service.into()));
+            parts.extend(Part::of_service(&service));
         }
         for address in update.removed_endpoints {
             parts.extend(network.remove_endpoint(address.into()));
         }
         for service in update.services {
-            parts.push(Part::Service(service.id.as_str().into()));
+            parts.extend(Part::of_service(&service.id));
             network.services.insert(service.id.as_str().into(), service);
         }
         for endpoint in update.endpoints {
@@ -224,15 +232,10 @@ impl NetworkView {
         self.endpoints_on(node).next().is_some()
     }
 
-    /// The parts that depend on the endpoint with this address.
+    /// The parts that depend on the endpoint with this address. [`crate::plan::Members`] adds those of its service.
     pub(crate) fn parts_of(&self, address: Ipv4Addr) -> Vec<Part> {
-        let others = self.endpoints.get(&address).into_iter().flat_map(|endpoint| {
-            [
-                Part::Service(endpoint.service_id.as_str().into()),
-                Part::Peer(NodeNumber::of(endpoint.node)),
-            ]
-        });
-        others.chain([Part::Endpoint(address)]).collect()
+        let node = self.endpoints.get(&address).map(|it| Part::Peer(NodeNumber::of(it.node)));
+        node.into_iter().chain([Part::Endpoint(address)]).collect()
     }
 
     fn remove_endpoint(&mut self, address: Ipv4Addr) -> Vec<Part> {
@@ -289,7 +292,6 @@ mod tests {
         let parts = |parts: &[Part]| Some(Outdated::Parts(parts.iter().cloned().collect()));
         let address = || Part::Endpoint(7.into());
         let node = |number| Part::Peer(NodeNumber(number));
-        let service = |id: &str| Part::Service(id.into());
         let with_peer = |peer| Frame { peers: vec![peer], ..Frame::default() };
         let removal = NetworkUpdate { removed_endpoints: vec![7], ..with_endpoints("net", vec![]) };
         for (frame, expect) in [
@@ -301,10 +303,10 @@ mod tests {
             (with_peer(peer(2, "192.0.2.9")), parts(&[node(2), address()])),
             (with_peer(peer(3, "192.0.2.3")), parts(&[node(3)])),
             (Frame { removed_peers: vec![2], ..Frame::default() }, parts(&[node(2), address()])),
-            (frame_of(removal), parts(&[node(2), address(), service("web")])),
+            (frame_of(removal), parts(&[node(2), address()])),
             (
                 frame_of(with_endpoints("net", vec![endpoint(7, "db", 3)])),
-                parts(&[node(2), node(3), address(), service("web"), service("db")]),
+                parts(&[node(2), node(3), address()]),
             ),
             (frame_of(with_endpoints("unknown", vec![endpoint(7, "db", 3)])), None),
         ] {

@@ -17,7 +17,7 @@ use crate::definition::Definition;
 use crate::plan::entry::{Difference, Entries, Key, PlanEntry, Value};
 use crate::plan::ruleset::{self, LINK_PREFIX};
 use crate::plan::sets::{SHORTCUTS, Set};
-use crate::plan::{Holders, LostBackends, Plan, TUNNEL, tracking};
+use crate::plan::{Holders, LostBackends, Members, Plan, TUNNEL, tracking};
 use crate::view::Part;
 
 /// A router that is set up. Dropping it leaves the kernel as it is.
@@ -36,6 +36,7 @@ pub(crate) struct Router {
     /// What the kernel has.
     entries: BTreeMap<Part, Vec<PlanEntry>>,
     holders: Holders,
+    members: Members,
     /// The entries of [`tracking::exemptions`] that the kernel has.
     exemptions: Entries,
 }
@@ -47,7 +48,7 @@ impl Router {
         let (netlink, elements) = netns::run_in(&netns, || (Netlink::open(), Elements::open()))?;
         let netlink = netlink?;
         let elements = elements?;
-        let (links, entries, holders, exemptions) = Default::default();
+        let (links, entries, holders, members, exemptions) = Default::default();
         let inode = netns.metadata().map_or(0, |metadata| metadata.ino());
         Ok(Self {
             netns,
@@ -59,6 +60,7 @@ impl Router {
             links,
             entries,
             holders,
+            members,
             exemptions,
         })
     }
@@ -92,7 +94,9 @@ impl Router {
         }
         let found = self.read()?;
         self.entries.clear();
-        let parts = plan.parts();
+        let mut parts = plan.parts();
+        self.members = Members::default();
+        self.members.follow(plan, &mut parts);
         let (_, planned) = self.replan(plan, &parts);
         if !self.definition.is_ingress {
             self.exemptions = self.read_sets(tracking::SETS)?;
@@ -109,8 +113,10 @@ impl Router {
         Ok(())
     }
 
-    /// Changes the entries of some parts. After an error, only [`Router::synchronize`] helps.
-    pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &BTreeSet<Part>) -> Result<()> {
+    /// Changes the entries of some parts, and adds the parts of services that change with them. After an error, only
+    /// [`Router::synchronize`] helps.
+    pub(crate) fn update(&mut self, plan: &Plan<'_>, parts: &mut BTreeSet<Part>) -> Result<()> {
+        self.members.follow(plan, parts);
         let (old, new) = self.replan(plan, parts);
         self.replace(&old, &new)?;
         let gone = self.holders.follow(plan, parts);

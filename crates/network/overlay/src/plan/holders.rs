@@ -37,7 +37,7 @@ impl Holders {
                     let remote = records.filter(|record| NodeNumber::of(record.node) != plan.own);
                     addresses.extend(remote.map(|record| Ipv4Addr::from(record.address)));
                 }
-                Part::Peer(_) => {}
+                Part::Peer(_) | Part::StartedTasks(_) => {}
             }
         }
         addresses.retain(|address| {

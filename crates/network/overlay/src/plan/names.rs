@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_dns::{Record, Zone, ZoneChange};
-use swarm_proto::endpoints::EndpointRecord;
 use swarm_proto::endpoints::endpoint_record::State;
+use swarm_proto::endpoints::{EndpointRecord, ServiceRecord};
 
 use super::Plan;
 use crate::local::service_recipient;
@@ -31,10 +31,11 @@ impl Plan<'_> {
         for part in parts.into_iter().filter(|_| !self.definition.is_ingress) {
             match part {
                 Part::Peer(_) => {}
+                Part::StartedTasks(id) => set(format!("peers {id}"), self.peers_record(id)),
                 Part::Endpoint(address) => set(address.to_string(), self.endpoint_record(*address)),
                 Part::Service(id) => {
                     let mut records = self.service_records(id).into_iter().flatten();
-                    for kind in ["service", "tasks", "peers"] {
+                    for kind in ["service", "tasks"] {
                         set(format!("{kind} {id}"), records.next());
                     }
                 }
@@ -54,7 +55,7 @@ impl Plan<'_> {
     }
 
     /// Whether a task runs and is wanted, healthy or not.
-    fn has_started(&self, record: &EndpointRecord) -> bool {
+    pub(super) fn has_started(&self, record: &EndpointRecord) -> bool {
         match record.state() {
             State::Draining => false,
             _ if NodeNumber::of(record.node) == self.own => {
@@ -65,12 +66,10 @@ impl Plan<'_> {
         }
     }
 
-    /// The records of `SERVICE`, `tasks.SERVICE` and `peers.SERVICE`. A virtual IP resolves even while its service has no
-    /// task, so that clients can start first.
-    fn service_records(&self, id: &str) -> Option<[Record; 3]> {
-        // A removed service has no name while its tasks stop.
-        let service = self.network.services.get(id).filter(|service| !service.name.is_empty())?;
-        let names = || std::iter::once(&service.name).chain(&service.aliases);
+    /// The records of `SERVICE` and `tasks.SERVICE`. A virtual IP resolves even while its service has no task, so that
+    /// clients can start first.
+    fn service_records(&self, id: &str) -> Option<[Record; 2]> {
+        let service = self.named_service(id)?;
         let addresses = |address: u32| self.definition.addresses(address.into());
         let tasks: Vec<IpAddr> =
             self.serving(id).iter().flat_map(|record| addresses(record.address)).collect();
@@ -78,13 +77,26 @@ impl Plan<'_> {
             0 => tasks.clone(),
             address => addresses(address).collect(),
         };
-        let record = |names, addresses| Record { names, addresses, has_reverse: false };
-        let started = self.network.endpoints_of(id).filter(|record| self.has_started(record));
-        let peers = started.flat_map(|record| addresses(record.address)).collect();
-        Some([
-            record(names().cloned().collect(), own),
-            record(names().map(|name| format!("tasks.{name}")).collect(), tasks),
-            record(names().map(|name| format!("peers.{name}")).collect(), peers),
-        ])
+        Some([record_of("", service, own), record_of("tasks.", service, tasks)])
     }
+
+    /// The record of `peers.SERVICE`.
+    fn peers_record(&self, id: &str) -> Option<Record> {
+        let service = self.named_service(id)?;
+        let started = self.network.endpoints_of(id).filter(|record| self.has_started(record));
+        let addresses = started.flat_map(|record| self.definition.addresses(record.address.into()));
+        Some(record_of("peers.", service, addresses.collect()))
+    }
+
+    /// A removed service has no name while its tasks stop.
+    fn named_service(&self, id: &str) -> Option<&ServiceRecord> {
+        self.network.services.get(id).filter(|service| !service.name.is_empty())
+    }
+}
+
+/// A record for the name and the aliases of a service, each after `prefix`.
+fn record_of(prefix: &str, service: &ServiceRecord, addresses: Vec<IpAddr>) -> Record {
+    let names = std::iter::once(&service.name).chain(&service.aliases);
+    let names = names.map(|name| format!("{prefix}{name}")).collect();
+    Record { names, addresses, has_reverse: false }
 }

@@ -299,6 +299,28 @@ fn a_container_is_gone_once_it_has_ended_or_both_drains_and_is_silent() {
 }
 
 #[test]
+fn a_task_outdates_each_part_of_its_service_once_as_it_starts_and_once_as_it_stops() {
+    let [service, started] = Part::of_service("s1");
+    let mut members = Members::default();
+    for (state, container, expect) in [
+        (State::Starting, None, None),
+        (State::Starting, Some(None), Some(&started)),
+        (State::Starting, Some(Some(true)), Some(&service)),
+        (State::Serving, Some(Some(true)), None),
+        (State::Serving, Some(Some(false)), Some(&service)),
+        (State::Draining, Some(Some(false)), Some(&started)),
+        (State::Draining, None, None),
+    ] {
+        let frame = snapshot(network(false, false), vec![endpoint(5, 1, 1, state)]);
+        let locals = container.map(|is_ready| local(5, is_ready)).into_iter().collect();
+        let mut parts = BTreeSet::from([Part::Endpoint(address(5))]);
+        planned(frame, &locals, |plan| members.follow(&plan, &mut parts));
+        parts.remove(&Part::Endpoint(address(5)));
+        assert_eq!(Vec::from_iter(&parts), Vec::from_iter(expect), "{state:?} {container:?}");
+    }
+}
+
+#[test]
 fn answering_ports_form_ranges() {
     let mut ports = [7, 5, 6, 9, 65535].map(|target| udp(8000 + target % 100, target)).to_vec();
     ports.push(PortConfig { protocol: Protocol::Sctp.into(), ..udp(9000, 8) });
@@ -308,8 +330,10 @@ fn answering_ports_form_ranges() {
 
 fn change() -> impl Strategy<Value = Frame> {
     let state = prop_oneof![Just(State::Starting), Just(State::Serving), Just(State::Draining)];
-    let endpoints = (2..9u8, 1..4u8, 1..5u32, state, 0..3u64).prop_map(|(a, b, c, d, owner)| {
-        EndpointRecord { recipient: owner << 32, ..endpoint(a, b, c, d) }
+    let endpoints = (2..9u8, 1..4u8, 1..5u32, state, 0..3u64, any::<bool>());
+    let endpoints = endpoints.prop_map(|(a, b, c, d, owner, has_started)| {
+        let ports = vec![udp(8000 + u32::from(b), if has_started { 80 } else { 81 })];
+        EndpointRecord { recipient: owner << 32, has_started, ports, ..endpoint(a, b, c, d) }
     });
     let some = |range: std::ops::Range<u8>| proptest::collection::vec(range, 0..2);
     let parts = (proptest::collection::vec(endpoints, 0..4), some(2..9), some(1..4), some(1..4));
@@ -331,28 +355,36 @@ fn change() -> impl Strategy<Value = Frame> {
 }
 
 proptest! {
-    #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), cases: 64, failure_persistence: None, ..Config::default() })]
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), cases: 256, failure_persistence: None, ..Config::default() })]
 
     /// Planning only the outdated parts gives what planning everything gives, and so does a daemon that reads the journal.
     #[test]
     fn changes_add_up_to_the_whole(
         is_ingress: bool,
         has_ipv6: bool,
-        frames in proptest::collection::vec(change(), 1..20),
+        // Each frame comes with a container here that is attached, changes its readiness, or is detached.
+        steps in proptest::collection::vec((change(), 2..9u8, any::<Option<Option<bool>>>()), 1..20),
     ) {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("journal");
         let (mut journal, mut view) = Journal::open(path.clone());
-        let locals = [local(2, None), local(3, Some(true))].into();
+        let mut locals = Locals::new();
+        let mut members = Members::default();
         let mut entries = BTreeMap::new();
-let mut zone = swarm_dns::Zone::new();
-        for frame in [snapshot(network(is_ingress, has_ipv6), Vec::new())].into_iter().chain(frames) {
-            let outdated = journal.apply(&mut view, frame).0.remove(ID).expect("a change");
+        let mut zone = swarm_dns::Zone::new();
+        let first = (snapshot(network(is_ingress, has_ipv6), Vec::new()), 2, Some(None));
+        for (frame, last, container) in [first].into_iter().chain(steps) {
+            let mut changes = journal.apply(&mut view, frame);
+            locals.remove(&address(last));
+            locals.extend(container.map(|is_ready| local(last, is_ready)));
+            changes.add(ID, view.networks[ID].parts_of(address(last)));
+            let outdated = changes.0.remove(ID).expect("a change");
             with_plan(&view, &locals, |plan| {
-                let parts = match outdated {
+                let mut parts = match outdated {
                     Outdated::Parts(parts) => parts,
                     Outdated::All => plan.parts(),
                 };
+                members.follow(&plan, &mut parts);
                 entries.extend(parts.iter().map(|part| (part.clone(), plan.entries(part))));
                 let change = plan.zone_change(ID, &parts);
                 zone.retain(|key, _| !change.removed.contains(key));
