@@ -1,6 +1,6 @@
 //! Runs the selected measurements, one after the other.
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 
 use crate::journal::Journal;
 use crate::measure::network::{changes, tcp};
@@ -16,12 +16,35 @@ struct Run<'a> {
     arguments: &'a Arguments,
     journal: Option<Journal>,
     table: Table,
+    /// Set for a dry run, which only collects the names of the measurements.
+    names: Option<Vec<String>>,
 }
 
 /// Returns the results in the order of the published table.
 pub(crate) fn measure(arguments: &Arguments) -> Result<Table> {
+    check_selection(arguments)?;
     let journal = arguments.publish.then(Journal::open).transpose()?;
-    let mut run = Run { arguments, journal, table: Table::default() };
+    let mut run = Run { arguments, journal, table: Table::default(), names: None };
+    all_steps(&mut run)?;
+    Ok(run.table)
+}
+
+/// Refuses an `--only` that selects nothing.
+fn check_selection(arguments: &Arguments) -> Result<()> {
+    let mut dry =
+        Run { arguments, journal: None, table: Table::default(), names: Some(Vec::new()) };
+    all_steps(&mut dry)?;
+    let names = dry.names.unwrap_or_default();
+    for only in &arguments.only {
+        if !names.iter().any(|name| name.contains(only)) {
+            bail!("no measurement has {only:?} in its name; the names are {}", names.join(", "));
+        }
+    }
+    Ok(())
+}
+
+fn all_steps(run: &mut Run<'_>) -> Result<()> {
+    let arguments = run.arguments;
     run.alone(executable::NAME, executable::measure)?;
     for suite in &SUITES {
         run.suite(suite)?;
@@ -37,8 +60,7 @@ pub(crate) fn measure(arguments: &Arguments) -> Result<Table> {
     run.alone(sharing::FAN_OUT, sharing::from_one_registry)?;
     run.alone(in_memory::NAME, in_memory::scheduler)?;
     run.alone(pool::NAME, pool::measure)?;
-    run.alone(register::NAME, register::measure)?;
-    Ok(run.table)
+    run.alone(register::NAME, register::measure)
 }
 
 impl Run<'_> {
@@ -82,6 +104,10 @@ impl Run<'_> {
     }
 
     fn step(&mut self, name: &str, measure: impl FnOnce() -> Vec<Row>) -> Result<()> {
+        if let Some(names) = &mut self.names {
+            names.push(name.to_owned());
+            return Ok(());
+        }
         if !self.arguments.selects(name) {
             return Ok(());
         }
@@ -96,5 +122,22 @@ impl Run<'_> {
         }
         self.table.extend(rows);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[test]
+    fn each_word_must_select_a_measurement() {
+        let check = |word| {
+            check_selection(&Arguments::parse_from(["bench", "--only", "exec", "--only", word]))
+        };
+        assert!(check("managers").is_ok());
+        let error = check("mangers").expect_err("a typo").to_string();
+        assert!(error.contains("\"mangers\"") && error.contains("managers-leader"), "{error}");
     }
 }

@@ -16,6 +16,8 @@ use crate::usage::Usage;
 pub(crate) const RUN: &str = "run and remove a container";
 pub(crate) const EXEC: &str = "exec";
 const ROUNDS: usize = 20;
+/// Twenty rounds would be over in a moment, which one disturbance can fill.
+const EXEC_ROUNDS: usize = 200;
 /// A round takes Docker two seconds or more.
 const STATS_ROUNDS: usize = 3;
 const MANY: usize = 200;
@@ -59,7 +61,7 @@ pub(super) fn exec(side: &mut Side) -> Result<Vec<Samples>> {
         side.manager()?.post(&format!("/exec/{exec}/start"), &json!({}))?;
         client.get(&format!("/exec/{exec}/json"))
     };
-    let values = time(ROUNDS, round, |exec| {
+    let values = time(EXEC_ROUNDS, round, |exec| {
         ensure!(exec["ExitCode"] == 0 && exec["Running"] == false, "the exec failed: {exec}");
         Ok(())
     })?;

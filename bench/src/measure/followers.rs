@@ -13,6 +13,7 @@ use crate::api::Client;
 use crate::crowd::Crowd;
 use crate::follower::Arrivals;
 use crate::interrupt::wait;
+use crate::rounding::{count, number};
 use crate::service::{Service, spec};
 use crate::side::Side;
 
@@ -66,14 +67,15 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
         crowd.finish()?.iter().map(|it| largest_lag(it, &probes)).collect::<Result<Vec<_>>>()?;
 
     let largest = |values: &[f64]| vec![values.iter().copied().fold(0.0, f64::max)];
-    let figure = "redeploy with followers: largest peak of a manager, resident";
+    let figure = "redeploy: largest peak of a manager, resident";
     let mut memory = Samples::new(figure, Goal::Megabytes(300.0), largest(&peaks));
-    memory.note = Some(format!("the managers: {peaks:.0?} MB"));
-    let figure = "redeploy with followers: largest lag of a follower";
+    let peaks: Vec<_> = peaks.iter().copied().map(number).collect();
+    memory.note = Some(format!("the managers had {} MB", peaks.join(", ")));
+    let figure = "redeploy: largest lag of a simulated node";
     let mut lag = Samples::new(figure, Goal::Seconds(1.0), largest(&lags));
     let tasks = services.len() * TASKS_PER_SERVICE;
-    let probes = probes.len();
-    let note = format!("{} followers, {tasks} tasks in {elapsed:.1?}, {probes} probes", lags.len());
+    let [tasks, nodes] = [tasks, lags.len()].map(|it| count(it as f64));
+    let note = format!("{tasks} tasks on {nodes} nodes took {} s", number(elapsed.as_secs_f64()));
     lag.note = Some(note);
     Ok(vec![memory, lag])
 }

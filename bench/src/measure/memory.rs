@@ -28,7 +28,10 @@ pub(super) fn at_rest(side: &mut Side) -> Result<Vec<Samples>> {
         let total = parts.iter().map(|(_, size)| size).sum();
         let mut samples = Samples::new(figure, Goal::Megabytes(most), vec![total]);
         if parts.len() > 1 {
-            let parts: Vec<_> = parts.iter().map(|(name, mb)| format!("{name} {mb:.1}")).collect();
+            let parts: Vec<_> = parts
+                .iter()
+                .map(|(name, mb)| format!("{name} {} MB", crate::rounding::number(*mb)))
+                .collect();
             samples.note = Some(parts.join(", "));
         }
         anyhow::Ok(samples)

@@ -109,6 +109,7 @@ impl<'a> Overlay<'a> {
 /// The ratio of two paths in each round, with the medians of both as a note.
 fn share(figure: &'static str, least: f64, own: &[f64], base: &[f64], unit: &str) -> Samples {
     let values = own.iter().zip(base).map(|(own, base)| own / base).collect();
-    let note = format!("{:.0} against {:.0} {unit}", median_of(own), median_of(base));
+    let [own, base] = [own, base].map(|values| crate::rounding::number(median_of(values)));
+    let note = format!("medians of {own} and {base} {unit}");
     Samples { figure, goal: Goal::Share(least), values, note: Some(note) }
 }

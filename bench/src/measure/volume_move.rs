@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::{Goal, Samples};
 use crate::process::Process;
+use crate::rounding;
 use crate::service::{Service, spec};
 use crate::side::Side;
 
@@ -74,7 +75,8 @@ pub(super) fn measure(side: &mut Side) -> Result<Vec<Samples>> {
 
     let figure =
         "moving a volume of 2 GB and 100,000 files, of which 1 % changes: the task is down";
-    let note = Some(format!("{files} files; the whole move took {whole:.1?}"));
+    let (files, whole) = (rounding::count(files as f64), rounding::number(whole.as_secs_f64()));
+    let note = Some(format!("moving {files} files took {whole} s in all"));
     Ok(vec![
         Samples { note, ..Samples::new(figure, Goal::Seconds(3.0), vec![started - stopped]) },
         Samples::new(
