@@ -34,7 +34,7 @@ pub(super) fn encode(
     out.extend_from_slice(b"\"}\n");
 }
 
-/// Escapes bytes like Go's encoder for this driver. Invalid UTF-8 becomes U+FFFD.
+/// Escapes bytes like Go's encoder for this driver. Each byte of invalid UTF-8 becomes U+FFFD.
 fn escape(bytes: &[u8], out: &mut Vec<u8>) {
     // This check is several times as fast as the search for invalid parts.
     if let Ok(text) = str::from_utf8(bytes) {
@@ -42,7 +42,7 @@ fn escape(bytes: &[u8], out: &mut Vec<u8>) {
     }
     for chunk in bytes.utf8_chunks() {
         escape_text(chunk.valid(), out);
-        if !chunk.invalid().is_empty() {
+        for _ in chunk.invalid() {
             out.extend_from_slice(b"\\ufffd");
         }
     }
@@ -100,9 +100,12 @@ mod tests {
     #[test]
     fn escapes_as_docker_does() {
         let mut out = Vec::new();
-        escape(b"a\"\\\n\x01<\xff\xc3\xa9", &mut out);
+        escape(b"a\"\\\n\x01<\xff\xe2\x82\xc3\xa9", &mut out);
         escape("€\u{2028}".as_bytes(), &mut out);
-        assert_eq!(String::from_utf8_lossy(&out), r#"a\"\\\n\u0001\u003c\ufffdé€\u2028"#);
+        assert_eq!(
+            String::from_utf8_lossy(&out),
+            r#"a\"\\\n\u0001\u003c\ufffd\ufffd\ufffdé€\u2028"#
+        );
     }
 
     #[test]
