@@ -11,6 +11,7 @@ mod entry;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 pub(super) use self::entry::Stream;
@@ -24,6 +25,8 @@ pub(super) struct JsonLog {
     path: PathBuf,
     file: File,
     size_bytes: u64,
+    /// The file ends within an entry, after a killed shim or a power cut. Readers skip that line, so it must end first.
+    is_torn: bool,
     size_bytes_max: u64,
     files_max: u32,
     /// Whole entries that wait for [`JsonLog::flush`].
@@ -49,6 +52,11 @@ impl JsonLog {
     pub(super) fn open(path: &Path, size_bytes_max: u64, files_max: u32) -> io::Result<Self> {
         let file = append(path)?;
         let size_bytes = file.metadata()?.len();
+        let mut last = [b'\n'];
+        if let Some(position) = size_bytes.checked_sub(1) {
+            file.read_at(&mut last, position)?;
+        }
+        let is_torn = last != [b'\n'];
         let files_max = files_max.max(1);
         let path = path.to_owned();
         let lost = Lost::default();
@@ -56,6 +64,7 @@ impl JsonLog {
             path,
             file,
             size_bytes,
+            is_torn,
             size_bytes_max,
             files_max,
             batch: Vec::new(),
@@ -115,6 +124,10 @@ impl JsonLog {
     /// Writes entries, and rotates the files between them as needed. After an error, `entries` has the unwritten ones.
     fn write(&mut self, entries: &mut &[u8]) -> io::Result<()> {
         while !entries.is_empty() {
+            if self.is_torn {
+                self.size_bytes += write_whole(&mut self.file, b"\n")? as u64;
+                self.is_torn = false;
+            }
             let mut part = whole_entries(entries, self.space_bytes());
             if part.is_empty() {
                 self.rotate()?;
@@ -221,8 +234,7 @@ fn write_whole(file: &mut File, entries: &[u8]) -> io::Result<usize> {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    OpenOptions::new().append(true).create(true).mode(0o640).open(path)
+    OpenOptions::new().read(true).append(true).create(true).mode(0o640).open(path)
 }
 
 #[cfg(test)]
@@ -250,6 +262,22 @@ mod tests {
         assert_eq!(lines.len(), 3, "{text}");
         assert!(lines[1].contains("swarm: 2 lines are missing here: No space left"), "{text}");
         assert!(lines[2].contains("four"), "{text}");
+    }
+
+    #[test]
+    fn an_entry_begins_a_line_however_the_last_shim_has_ended() {
+        for (left, lines) in [("", 0), ("{}\n", 1), ("{}\n{\"log", 2), ("{}\n\0\0", 2)] {
+            let file = tempfile::NamedTempFile::new().expect("temporary file");
+            fs::write(&file, left).expect("write");
+            let mut log = JsonLog::open(file.path(), 0, 1).expect("open");
+            for _ in 0..2 {
+                log.push(Stream::Stdout, b"new\n", 1);
+                log.flush();
+            }
+            let text = fs::read_to_string(&file).expect("log");
+            let are_whole = text.lines().skip(lines).map(|line| line.starts_with(r#"{"log":"new"#));
+            assert_eq!(Vec::from_iter(are_whole), [true; 2], "{text:?}");
+        }
     }
 
     #[test]
