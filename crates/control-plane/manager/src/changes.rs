@@ -43,10 +43,8 @@ pub(crate) async fn report(store: Store, raft: RaftNode, listener: mpsc::Sender<
 
 /// Whether this member has applied everything committed so far. Waits until there is a leader.
 async fn has_caught_up(raft: &RaftNode, backoff: &mut Backoff) -> bool {
-    let mut status = raft.watch();
-    let leads = status.wait_for(|status| status.leader.is_some()).await.is_ok();
-    let Some(index) = commit_index(raft, backoff).await else { return false };
-    leads && status.wait_for(|status| status.applied >= index).await.is_ok()
+    let has_leader = raft.watch().wait_for(|status| status.leader.is_some()).await.is_ok();
+    has_leader && commit_index(raft, backoff).await.is_some()
 }
 
 /// The result of the first request that ends. A leader drops requests until it has committed an entry of its term, and

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -270,4 +272,34 @@ fn a_leader_commits_waiting_submissions_before_it_hands_over() {
     }
     assert!(next.status().serving);
     assert_eq!(state.applied(), [1, 2]);
+}
+
+/// Records a member's status at the moment when it is woken, as a waiter on another core may see it.
+struct StatusProbe {
+    node: RaftNode,
+    applied: OnceLock<u64>,
+}
+
+impl Wake for StatusProbe {
+    fn wake(self: Arc<Self>) {
+        self.applied.get_or_init(|| self.node.status().applied);
+    }
+}
+
+#[test]
+fn the_status_is_current_when_a_read_is_answered() {
+    let mut group = manual_group(&Network::default(), [1, 2, 3]);
+    let reader = group[2].0.clone();
+    let mut read = reader.read_index();
+    let probe = Arc::new(StatusProbe { node: reader, applied: OnceLock::new() });
+    let waker = Waker::from(probe.clone());
+    assert!(Pin::new(&mut read).poll(&mut Context::from_waker(&waker)).is_pending());
+
+    // The reader gets an entry's commit and its answer together.
+    write(&mut group[..2], 1);
+    group[2].1.run_once(false).expect("runs");
+    run(&mut group[..2]);
+    run(&mut group);
+    let index = read.try_recv().expect("answered").expect("confirmed");
+    assert_eq!(probe.applied.get(), Some(&index));
 }

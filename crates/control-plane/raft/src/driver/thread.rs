@@ -328,7 +328,7 @@ impl Driver {
         }
     }
 
-    /// Executes commands until there are none, then answers reads, starts a due snapshot and publishes the status.
+    /// Executes commands until there are none, then starts a due snapshot, publishes the status and answers reads.
     fn pump(&mut self) -> Result<(), RaftError> {
         loop {
             self.note_leadership();
@@ -341,7 +341,6 @@ impl Driver {
                 self.execute(command)?;
             }
         }
-        self.reads.settle(self.member.applied_index(), self.ticks, self.serving_term());
         if self.snapshots.is_due(self.member.applied_index(), &self.config) {
             // The body follows later. Index, term and members belong to the state that is captured here.
             let head = self.member.snapshot_of(Vec::new());
@@ -353,6 +352,8 @@ impl Driver {
             *status = next;
             is_changed
         });
+        // A reader may look at the status as soon as it has its answer.
+        self.reads.settle(self.member.applied_index(), self.ticks, self.serving_term());
         Ok(())
     }
 
