@@ -8,6 +8,7 @@ mod exec_request;
 
 use std::collections::HashMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,8 +140,12 @@ impl Execs {
         }
         exec.publish(&self.events, &container, "exec_start", None);
         let directory = exec.directory(&container);
+        let main_pid = container.read(|record| record.state.pid);
         let started = self.launch_exec(&exec, &container, &directory, size, detach).await;
-        started.map_err(|(error, exit_code)| {
+        started.map_err(|failure| {
+            // Any step fails if the container ends meanwhile, and the record shows that only after the clean-up.
+            let (error, exit_code) =
+                if has_ended(main_pid) { (not_running(&container), 126) } else { failure };
             let _ = fs::remove_dir_all(&directory);
             exec.end(exit_code);
             error
@@ -346,8 +351,18 @@ pub(crate) fn require_running(container: &Container) -> Result<()> {
             "Container {} is restarting, wait until the container is running",
             container.id
         ))),
-        _ => Err(Error::conflict(format!("Container {} is not running", container.id))),
+        _ => Err(not_running(container)),
     }
+}
+
+fn not_running(container: &Container) -> Error {
+    Error::conflict(format!("Container {} is not running", container.id))
+}
+
+/// Whether a process has left its namespaces, which happens before it is reaped.
+fn has_ended(pid: i32) -> bool {
+    fs::read_link(format!("/proc/{pid}/ns/mnt"))
+        .is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 /// Looks up the user of an exec in the container's files.

@@ -87,6 +87,20 @@ fn an_exec_ends_with_its_shim() {
     assert_eq!(daemon.inspect(&container, "{{.State.Status}}"), "running");
 }
 
+#[test]
+fn an_exec_names_the_end_of_its_container_before_the_shim_has_reported_it() {
+    let Some(daemon) = start() else { return };
+    let container = daemon.docker(&["run", "--detach", IMAGE, "sleep", "1000"]).ok();
+    let process = process_of(&daemon, &container);
+    let shim = parent(process);
+    kill(shim, Signal::SIGSTOP).expect("stop");
+    kill(process, Signal::SIGKILL).expect("kill");
+    wait_until(PATIENCE, "its end", || fs::read_link(format!("/proc/{process}/ns/mnt")).err());
+    let exec = daemon.docker(&["exec", &container, "true"]);
+    kill(shim, Signal::SIGCONT).expect("continue");
+    assert_eq!((exec.status, exec.stdout), (126, format!("Container {container} is not running")));
+}
+
 fn start() -> Option<Daemon> {
     let daemon = can_run().then(|| Daemon::start(Lab::new().host("node"), &[]))?;
     load_image(&daemon);
