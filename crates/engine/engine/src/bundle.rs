@@ -174,6 +174,7 @@ impl Bundles {
             // Clients may ask for the log before the shim has opened it. If this fails, the shim tries again.
             let _ = fs::File::options().append(true).create(true).mode(0o640).open(path);
         }
+        let lost_log_lines = container.saved_exit().map_or(0, |exit| exit.lost_log_lines);
         let exit_path = container.exit_path();
         let _ = fs::remove_dir_all(&container.bundle);
         let _ = fs::remove_file(&exit_path);
@@ -190,6 +191,7 @@ impl Bundles {
             log_size_bytes_max: rotation.size_bytes_max,
             log_files_max: rotation.files_max,
             log_compress: rotation.compress,
+            lost_log_lines,
             log_attributes: log_attributes::written(record),
             log_forwarding: log_config::forwarding(record, &self.plugins)?,
             exit_path,

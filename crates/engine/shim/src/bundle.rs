@@ -46,6 +46,9 @@ pub struct ShimConfig {
     /// Whether rotated log files are compressed.
     #[serde(default)]
     pub log_compress: bool,
+    /// The number of lines that the previous run lost and could not report in the log.
+    #[serde(default)]
+    pub lost_log_lines: u64,
     /// The JSON object that each line of the log has as `attrs`.
     #[serde(default)]
     pub log_attributes: Option<String>,

@@ -75,6 +75,12 @@ impl JsonLog {
         })
     }
 
+    /// Takes over the missing lines that the previous run could not report.
+    pub(super) fn inherit_lost(&mut self, lines: u64) {
+        let reason = "the log could not be written when the previous run ended".to_owned();
+        self.lost = Lost { lines, reason };
+    }
+
     /// Adds one piece of output, with its newline if it ends a line.
     pub(super) fn push(&mut self, stream: Stream, piece: &[u8], nanos: u64) {
         self.report_lost(nanos);

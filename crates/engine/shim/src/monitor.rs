@@ -483,6 +483,7 @@ fn open_log(path: &Path, config: &ShimConfig) -> Option<JsonLog> {
     let mut log = JsonLog::open(path, config.log_size_bytes_max, config.log_files_max).ok()?;
     log.attributes.clone_from(&config.log_attributes);
     log.compresses = config.log_compress;
+    log.inherit_lost(config.lost_log_lines);
     Some(log)
 }
 

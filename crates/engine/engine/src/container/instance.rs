@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarm_base::error::Result;
 use swarm_events::EventBus;
 use swarm_files::overlay::Overlay;
+use swarm_shim::ExitRecord;
 use tokio::sync::watch;
 
 use super::attacher::Attacher;
@@ -204,6 +205,11 @@ impl Container {
     /// Where the shim leaves the exit record.
     pub(crate) fn exit_path(&self) -> PathBuf {
         self.directory.join("exit.json")
+    }
+
+    /// What the shim has recorded about the end of the last run.
+    pub(crate) fn saved_exit(&self) -> Option<ExitRecord> {
+        serde_json::from_slice(&std::fs::read(self.exit_path()).ok()?).ok()
     }
 
     /// Publishes an event about this container with Docker's attributes.

@@ -53,3 +53,34 @@ async fn a_log_reports_how_many_lines_a_full_disk_lost() {
     assert_eq!(numbers.last().copied(), Some(numbers.len() as u64 + lost));
     engine.remove("talker", true, true).await.expect("remove");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_run_reports_the_lines_that_a_container_lost_at_its_end() {
+    let Some(fixture) = Fixture::open().await else { return };
+    let directory = fixture.directory.path().join("small");
+    std::fs::create_dir(&directory).expect("directory");
+    let disk = Disk::small(directory.join("data"));
+    let engine = open(&directory).await;
+    import_busybox(&engine).await;
+    let script = "until [ -e /dev/go ]; do sleep 0.01; done; seq 1000";
+    let body = ContainerCreateBody { cmd: sh(script), ..body(HostConfig::default()) };
+    engine.create(Some("talker".to_owned()), body).await.expect("create");
+
+    let filler = disk.0.join("filler");
+    for is_full in [true, false, false] {
+        engine.start("talker").await.expect("start");
+        if is_full {
+            std::io::copy(&mut std::io::repeat(0), &mut append(&filler)).expect_err("a full disk");
+        }
+        std::fs::write(format!("/proc/{}/root/dev/go", pid(&engine, "talker")), "").expect("write");
+        wait(&engine, "talker").await;
+        std::fs::write(&filler, "").expect("truncate");
+    }
+
+    assert_eq!(numbers(&engine).await.len(), 2000);
+    assert_eq!(
+        logs(&engine, "talker", LogSource::Stderr).await.trim_end(),
+        "swarm: 1000 lines are missing here: the log could not be written when the previous run ended"
+    );
+    engine.remove("talker", true, true).await.expect("remove");
+}

@@ -18,11 +18,6 @@ use crate::shim_client::ShimEnd;
 /// Exit code of a container whose shim was lost, as in Docker.
 const LOST_EXIT_CODE: i32 = 255;
 
-/// What the shim has recorded about the end of the container's last run.
-fn saved_exit(container: &Container) -> Option<ExitRecord> {
-    serde_json::from_slice(&fs::read(container.exit_path()).ok()?).ok()
-}
-
 impl Engine {
     /// Waits in the background until a running container ends.
     pub(crate) fn watch(&self, container: Arc<Container>, end: ShimEnd, pid: i32) {
@@ -106,14 +101,14 @@ impl Engine {
     pub fn was_lost(&self, reference: &str) -> bool {
         self.container(reference).is_ok_and(|container| {
             let exit_code = container.read(|record| record.state.exit_code);
-            exit_code == LOST_EXIT_CODE && saved_exit(&container).is_none()
+            exit_code == LOST_EXIT_CODE && container.saved_exit().is_none()
         })
     }
 
     /// The exit record that the shim saved. If there is none, the shim was lost, and this kills the rest of its
     /// container.
     fn exit_record(&self, container: &Container, pid: i32) -> ExitRecord {
-        let saved = saved_exit(container).filter(|record| record.pid == pid);
+        let saved = container.saved_exit().filter(|record| record.pid == pid);
         saved.unwrap_or_else(|| {
             tracing::warn!(container.id = %container.id, "the container's shim was lost");
             self.inner.machine.cgroups.kill(&container.cgroup);
