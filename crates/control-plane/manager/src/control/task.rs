@@ -1,5 +1,7 @@
 //! Tasks: read and remove. Only the orchestrator creates them.
 
+use std::collections::HashSet;
+
 use swarm_orchestrator::is_dirty;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::task_status::RuntimeStatus;
@@ -25,7 +27,9 @@ pub(super) fn list(
     request: ListTasksRequest,
 ) -> Result<ListTasksResponse, Failure> {
     let tables = control.store.view();
-    let filters = request.filters.unwrap_or_default();
+    let mut filters = request.filters.unwrap_or_default();
+    remove_repeats(&mut filters.service_ids);
+    remove_repeats(&mut filters.node_ids);
     let admit = |task: &&std::sync::Arc<Task>| admits(&tables, &filters, task);
     // In the two most common cases an index avoids a scan of all tasks.
     let tasks = if !filters.service_ids.is_empty() {
@@ -52,15 +56,16 @@ pub(super) async fn remove(
     }
 }
 
+/// A client may name the same object twice, such as by its name and by its ID.
+fn remove_repeats(ids: &mut Vec<String>) {
+    let mut seen = HashSet::new();
+    ids.retain(|id| seen.insert(id.clone()));
+}
+
 fn admits(tables: &Tables, filters: &Filters, task: &Task) -> bool {
-    // Before the name is built, since this filter is used on all tasks.
-    if !has_container(task, &filters.container_id_prefix) {
-        return false;
-    }
-    let name = name(task);
     let labels = task.service_annotations.as_ref().map(|annotations| &annotations.labels);
-    contains(&filters.names, &name)
-        && contains_prefix(&filters.name_prefixes, &name)
+    has_container(task, &filters.container_id_prefix)
+        && has_name(task, filters)
         && contains_prefix(&filters.id_prefixes, &task.id)
         && match_labels(labels, &filters.labels)
         && contains(&filters.service_ids, &task.service_id)
@@ -78,6 +83,14 @@ fn is_leftover(tables: &Tables, task: &Task) -> bool {
     task.has_ended()
         && !task.service_id.is_empty()
         && tables.get::<Service>(&task.service_id).is_none()
+}
+
+fn has_name(task: &Task, filters: &Filters) -> bool {
+    if filters.names.is_empty() && filters.name_prefixes.is_empty() {
+        return true;
+    }
+    let name = name(task);
+    contains(&filters.names, &name) && contains_prefix(&filters.name_prefixes, &name)
 }
 
 fn has_container(task: &Task, id_prefix: &str) -> bool {

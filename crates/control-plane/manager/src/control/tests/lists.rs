@@ -56,6 +56,8 @@ async fn filters_lists() {
         (TaskFilters { names: name("web.1.t1"), ..Default::default() }, 1),
         (TaskFilters { service_ids: name(&web.id), ..Default::default() }, 2),
         (TaskFilters { service_ids: name("other"), ..Default::default() }, 0),
+        (TaskFilters { service_ids: vec![web.id.clone(); 2], ..Default::default() }, 2),
+        (TaskFilters { node_ids: vec!["worker".to_owned(); 2], ..Default::default() }, 2),
         (TaskFilters { node_ids: name("worker"), ..Default::default() }, 2),
         (TaskFilters { desired_states: vec![TaskState::Running.into()], ..Default::default() }, 1),
     ] {
