@@ -26,6 +26,18 @@ struct Member {
     is_serving: bool,
 }
 
+impl Member {
+    /// The task's service and node, if the task gets connections.
+    fn backend(&self) -> Option<(&ServiceId, NodeNumber)> {
+        self.is_serving.then_some((&self.service, self.node))
+    }
+
+    /// The task's service, if the task has started.
+    fn started(&self) -> Option<&ServiceId> {
+        self.has_started.then_some(&self.service)
+    }
+}
+
 impl Members {
     /// Follows the changes of some parts, and adds the parts of services that these changes outdate.
     pub(crate) fn follow(&mut self, plan: &Plan<'_>, parts: &mut BTreeSet<Part>) {
@@ -34,18 +46,19 @@ impl Members {
             let Part::Endpoint(address) = *part else { continue };
             let before = self.0.remove(&address);
             let now = plan.member(address);
-            let both = [before.as_ref(), now.as_ref()];
-            let backends =
-                both.map(|it| it.filter(|it| it.is_serving).map(|it| (&it.service, it.node)));
+            let versions = || before.iter().chain(&now);
+            let is_backend_changed =
+                before.as_ref().and_then(Member::backend) != now.as_ref().and_then(Member::backend);
             // Published ports depend on more of a task's record, such as its own ports.
-            if backends[0] != backends[1] || plan.definition.is_ingress {
-                outdated.extend(
-                    backends.into_iter().flatten().map(|(id, _)| Part::Service(id.clone())),
-                );
+            if is_backend_changed || plan.definition.is_ingress {
+                for (service, _) in versions().filter_map(Member::backend) {
+                    outdated.push(Part::Service(service.clone()));
+                }
             }
-            let started = both.map(|it| it.filter(|it| it.has_started).map(|it| &it.service));
-            if started[0] != started[1] {
-                outdated.extend(started.into_iter().flatten().cloned().map(Part::StartedTasks));
+            if before.as_ref().and_then(Member::started) != now.as_ref().and_then(Member::started) {
+                for service in versions().filter_map(Member::started) {
+                    outdated.push(Part::StartedTasks(service.clone()));
+                }
             }
             self.0.extend(now.map(|member| (address, member)));
         }

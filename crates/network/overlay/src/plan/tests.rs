@@ -364,6 +364,8 @@ proptest! {
         has_ipv6: bool,
         // Each frame comes with a container here that is attached, changes its readiness, or is detached.
         steps in proptest::collection::vec((change(), 2..9u8, any::<Option<Option<bool>>>()), 1..20),
+        // In each step, a node also says whether the task at an address has ended.
+        reports in proptest::collection::vec((2..9u8, any::<bool>()), 20),
     ) {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("journal");
@@ -373,13 +375,24 @@ proptest! {
         let mut entries = BTreeMap::new();
         let mut zone = swarm_dns::Zone::new();
         let first = (snapshot(network(is_ingress, has_ipv6), Vec::new()), 2, Some(None));
-        for (frame, last, container) in [first].into_iter().chain(steps) {
+        let mut suspensions = Suspensions::default();
+        let steps = [first].into_iter().chain(steps);
+        for ((frame, last, container), (reported, has_ended)) in steps.zip(reports) {
             let mut changes = journal.apply(&mut view, frame);
+            suspensions.follow(&view);
+            let reported = address(reported);
+            let ended = suspensions.ended.entry(ID.into()).or_default();
+            match view.networks[ID].endpoints.get(&reported) {
+                Some(record) if has_ended => ended.insert(reported, record.clone()),
+                _ => ended.remove(&reported),
+            };
+            changes.add(ID, view.networks[ID].parts_of(reported));
             locals.remove(&address(last));
             locals.extend(container.map(|is_ready| local(last, is_ready)));
             changes.add(ID, view.networks[ID].parts_of(address(last)));
             let outdated = changes.0.remove(ID).expect("a change");
             with_plan(&view, &locals, |plan| {
+                let plan = Plan { suspended: suspensions.on(ID, plan.definition.path()), ..plan };
                 let mut parts = match outdated {
                     Outdated::Parts(parts) => parts,
                     Outdated::All => plan.parts(),
