@@ -13,6 +13,7 @@ use super::images::{IMAGE_MEGABYTES, LAYERS, ROUNDS, setting, time_command};
 use super::{Goal, Samples};
 use crate::api::Client;
 use crate::interrupt::wait;
+use crate::rounding::number;
 use crate::service::{Service, spec};
 use crate::side::{Layout, REGISTRY, REGISTRY_PORT, Side};
 
@@ -74,7 +75,8 @@ pub(crate) fn from_one_registry() -> Result<Vec<Samples>> {
     let served = sent_bytes(&registry)? - served_before;
     let after = nodes().collect::<Result<Vec<_>>>()?;
     let most = after.iter().zip(before).map(|(after, before)| after - before).fold(0.0, f64::max);
-    let note = Some(format!("{workers} nodes, all running after {time:.1?}"));
+    let seconds = number(time.as_secs_f64());
+    let note = Some(format!("{workers} nodes, all running after {seconds} s"));
     let served = vec![served / compressed];
     Ok(vec![
         Samples {

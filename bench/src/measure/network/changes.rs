@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use swarm_testkit::{Lab, Output};
 
 use crate::measure::{Goal, Samples};
+use crate::rounding::number;
 use crate::table::median_of;
 use clock::Cost;
 
@@ -58,9 +59,10 @@ pub(crate) fn run_dns() -> Result<()> {
 }
 
 fn samples(figure: &'static str, goal: Goal, costs: &[Cost]) -> Samples {
-    let median = |part: fn(&Cost) -> f64| median_of(&costs.iter().map(part).collect::<Vec<_>>());
+    let median =
+        |part: fn(&Cost) -> f64| number(median_of(&costs.iter().map(part).collect::<Vec<_>>()));
     let note = format!(
-        "daemon {:.1} ms, DNS {:.1} ms, kernel threads {:.1} ms; {:.1} ms elapsed",
+        "daemon {} ms, DNS {} ms, kernel threads {} ms; {} ms elapsed",
         median(|cost| cost.daemon),
         median(|cost| cost.dns),
         median(|cost| cost.kernel),
