@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_testkit::{
-    Cluster, Daemon, Engine, Output, busybox_image_tar, require_command, require_hosts,
+    Cluster, Daemon, Engine, Output, busybox_image_tar, require_command, require_hosts, stretched,
     swarm_binary, wait_until,
 };
 
@@ -50,7 +50,7 @@ pub fn allow_slow_restarts(manager: &impl Engine) {
 }
 
 /// Loads the image into an engine that is not part of a [`Cluster`].
-pub fn load_image(engine: &impl Engine) {
+pub fn load_image(engine: &(impl Engine + ?Sized)) {
     let path = engine.host().directory().join("image.tar");
     std::fs::write(&path, busybox_image_tar(IMAGE)).expect("write the image");
     engine.docker(&["load", "--input", &path.to_string_lossy()]).ok();
@@ -135,7 +135,7 @@ pub fn await_output(
     condition: impl Fn(&str) -> bool,
 ) -> String {
     let mut last = String::new();
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + stretched(PATIENCE);
     wait_until(PATIENCE * 2, &format!("docker {arguments:?}"), || {
         let output = engine.docker(arguments);
         last = format!("{}{}", output.stdout, output.stderr);
@@ -178,7 +178,7 @@ pub fn await_nodes(engine: &impl Engine, expect: &[&str]) {
 #[track_caller]
 pub fn await_nodes_as(engine: &impl Engine, expect: &[&str], convert: fn(&str) -> String) {
     let mut last = Vec::new();
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + stretched(PATIENCE);
     wait_until(PATIENCE * 2, "the list of nodes", || {
         last = nodes(engine).iter().map(|line| convert(line)).collect();
         assert!(std::time::Instant::now() < deadline, "{last:?} instead of {expect:?}");
@@ -229,7 +229,12 @@ pub fn file_on(daemon: &Daemon, name: &str, content: &[u8]) -> PathBuf {
 }
 
 /// Sends a raw request to the API, for what the CLI would not send. Returns the status and the body.
-pub fn request(engine: &impl Engine, method: &str, path: &str, body: &[u8]) -> (u16, Value) {
+pub fn request(
+    engine: &(impl Engine + ?Sized),
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> (u16, Value) {
     let mut stream = UnixStream::connect(engine.socket()).expect("connect to the API");
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\
@@ -250,14 +255,19 @@ pub fn request(engine: &impl Engine, method: &str, path: &str, body: &[u8]) -> (
 }
 
 /// Like [`request`], with a body of JSON.
-pub fn send_json(engine: &impl Engine, method: &str, path: &str, body: &Value) -> (u16, Value) {
+pub fn send_json(
+    engine: &(impl Engine + ?Sized),
+    method: &str,
+    path: &str,
+    body: &Value,
+) -> (u16, Value) {
     request(engine, method, path, body.to_string().as_bytes())
 }
 
 /// Like [`request`], but the daemon may exit in the meantime. Returns the status, if there was an answer.
 pub fn try_request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<u16> {
     let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(stretched(PATIENCE))).ok()?;
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",

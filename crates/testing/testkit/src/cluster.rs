@@ -4,7 +4,7 @@ use std::ops::{Index, IndexMut};
 use std::path::Path;
 
 use crate::swarm::UMASK;
-use crate::{Daemon, Engine, Lab, swarm_binary};
+use crate::{Conditions, Daemon, Engine, Lab, swarm_binary};
 
 /// Daemons `node1`, `node2` and so on; `cluster[0]` is the first.
 #[derive(Debug)]
@@ -16,11 +16,11 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `count` daemons that do not form a swarm yet.
     pub fn start(count: usize) -> Self {
-        Self::start_from(&swarm_binary(), count, &[])
+        Self::start_in(Lab::new(), &swarm_binary(), count, &[])
     }
 
-    fn start_from(executable: &Path, count: usize, flags: &[&str]) -> Self {
-        let lab = Lab::new();
+    /// Like [`Cluster::start`], in this lab, and with this executable and these flags for each daemon.
+    pub fn start_in(lab: Lab, executable: &Path, count: usize, flags: &[&str]) -> Self {
         let daemons = (1..=count)
             .map(|number| lab.host(&format!("node{number}")))
             .map(|host| Daemon::start_from(executable.into(), host, UMASK, flags))
@@ -45,7 +45,22 @@ impl Cluster {
 
     /// Like [`Cluster::swarm_with`], with another executable than the one under test.
     pub fn swarm_from(executable: &Path, managers: usize, workers: usize, flags: &[&str]) -> Self {
-        let cluster = Self::start_from(executable, managers + workers, flags);
+        Self::swarm_in(Lab::new(), executable, managers, workers, flags)
+    }
+
+    /// Like [`Cluster::swarm_of`], in a [rough](Lab::rough) lab.
+    pub fn rough_swarm(conditions: Conditions, managers: usize, workers: usize) -> Self {
+        Self::swarm_in(Lab::rough(conditions), &swarm_binary(), managers, workers, &[])
+    }
+
+    fn swarm_in(
+        lab: Lab,
+        executable: &Path,
+        managers: usize,
+        workers: usize,
+        flags: &[&str],
+    ) -> Self {
+        let cluster = Self::start_in(lab, executable, managers + workers, flags);
         let manager = cluster[0].host().address().to_string();
         cluster[0].docker(&["swarm", "init", "--advertise-addr", &manager]).ok();
         let token = |role: &str| cluster[0].docker(&["swarm", "join-token", "--quiet", role]).ok();

@@ -7,12 +7,14 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use swarm_network::netns;
 
-use crate::{Cgroup, Lab, Output, processes, wait_until};
+use crate::rough::Disk;
+use crate::{Cgroup, Lab, Output, StuckDisk, processes, wait_until};
 
 /// The nftables table of [`Host::deafen`].
 const DEAF: &str = "deaf";
@@ -27,6 +29,8 @@ pub struct Host {
     address: Ipv4Addr,
     directory: PathBuf,
     namespace_holder: Child,
+    /// Only the hosts of a rough lab have one.
+    disk: Option<Arc<Disk>>,
 }
 
 impl Host {
@@ -55,7 +59,8 @@ impl Host {
         wait_until(Duration::from_secs(30), "a host's namespaces", || {
             fs::read_to_string(process.join("comm")).ok().filter(|comm| comm.trim() == "sleep")
         });
-        Ok(Self { lab, name: name.into(), address, directory, namespace_holder })
+        let disk = lab.rough_disk(address, directory.join("exec"));
+        Ok(Self { lab, name: name.into(), address, directory, namespace_holder, disk })
     }
 
     /// The host name.
@@ -91,6 +96,19 @@ impl Host {
         ]);
         command.arg(program).env("TMPDIR", self.directory.join(TEMPORARY));
         command
+    }
+
+    /// Starts a [command](Host::command) that stores data, such as an engine. In a rough lab, its flushes are slow.
+    pub fn spawn_on_disk(&self, command: &mut Command) -> std::io::Result<Child> {
+        match &self.disk {
+            Some(disk) => disk.spawn(command),
+            None => command.spawn(),
+        }
+    }
+
+    /// Makes the host's disk stuck: no flush of its engine ends until the result is dropped. The lab must be rough.
+    pub fn hold_flushes(&self) -> StuckDisk {
+        self.disk.as_ref().expect("a host of a rough lab").hold()
     }
 
     /// Runs a program on the host, and waits for it.

@@ -5,6 +5,8 @@
 //! everything up: processes are killed by ID, cgroups are removed, and mounts and links disappear with their
 //! namespaces.
 //!
+//! In a [rough](Lab::rough) lab, packets take time or get lost, and flushes are slow.
+//!
 //! Functions here panic with the reason if the set-up of a test fails, as assertions do.
 
 #![expect(clippy::print_stdout, reason = "tests print why they are skipped")]
@@ -19,6 +21,7 @@ mod image;
 mod lab;
 mod processes;
 mod registry;
+mod rough;
 mod skip;
 mod software;
 mod stock;
@@ -37,7 +40,10 @@ pub use image::{
 };
 pub use lab::Lab;
 pub use registry::start_registry;
-pub use skip::{optional, require, require_command, require_hosts, require_root};
+pub use rough::{Conditions, Flushes, StuckDisk, stretched};
+pub use skip::{
+    optional, require, require_command, require_hosts, require_root, require_rough_hosts,
+};
 pub use software::Software;
 pub use stock::StockEngine;
 pub use stores::{Consul, Etcd, KeyStore, RealConsul, ZooKeeper};

@@ -35,6 +35,14 @@ pub fn require_hosts() -> bool {
     require_root() && ["nsenter", "unshare", "sleep"].into_iter().all(require_command)
 }
 
+/// Whether the hosts of a [rough](crate::Lab::rough) lab can be created here.
+#[must_use]
+pub fn require_rough_hosts() -> bool {
+    require_hosts()
+        && require_command("ip")
+        && require(std::path::Path::new("/dev/net/tun").exists(), "needs TAP devices")
+}
+
 /// Whether a command is installed.
 #[must_use]
 pub fn require_command(name: &str) -> bool {

@@ -69,7 +69,7 @@ impl StockEngine {
         command.arg("--cgroup-parent").arg(self.host.cgroup().path());
         command.args(&self.flags);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
-        self.child = Some(command.spawn().expect("start dockerd"));
+        self.child = Some(self.host.spawn_on_disk(&mut command).expect("start dockerd"));
     }
 
     /// Kills `dockerd` with SIGKILL; its containerd keeps running.

@@ -141,7 +141,7 @@ impl Daemon {
             File::options().create(true).append(true).open(self.log_path()).expect("a log file");
         let mut command = self.command();
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
-        self.child = Some(command.spawn().expect("start the daemon"));
+        self.child = Some(self.host.spawn_on_disk(&mut command).expect("start the daemon"));
         let socket = self.socket();
         wait_closely(START_TIMEOUT, "the daemon's API", || {
             if let Some(status) =

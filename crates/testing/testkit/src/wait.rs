@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use crate::stretched;
+
 /// The first pauses are short, since most states come soon.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// A probe that starts `docker` then takes about a tenth of a core.
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 const CLOSE_PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// Calls `probe` until it returns a value, and returns that. Panics with `what` after the timeout.
+/// Calls `probe` until it returns a value, and returns that. Panics with `what` after the timeout, which is
+/// [`stretched`].
 ///
 /// The pauses between the calls grow, so a state that lasts for a moment only can be missed.
 #[track_caller]
@@ -30,6 +33,7 @@ fn wait<T>(
     what: &str,
     mut probe: impl FnMut() -> Option<T>,
 ) -> T {
+    let timeout = stretched(timeout);
     let start = Instant::now();
     loop {
         // The time is read first, so that the last probe sees all that happened within the timeout.
