@@ -2,6 +2,11 @@
 //!
 //! Tunnels share their HTTP/2 connection with a node's session. Unread messages would use up that connection's window
 //! and stop the heartbeats. So each end always reads, and sends no more than the other end has room for.
+//!
+//! That room is the *window*. A tunnel carries one window in each round trip, so the window grows while the reader keeps
+//! up. It stays small for a slow reader such as a terminal, which would otherwise lag far behind its program.
+
+mod window;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,12 +20,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Du
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-/// The bytes that an end may send before it gets credit: a quarter of the window of the HTTP/2 connection.
-const WINDOW_BYTES: usize = 256 << 10;
+use crate::window::{WINDOW_BYTES_FIRST, WINDOW_BYTES_MAX, Window};
+
 /// The size limit of a message's data.
 const CHUNK_BYTES: usize = 32 << 10;
-/// Credit is returned in portions of at least this size, so that small writes cause no answers.
-const CREDIT_BYTES_MIN: usize = WINDOW_BYTES / 4;
 /// How long to wait for the other end to close. Dropping its messages earlier would cancel ours that are under way.
 const LINGER: Duration = Duration::from_secs(10);
 
@@ -65,8 +68,8 @@ impl Opening {
         let loss = Loss::default();
         let pump = Pump {
             outgoing: self.0,
-            credit: Semaphore::new(WINDOW_BYTES),
-            received: AtomicUsize::new(0),
+            credit: Semaphore::new(WINDOW_BYTES_FIRST),
+            room: AtomicUsize::new(WINDOW_BYTES_FIRST),
             loss: loss.clone(),
         };
         tokio::spawn(pump.run(inner, incoming));
@@ -79,8 +82,8 @@ struct Pump {
     outgoing: mpsc::UnboundedSender<Chunk>,
     /// The bytes that this end may send.
     credit: Semaphore,
-    /// The bytes that have arrived, and for which no credit was returned yet.
-    received: AtomicUsize,
+    /// The bytes that the other end may send.
+    room: AtomicUsize,
     loss: Loss,
 }
 
@@ -125,12 +128,13 @@ impl Pump {
         queue: mpsc::UnboundedSender<Vec<u8>>,
     ) {
         let mut queue = Some(queue);
-        while let Some(Chunk { data, is_end, credit, .. }) = incoming.next().await {
-            let room = WINDOW_BYTES.saturating_sub(self.credit.available_permits());
-            self.credit.add_permits(room.min(credit as usize));
-            if self.received.fetch_add(data.len(), Ordering::Relaxed) + data.len() > WINDOW_BYTES {
+        while let Some(Chunk { data, is_end, credit, window_growth, .. }) = incoming.next().await {
+            let missing = WINDOW_BYTES_MAX.saturating_sub(self.credit.available_permits());
+            self.credit.add_permits(missing.min(credit.saturating_add(window_growth) as usize));
+            if self.room.load(Ordering::Relaxed) < data.len() {
                 break;
             }
+            self.room.fetch_sub(data.len(), Ordering::Relaxed);
             if let Some(queue) = queue.as_ref().filter(|_| !data.is_empty()) {
                 // A copy, since the data may be a small part of a large buffer. The receiver outlives the sender.
                 let _ = queue.send(data.to_vec());
@@ -150,16 +154,16 @@ impl Pump {
         mut to: impl AsyncWrite + Unpin,
         delivered: &Notify,
     ) {
-        let mut owed = 0;
+        let mut window = Window::new();
         while let Some(data) = queued.recv().await {
             if to.write_all(&data).await.is_err() {
                 delivered.notify_one();
             }
-            owed += data.len();
-            if owed >= CREDIT_BYTES_MIN {
-                self.received.fetch_sub(owed, Ordering::Relaxed);
-                let credit = u32::try_from(std::mem::take(&mut owed)).expect("a window is small");
-                self.put(Chunk { credit, ..Chunk::default() });
+            if let Some(grant) = window.consume(data.len(), queued.is_empty()) {
+                self.room.fetch_add(grant.credit + grant.growth, Ordering::Relaxed);
+                let [credit, window_growth] = [grant.credit, grant.growth]
+                    .map(|bytes| u32::try_from(bytes).expect("a window is small"));
+                self.put(Chunk { credit, window_growth, ..Chunk::default() });
             }
         }
         let _ = to.shutdown().await;
@@ -174,6 +178,8 @@ impl Pump {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn connect(opening: Opening, chunks: impl Stream<Item = Chunk> + Send + 'static) -> Tunnel {
@@ -195,7 +201,7 @@ mod tests {
     #[tokio::test]
     async fn carries_many_windows_and_answers_after_a_half_close() {
         let (mut left, mut right) = pair();
-        let sent: Vec<u8> = (0..=250).cycle().take(10 * WINDOW_BYTES + 7).collect();
+        let sent: Vec<u8> = (0..=250).cycle().take(10 * WINDOW_BYTES_FIRST + 7).collect();
         let ask = async {
             left.stream.write_all(&sent).await.expect("writes");
             left.stream.shutdown().await.expect("closes");
@@ -214,20 +220,58 @@ mod tests {
     async fn sends_one_window_without_credit() {
         let (opening, mut sent) = Opening::new(Chunk::default());
         let mut tunnel = connect(opening, futures::stream::pending());
-        tokio::spawn(async move { tunnel.stream.write_all(&vec![1; 4 * WINDOW_BYTES]).await });
+        tokio::spawn(
+            async move { tunnel.stream.write_all(&vec![1; 4 * WINDOW_BYTES_FIRST]).await },
+        );
         let mut bytes = 0;
-        while bytes < WINDOW_BYTES {
+        while bytes < WINDOW_BYTES_FIRST {
             bytes += sent.next().await.expect("a chunk").data.len();
         }
         assert!(tokio::time::timeout(Duration::from_millis(100), sent.next()).await.is_err());
-        assert_eq!(bytes, WINDOW_BYTES);
+        assert_eq!(bytes, WINDOW_BYTES_FIRST);
+    }
+
+    /// Sends a long stream over a link that moves in steps, and returns how many round trips that took.
+    async fn round_trips(relay: fn(Chunk) -> Chunk) -> usize {
+        let end = || {
+            let (opening, sent) = Opening::new(Chunk::default());
+            let (inbox, received) = mpsc::unbounded_channel();
+            (connect(opening, UnboundedReceiverStream::new(received)), sent, inbox)
+        };
+        let (mut left, from_left, to_left) = end();
+        let (mut right, from_right, to_right) = end();
+        tokio::spawn(async move { left.stream.write_all(&vec![1; 4 * WINDOW_BYTES_MAX]).await });
+        let reader = tokio::spawn(async move { rest(&mut right).await.len() });
+        let mut directions = [(from_left, to_right), (from_right, to_left)];
+        let mut round_trips = 0;
+        while !reader.is_finished() {
+            round_trips += 1;
+            for (sent, inbox) in &mut directions {
+                // The runtime has one thread, so after this many turns both ends have done all that they can.
+                for _ in 0..2000 {
+                    tokio::task::yield_now().await;
+                }
+                let mut next = || tokio::task::unconstrained(sent.next()).now_or_never().flatten();
+                while let Some(chunk) = next() {
+                    let _ = inbox.send(relay(chunk));
+                }
+            }
+        }
+        assert_eq!(reader.await.expect("reads"), 4 * WINDOW_BYTES_MAX);
+        round_trips
+    }
+
+    #[tokio::test]
+    async fn a_distant_reader_gets_a_large_window_unless_the_leader_is_older() {
+        assert!(round_trips(|chunk| chunk).await < 10);
+        assert_eq!(round_trips(|chunk| Chunk { window_growth: 0, ..chunk }).await, 64);
     }
 
     #[tokio::test]
     async fn a_writer_learns_that_the_reader_is_gone() {
         let (mut left, right) = pair();
         drop(right);
-        left.stream.write_all(&vec![1; 4 * WINDOW_BYTES]).await.expect_err("a broken pipe");
+        left.stream.write_all(&vec![1; 2 * WINDOW_BYTES_MAX]).await.expect_err("a broken pipe");
     }
 
     #[tokio::test]
@@ -237,7 +281,7 @@ mod tests {
         for (chunks, is_lost) in [
             (vec![data(3), end.clone()], false),
             (vec![data(3)], true),
-            (vec![data(3), data(WINDOW_BYTES), end], true),
+            (vec![data(3), data(WINDOW_BYTES_FIRST), end], true),
         ] {
             let (opening, _sent) = Opening::new(Chunk::default());
             let mut tunnel = connect(opening, futures::stream::iter(chunks));
