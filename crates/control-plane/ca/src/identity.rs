@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use swarm_proto::v1;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -103,6 +104,8 @@ pub struct PeerIdentity {
     pub expired: Option<Identity>,
     /// The peer's address; `None` for a call from within this process.
     pub remote_addr: Option<SocketAddr>,
+    /// The round trip to the peer when the connection was made; zero for a call from within this process.
+    pub round_trip: Duration,
 }
 
 #[cfg(test)]

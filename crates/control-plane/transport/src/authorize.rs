@@ -4,6 +4,7 @@
 //! leader names the original caller in the metadata, and is trusted because it is a manager.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Extensions, Request, Status};
@@ -18,6 +19,8 @@ const CALLER: [&str; 3] = ["forwarded_cert_cn", "forwarded_cert_ou", "forwarded_
 const EXPIRED_CALLER: [&str; 3] =
     ["forwarded_expired_cert_cn", "forwarded_expired_cert_ou", "forwarded_expired_cert_org"];
 const FORWARDED_ADDRESS: &str = "remote_addr";
+/// The round trip between the caller and the forwarding manager. SwarmKit has no such key.
+const FORWARDED_ROUND_TRIP: &str = "forwarded_round_trip_ms";
 
 /// Checks that the peer has one of the roles in this organization. Use an [`Authorizer`] for a cluster whose nodes can
 /// be removed, and for calls that managers forward.
@@ -203,6 +206,8 @@ pub struct ForwardedCaller {
     pub expired: Option<Identity>,
     /// The address of the original caller.
     pub remote_addr: Option<String>,
+    /// The round trip between the original caller and the forwarding manager; zero if that manager does not say.
+    pub round_trip: Duration,
 }
 
 impl ForwardedCaller {
@@ -224,10 +229,12 @@ impl ForwardedCaller {
                 organization: text(organization)?.to_owned(),
             })
         };
+        let round_trip_ms = text(FORWARDED_ROUND_TRIP).and_then(|ms| ms.parse::<u32>().ok());
         Some(Self {
             identity: identity(CALLER),
             expired: identity(EXPIRED_CALLER),
             remote_addr: text(FORWARDED_ADDRESS).map(str::to_owned),
+            round_trip: Duration::from_millis(round_trip_ms.unwrap_or(0).into()),
         })
     }
 
@@ -238,6 +245,7 @@ impl ForwardedCaller {
             identity: peer.identity.clone(),
             expired: peer.expired.clone(),
             remote_addr: peer.remote_addr.map(|addr| addr.to_string()),
+            round_trip: peer.round_trip,
         }
     }
 
@@ -257,6 +265,7 @@ impl ForwardedCaller {
             set(keys[2], identity.map_or("", |i| &i.organization));
         }
         set(FORWARDED_ADDRESS, self.remote_addr.as_deref().unwrap_or(""));
+        set(FORWARDED_ROUND_TRIP, &self.round_trip.as_millis().to_string());
     }
 }
 
@@ -338,7 +347,10 @@ mod tests {
         let authorizer = removed("gone");
         let identity =
             Identity { node_id: "gone".into(), role: Role::Worker, organization: "org".into() };
-        let caller = ForwardedCaller { identity: Some(identity), expired: None, remote_addr: None };
+        let caller = ForwardedCaller::for_peer(&PeerIdentity {
+            identity: Some(identity),
+            ..PeerIdentity::default()
+        });
         let mut forwarded_request = request(Some(Role::Manager), "org");
         caller.write(forwarded_request.metadata_mut());
         let refused =
@@ -430,6 +442,7 @@ mod tests {
             identity: Some(worker.clone()),
             expired: None,
             remote_addr: Some("10.0.0.9:1".into()),
+            round_trip: Duration::from_millis(80),
         };
         let authorizer = Authorizer::new("org");
         for (forwarder, caller, expect) in [

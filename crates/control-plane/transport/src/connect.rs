@@ -33,10 +33,13 @@ use swarm_ca::CA_NAME;
 use swarm_ca::{CaError, Identity, PeerIdentity, Role, RootCa, TlsMaterials, clock, tls};
 
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
+use crate::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 /// The time for TCP's handshake. After that the manager counts as unreachable. Its kernel answers, so a slow machine
 /// needs little more than a fast one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a joining node. It does not try again, so the time covers several lost packets.
+const JOIN_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for the TLS handshake, which takes seconds on a slow machine. Our servers allow as much.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -70,6 +73,13 @@ impl Credentials {
             Credentials::Joining(root) => (Arc::new(tls::joining_client(root)?), CA_NAME),
             Credentials::Unverified => (Arc::new(tls::unverified_client()?), CA_NAME),
         })
+    }
+
+    fn connect_timeout(&self) -> Duration {
+        match self {
+            Credentials::Member(_) | Credentials::MemberTo { .. } => CONNECT_TIMEOUT,
+            Credentials::Joining(_) | Credentials::Unverified => JOIN_CONNECT_TIMEOUT,
+        }
     }
 
     /// When the presented certificate expired; `None` if it is valid, or if none is presented.
@@ -110,8 +120,8 @@ impl Credentials {
     }
 }
 
-/// Opens a channel to the manager at `addr` (`host:port`). It connects on first use. A call fails within two seconds if
-/// the manager's machine does not answer, and the next call connects again.
+/// Opens a channel to the manager at `addr` (`host:port`). It connects on first use. A member's call fails within two
+/// seconds if the manager's machine does not answer, and the next call connects again.
 ///
 /// # Errors
 /// [`CaError::InvalidAddress`].
@@ -167,6 +177,8 @@ fn channel(
         return Err(CaError::InvalidAddress(addr.to_owned()));
     }
     let endpoint = Endpoint::from(uri)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(if express.is_some() { PING_TIMEOUT_SHORT } else { PING_TIMEOUT });
     let target = addr.to_owned();
@@ -224,7 +236,8 @@ async fn dial(
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, format!("{target} does not answer"));
     // The resolver has time limits of its own.
     let addresses: Vec<SocketAddr> = lookup_host(target).await.map_err(named)?.collect();
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await;
+    let connecting = TcpStream::connect(addresses.as_slice());
+    let connected = timeout(credentials.connect_timeout(), connecting).await;
     let stream = connected.map_err(silent)?.map_err(named)?;
     if let Some(answering) = express {
         answering.has_accepted.store(true, Ordering::Relaxed);
@@ -305,7 +318,7 @@ where
     S: Clone + Send + Sync + 'static,
     S::Future: Send + 'static,
 {
-    let peer = PeerIdentity { identity: Some(identity), expired: None, remote_addr };
+    let peer = PeerIdentity { identity: Some(identity), remote_addr, ..PeerIdentity::default() };
     swarm_proto::channel::local(Identified { peer, service })
 }
 

@@ -14,6 +14,8 @@ mod liveness;
 mod peer;
 mod renew;
 mod serve;
+mod tcp_info;
+mod windows;
 
 pub use api_door::{ApiConnection, ApiDoor, Proof, connect_api};
 pub use authorize::{Admission, Authorizer, ForwardedCaller, require};

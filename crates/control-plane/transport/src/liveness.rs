@@ -6,18 +6,17 @@
 //! for its disk. So an end that waits looks at the kernel's counters instead.
 
 use std::io;
-use std::os::fd::AsRawFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::libc;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_rustls::TlsStream;
+
+use crate::tcp_info;
 
 /// Longer than the queue of a thin link, and shorter than the time after which a node counts as down.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -44,16 +43,8 @@ impl Contact {
         self.silence >= SILENCE_MAX && self.unanswered >= UNANSWERED_MAX
     }
 
-    #[expect(unsafe_code, reason = "TCP_INFO has no safe wrapper among our dependencies")]
     fn of(socket: &TcpStream) -> io::Result<Self> {
-        // SAFETY: the structure consists of integers.
-        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let mut length = libc::socklen_t::try_from(size_of_val(&info)).map_err(io::Error::other)?;
-        let (fd, buffer) = (socket.as_raw_fd(), (&raw mut info).cast());
-        // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
-        Errno::result(unsafe {
-            libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut length)
-        })?;
+        let info = tcp_info::of(socket)?;
         let silence_ms = info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv);
         Ok(Self {
             silence: Duration::from_millis(silence_ms.into()),

@@ -32,6 +32,8 @@ use crate::api_door::{ApiConnection, ApiDoor, Proof, is_user};
 use crate::keepalive::{PING_INTERVAL, PING_TIMEOUT, PING_TIMEOUT_SHORT, require_acknowledgements};
 use crate::liveness::Watched;
 use crate::peer::PeerSink;
+use crate::tcp_info;
+use crate::windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use swarm_ca::tls::{API_PROTOCOL, PEER_PROTOCOL, RAFT_PROTOCOL};
 use swarm_ca::users::UserClaim;
 use swarm_ca::{Identity, PeerIdentity, Role, TlsMaterials};
@@ -123,7 +125,10 @@ pub async fn serve(
 }
 
 fn member_server(ping_timeout: Duration) -> Server {
-    server(ping_timeout).http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
+    server(ping_timeout)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS_MAX))
 }
 
 fn server(ping_timeout: Duration) -> Server {
@@ -285,7 +290,8 @@ fn of_node(stream: TlsStream<TcpStream>, remote_addr: SocketAddr) -> Connection 
         Some(certificate) => remaining_time(certificate).min(CONNECTION_MAX),
         None => ANONYMOUS_LIFETIME,
     };
-    let peer = PeerIdentity { identity, expired, remote_addr: Some(remote_addr) };
+    let round_trip = tcp_info::round_trip(stream.get_ref().0);
+    let peer = PeerIdentity { identity, expired, remote_addr: Some(remote_addr), round_trip };
     Connection { stream, peer, slot: None, until: Instant::now() + lasts, end: None }
 }
 

@@ -77,7 +77,7 @@ impl Membership {
             organization: CLUSTER.to_owned(),
         });
         let (identity, expired) = if self.is_expired { (None, identity) } else { (identity, None) };
-        request.extensions_mut().insert(PeerIdentity { identity, expired, remote_addr: None });
+        request.extensions_mut().insert(PeerIdentity { identity, expired, ..PeerIdentity::default() });
         request
     }
 }
