@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use swarm_proto::id::{NodeId, TaskId, VolumeId};
 use swarm_proto::timestamp::from_system_time;
@@ -33,6 +34,8 @@ pub struct NodeUpdate {
     pub description: Option<NodeDescription>,
     /// Whether the node runs our own agent, when it registers.
     pub is_swift: Option<bool>,
+    /// The round trip to the node, when it registers.
+    pub round_trip: Option<Duration>,
 }
 
 /// Writes for one transaction.
@@ -67,6 +70,7 @@ impl Batch {
             update.description = update.description.or(pending.description);
             update.addr = update.addr.or(pending.addr);
             update.is_swift = update.is_swift.or(pending.is_swift);
+            update.round_trip = update.round_trip.or(pending.round_trip);
         }
         if update.state != State::Unknown {
             self.absences.remove(&node_id);
@@ -211,6 +215,9 @@ fn apply_node(
         status.addr.clone_from(addr);
     }
     status.swift = update.is_swift.unwrap_or(status.swift);
+    if let Some(round_trip) = update.round_trip {
+        status.round_trip_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
+    }
     if let Some(description) = &update.description {
         status.restore_count = transaction.cluster().map_or(0, |cluster| cluster.restore_count);
         node.description = Some(description.clone());

@@ -1,5 +1,7 @@
 //! The caller of a gRPC method: its node ID, taken from the certificate alone, and its address.
 
+use std::time::Duration;
+
 use swarm_ca::{PeerIdentity, Role};
 use swarm_proto::id::NodeId;
 use swarm_proto::v1::{Node, NodeRole, NodeSpec};
@@ -13,6 +15,9 @@ pub(crate) struct Caller {
     pub(crate) node_id: NodeId,
     /// Its address; `None` for calls within this process.
     pub(crate) addr: Option<String>,
+    /// The round trip to it in whole milliseconds, so that it is zero on a local network. For a forwarded call, the
+    /// sum of both connections.
+    pub(crate) round_trip: Duration,
 }
 
 impl Caller {
@@ -20,15 +25,20 @@ impl Caller {
     pub(crate) fn of<T>(request: &Request<T>, tables: &Tables) -> Result<Self, Status> {
         let identity =
             authorizer(tables)?.require_caller(request, &[Role::Worker, Role::Manager])?;
+        let peer = request.extensions().get::<PeerIdentity>();
+        let mut round_trip = peer.map(|peer| peer.round_trip).unwrap_or_default();
         let addr = match ForwardedCaller::of(request.metadata()) {
-            Some(forwarded) => forwarded.remote_addr.and_then(|addr| host(&addr)),
-            None => request
-                .extensions()
-                .get::<PeerIdentity>()
+            Some(forwarded) => {
+                round_trip += forwarded.round_trip;
+                forwarded.remote_addr.and_then(|addr| host(&addr))
+            }
+            None => peer
                 .and_then(|peer| peer.remote_addr)
                 .map(|addr| addr.ip().to_canonical().to_string()),
         };
-        Ok(Self { node_id: identity.node_id.into(), addr })
+        let round_trip =
+            Duration::new(round_trip.as_secs(), round_trip.subsec_millis() * 1_000_000);
+        Ok(Self { node_id: identity.node_id.into(), addr, round_trip })
     }
 }
 

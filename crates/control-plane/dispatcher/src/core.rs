@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use swarm_heartbeat::allowance;
 use swarm_proto::id::{NodeId, SessionId};
 use swarm_proto::v1::node_status::State;
 
@@ -23,7 +24,10 @@ use crate::config::Timing;
 use crate::error::SessionError;
 
 mod datagrams;
+mod distance;
 mod grace;
+
+pub use distance::NodeDistance;
 
 /// Identifies a session stream, to distinguish the end of an old stream from the end of the latest.
 pub type StreamId = u64;
@@ -41,6 +45,8 @@ pub struct KnownNode {
     pub is_restarting: bool,
     /// The address of its last call; empty if unknown.
     pub addr: String,
+    /// Its round trip to the leader with which it last registered.
+    pub round_trip: Duration,
 }
 
 /// An input of the core.
@@ -52,6 +58,13 @@ pub enum Event {
     Configure(Duration),
     /// A node requests a session.
     Register(Registration),
+    /// A node has waited for the answer to its registration until now, and could send no heartbeat meanwhile.
+    KeptWaiting {
+        /// The node.
+        node_id: NodeId,
+        /// The stream that will carry its session.
+        stream: StreamId,
+    },
     /// A node sent a heartbeat over its connection.
     Heartbeat {
         /// The node.
@@ -100,6 +113,8 @@ pub struct Registration {
     pub is_swift: bool,
     /// The caller's address; empty for a call from this process.
     pub addr: String,
+    /// The round trip to the caller, also through a manager that forwards the call.
+    pub round_trip: Duration,
 }
 
 /// What the driver has to do.
@@ -159,6 +174,8 @@ struct Liveness {
     deadline: Instant,
     /// The address of its last call.
     addr: String,
+    /// Every timeout of the node is longer by the [`allowance`] for this round trip.
+    round_trip: Duration,
     /// Whether it has no session in this term yet, but is known to be alive.
     is_looking: bool,
     /// Whether its timeout was extended because no other node was heard either.
@@ -241,6 +258,10 @@ impl Core {
                 Vec::new()
             }
             Event::Register(registration) => self.register(now, registration),
+            Event::KeptWaiting { node_id, stream } => {
+                self.excuse_wait(now, &node_id, stream);
+                Vec::new()
+            }
             Event::Heartbeat { node_id, session_id } => {
                 self.record_call(now, &node_id, &session_id);
                 vec![self.heartbeat(now, &node_id, &session_id)]
@@ -312,8 +333,11 @@ impl Core {
         self.led_at = Some(now);
         self.registered_at_last = None;
         let count = nodes.len();
+        // The round trips were measured by earlier leaders. A node that was near them may be far from this one.
+        let live = nodes.iter().filter(|node| !node.is_down);
+        let round_trip = live.map(|node| node.round_trip).max().unwrap_or_default();
         let mut commands = Vec::new();
-        for KnownNode { node_id, is_down, is_swift, is_restarting, addr } in nodes {
+        for KnownNode { node_id, is_down, is_swift, is_restarting, addr, .. } in nodes {
             if is_down {
                 // A new leader does not know how long the node has been down, so the wait begins again.
                 self.down.insert(node_id, now + self.timing.orphan_after);
@@ -324,9 +348,15 @@ impl Core {
                 // The node announced its restart to an earlier leader, and can't look for this one until it is back.
                 grace = grace.max(self.timing.restart_grace());
             }
-            let deadline = now + grace;
-            let unknown =
-                Liveness { session: None, deadline, addr, is_looking: false, is_extended: false };
+            let deadline = now + grace + allowance(round_trip);
+            let unknown = Liveness {
+                session: None,
+                deadline,
+                addr,
+                round_trip,
+                is_looking: false,
+                is_extended: false,
+            };
             self.alive.insert(node_id.clone(), unknown);
             let message = "Node moved to \"unknown\" state due to leadership change in cluster";
             commands.push(Command::SetState { node_id, state: State::Unknown, message });
@@ -339,10 +369,17 @@ impl Core {
         if let Some(refusal) = self.refuse_clone(now, &registration) {
             return refusal;
         }
-        let Registration { node_id, session_id, fresh_session_id, stream, is_swift, addr } =
-            registration;
-        let grace = self.timing.grace(is_swift);
-        let suspect_grace = self.timing.suspect_grace();
+        let Registration {
+            node_id,
+            session_id,
+            fresh_session_id,
+            stream,
+            is_swift,
+            addr,
+            round_trip,
+        } = registration;
+        let grace = self.timing.grace(is_swift) + allowance(round_trip);
+        let suspect_grace = self.timing.suspect_grace() + allowance(round_trip);
         let call_due_at = now + self.timing.call_interval_max();
         let mut attempts = 0;
         let mut replaced = None;
@@ -352,12 +389,13 @@ impl Core {
         if self.alive.get(&node_id).is_some_and(|node| node.session.is_none()) {
             self.registered_at_last = Some(now);
         }
-        if let Some(Liveness { session: Some(session), deadline, addr: known_addr, .. }) =
-            self.alive.get_mut(&node_id)
+        if let Some(node) = self.alive.get_mut(&node_id)
+            && let Some(session) = &mut node.session
         {
             if session.id == session_id {
-                *deadline = now + grace;
-                *known_addr = addr;
+                node.deadline = now + grace;
+                node.addr = addr;
+                node.round_trip = round_trip;
                 // The previous stream may end later, and that must not make the resumed session suspect.
                 session.stream = stream;
                 session.call_due_at = call_due_at;
@@ -374,7 +412,7 @@ impl Core {
             session.attempts += 1;
             if session.attempts > self.timing.rate_limit_attempts {
                 // A node that registers this often is alive. The rate limit must not cause it to be declared dead.
-                *deadline = (*deadline).max(now + suspect_grace);
+                node.deadline = node.deadline.max(now + suspect_grace);
                 return vec![Command::Refuse(SessionError::RateLimited { node_id })];
             }
             // Each accepted attempt replaces the session, so the limit needs the count to carry over.
@@ -401,6 +439,7 @@ impl Core {
             session: Some(session),
             deadline: now + grace,
             addr,
+            round_trip,
             is_looking: false,
             is_extended: false,
         };
@@ -452,7 +491,8 @@ impl Core {
         }
         self.heard(now, node_id);
         let nodes = self.alive.len();
-        let Some(Liveness { session: Some(session), deadline, .. }) = self.alive.get_mut(node_id)
+        let Some(Liveness { session: Some(session), deadline, round_trip, .. }) =
+            self.alive.get_mut(node_id)
         else {
             return Command::Refuse(SessionError::NotRegistered);
         };
@@ -473,14 +513,16 @@ impl Core {
         };
         // A heartbeat that follows the announcement would cut the time for the restart back to the usual timeout.
         if !session.is_restarting {
-            *deadline = now + grace;
-            self.note_deadline(now + grace);
+            let at = now + grace + allowance(*round_trip);
+            *deadline = at;
+            self.note_deadline(at);
         }
         Command::NextHeartbeat(period)
     }
 
     fn stream_ended(&mut self, now: Instant, node_id: &NodeId, stream: StreamId) {
-        let Some(Liveness { session: Some(session), deadline, .. }) = self.alive.get_mut(node_id)
+        let Some(Liveness { session: Some(session), deadline, round_trip, .. }) =
+            self.alive.get_mut(node_id)
         else {
             return;
         };
@@ -491,7 +533,7 @@ impl Core {
         // even a stock agent gets only the short timeout.
         session.is_suspect = true;
         if !session.is_restarting {
-            let at = now + self.timing.suspect_grace();
+            let at = now + self.timing.suspect_grace() + allowance(*round_trip);
             *deadline = at;
             self.note_deadline(at);
         }

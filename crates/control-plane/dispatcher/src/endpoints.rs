@@ -37,7 +37,8 @@ pub(crate) use pace::Pace;
 use touched::Touched;
 use waits::Waits;
 
-/// The longest wait for the followers' acknowledgements. A slow node delays the stop of a task by this much.
+/// The longest wait for the followers' acknowledgements on a local network. A slow node delays the stop of a task by
+/// this much. The wait is longer by the [`allowance`](swarm_heartbeat::allowance) for the farthest follower.
 pub const ACKNOWLEDGEMENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The tasks that a node must not be told to stop yet, by ID.
@@ -110,7 +111,9 @@ impl Publisher {
         }
         for (network_id, tasks) in withdrawals {
             let followers = directory.followers(&network_id);
-            let live = followers.filter(|node_id| directory.peers.is_live(node_id));
+            let live = followers.filter_map(|node_id| {
+                Some((node_id, directory.peers.round_trip_if_live(node_id)?))
+            });
             waits.begin(now, directory.sequence, self.version, live, tasks);
         }
         for network_id in &changed {

@@ -16,7 +16,7 @@ use crate::affected_nodes::AffectedNodes;
 use crate::batch::NodeUpdate;
 use crate::check::Questions;
 use crate::config::Config;
-use crate::core::{Command, Core, Event, KnownNode};
+use crate::core::{Command, Core, Event, KnownNode, NodeDistance};
 use crate::heartbeats::Heartbeats;
 use crate::hub::Hub;
 use crate::publishing::Publishing;
@@ -69,6 +69,7 @@ impl Leadership {
             is_swift: node.status.as_ref().is_some_and(|status| status.swift),
             is_restarting: node.absence() == node_status::Absence::Restarting,
             addr: node.address().to_owned(),
+            round_trip: node.round_trip(),
         };
         leadership.step(Event::Lead(tables.iter::<Node>().map(known).collect()));
         leadership
@@ -123,6 +124,7 @@ impl Leadership {
                         addr: None,
                         description: None,
                         is_swift: None,
+                        round_trip: None,
                     };
                     self.writer.queue(|batch| batch.set_node(node_id, update));
                 }
@@ -146,6 +148,10 @@ impl Leadership {
         session_id: &SessionId,
     ) -> Result<(), SessionError> {
         self.core().check(node_id, session_id)
+    }
+
+    pub(crate) fn distances(&self) -> Vec<NodeDistance> {
+        self.core().distances()
     }
 
     async fn keep_time(&self) {

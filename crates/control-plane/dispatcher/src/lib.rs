@@ -20,6 +20,10 @@
 //!   load on the manager. If the cluster's period is longer than the default of 5 s, period and timeout grow with it.
 //!   If three of the cluster's periods are shorter than 3 s, the timeout is shorter too. Stock engines use the
 //!   cluster's period, spread by half a second, and are dead after three of them.
+//! - These times are for a local network. A node's timeout is longer by ten of its round trips
+//!   ([`allowance`](swarm_heartbeat::allowance)), which the kernel measures when the node connects. The store keeps them
+//!   for the next leader, which takes every node for as distant as the farthest until that node has registered.
+//! - The time in which a node waits for the answer to its registration does not count.
 //! - Datagrams alone keep a node alive for 15 s. Without a connection it would be ready, but get no tasks. Each
 //!   further node in that state adds 0.1 s for all of them, since the leader itself may be too busy to read their calls.
 //! - When a session stream ends, the node becomes *suspect*, whichever agent it runs: the kernel closes the connections
@@ -73,7 +77,7 @@ mod service;
 mod stream;
 mod writer;
 
-pub use crate::core::{Command, Core, Event, KnownNode, Registration, StreamId};
+pub use crate::core::{Command, Core, Event, KnownNode, NodeDistance, Registration, StreamId};
 pub use affected_nodes::AffectedNodes;
 pub use assignments::AssignmentSet;
 pub use batch::{Batch, NodeUpdate};

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::net::UdpSocket;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,7 +31,7 @@ use crate::assignments::AssignmentSet;
 use crate::batch::{Batch, NodeUpdate};
 use crate::caller::{Caller, authorizer};
 use crate::config::Config;
-use crate::core::{Command, Event, Registration, StreamId};
+use crate::core::{Command, Event, NodeDistance, Registration, StreamId};
 use crate::current_term::CurrentTerm;
 use crate::endpoints::Publisher;
 use crate::heartbeats::Heartbeats;
@@ -43,6 +44,8 @@ use crate::stream::{
 
 /// How long a returning node waits for the control loops to react to its return.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// How often the timeout of a node starts again while its registration is not answered yet.
+const WAIT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The Dispatcher service. Clones share its state. Calls are refused unless [`Dispatcher::run`] is running.
 #[derive(Clone)]
@@ -71,6 +74,21 @@ impl Drop for StreamGuard {
         let node_id = std::mem::take(&mut self.node_id);
         self.leadership.heartbeats.suspect(&node_id);
         self.leadership.step(Event::StreamEnded { node_id, stream: self.stream });
+    }
+}
+
+impl StreamGuard {
+    /// Does the work that precedes the answer to a registration, and keeps the node alive meanwhile.
+    async fn keep_waiting<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            let outcome = tokio::time::timeout(WAIT_INTERVAL, &mut work).await;
+            let node_id = self.node_id.clone();
+            self.leadership.step(Event::KeptWaiting { node_id, stream: self.stream });
+            if let Ok(outcome) = outcome {
+                return outcome;
+            }
+        }
     }
 }
 
@@ -104,6 +122,11 @@ impl Dispatcher {
     /// The I/O error if no thread can be started.
     pub fn listen(&self, socket: UdpSocket, addr: String) -> io::Result<Listener> {
         self.shared.heartbeats.listen(socket, addr, self.clone())
+    }
+
+    /// The round trip and the present timeout of every node that has a session. Empty unless this manager leads.
+    pub fn distances(&self) -> Vec<NodeDistance> {
+        self.leadership().map(|leadership| leadership.distances()).unwrap_or_default()
     }
 
     /// Records a node's heartbeat. Returns the time until the next one.
@@ -255,7 +278,7 @@ impl dispatcher_server::Dispatcher for Dispatcher {
         &self,
         request: Request<SessionRequest>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let Caller { node_id, addr } = Caller::of(&request, &self.shared.store.view())?;
+        let Caller { node_id, addr, round_trip } = Caller::of(&request, &self.shared.store.view())?;
         let leadership = self.leadership()?;
         if self.shared.store.view().get::<Node>(&node_id).is_none() {
             return Err(SessionError::NodeNotFound.into());
@@ -271,6 +294,7 @@ impl dispatcher_server::Dispatcher for Dispatcher {
             stream,
             is_swift,
             addr: addr.clone().unwrap_or_default(),
+            round_trip,
         };
         let session_id = match leadership.step(Event::Register(registration)) {
             Some(Command::Accept { session_id, .. }) => session_id,
@@ -283,6 +307,7 @@ impl dispatcher_server::Dispatcher for Dispatcher {
             node.id = &*node_id,
             session.id = &*session_id,
             swift = is_swift,
+            ?round_trip,
             "node registered"
         );
         let ready = NodeUpdate {
@@ -291,14 +316,16 @@ impl dispatcher_server::Dispatcher for Dispatcher {
             addr,
             description,
             is_swift: Some(is_swift),
+            round_trip: Some(round_trip),
         };
         let was_down = is_down(&self.shared.store.view(), &node_id);
-        leadership.writer.commit(|batch| batch.set_node(node_id.clone(), ready)).await?;
+        let committed = leadership.writer.commit(|batch| batch.set_node(node_id.clone(), ready));
+        guard.keep_waiting(committed).await?;
         if was_down {
             // Its tasks may still be running and may be kept. The node must not be told to stop them before that is
             // decided.
             let answered = self.shared.store.settled(self.shared.store.view().version());
-            if tokio::time::timeout(ANSWER_MAX, answered).await.is_err() {
+            if guard.keep_waiting(tokio::time::timeout(ANSWER_MAX, answered)).await.is_err() {
                 tracing::warn!(
                     node.id = &*node_id,
                     "the control loops are slow: the node's tasks may be replaced"

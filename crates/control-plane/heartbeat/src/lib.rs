@@ -18,6 +18,7 @@
 //! what a node does about a silent manager.
 
 mod datagram;
+mod distance;
 mod key;
 mod listener;
 mod priority;
@@ -25,6 +26,7 @@ mod schedule;
 mod sender;
 mod sessions;
 
+pub use distance::allowance;
 pub use key::{Invitation, InvitationError, SECRET_BYTES};
 pub use listener::{HeartbeatHandler, Listener};
 pub use priority::raise_priority;

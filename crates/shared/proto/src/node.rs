@@ -1,5 +1,7 @@
 //! Reads a node: its state, what it has said of itself, and what kind of engine it is.
 
+use std::time::Duration;
+
 use std::net::IpAddr;
 
 use crate::v1::node_spec::Availability;
@@ -15,6 +17,11 @@ impl Node {
     /// Whether the leader has given the node up. A node in the state UNKNOWN is not down.
     pub fn is_down(&self) -> bool {
         self.state() == State::Down
+    }
+
+    /// The round trip between the node and the leader when the node last registered; zero if that is not known.
+    pub fn round_trip(&self) -> Duration {
+        Duration::from_millis(self.status.as_ref().map_or(0, |status| status.round_trip_ms).into())
     }
 
     /// Whether the operator lets the node get and keep tasks.

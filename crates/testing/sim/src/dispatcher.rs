@@ -79,6 +79,7 @@ impl Dispatcher {
             is_swift: node.status.as_ref().is_some_and(|status| status.swift),
             is_restarting: node.absence() == Absence::Restarting,
             addr: node.id.clone(),
+            round_trip: node.round_trip(),
         };
         let nodes = store.view().iter::<Node>().map(known).collect();
         dispatcher.step(env, Event::Lead(nodes));
@@ -107,6 +108,7 @@ impl Dispatcher {
                         addr: None,
                         description: None,
                         is_swift: None,
+                        round_trip: None,
                     };
                     self.batch.set_node(node_id, update);
                 }
@@ -219,6 +221,7 @@ impl Dispatcher {
             stream: conn,
             is_swift: true,
             addr: node_id.to_owned(),
+            round_trip: std::time::Duration::ZERO,
         };
         let session_id = match self.step(env, Event::Register(registration)) {
             Some(Command::Accept { session_id, .. }) => session_id,
@@ -232,6 +235,7 @@ impl Dispatcher {
             addr: None,
             description,
             is_swift: Some(true),
+            round_trip: None,
         };
         self.batch.set_node(node_id.into(), ready);
         let session = Session {

@@ -68,6 +68,7 @@ async fn unchanged_statuses_are_not_written_again() {
             addr: None,
             description: None,
             is_swift: None,
+            round_trip: None,
         };
         batch.set_node("n".into(), ready);
         store.update(|tx| batch.apply(tx, "m")).await.expect("applied");
@@ -99,6 +100,7 @@ async fn a_down_node_keeps_its_description_and_loses_unfinished_tasks_when_orpha
             addr,
             description,
             is_swift: Some(true),
+            round_trip: None,
         },
     );
     let down = NodeUpdate {
@@ -107,6 +109,7 @@ async fn a_down_node_keeps_its_description_and_loses_unfinished_tasks_when_orpha
         addr: None,
         description: None,
         is_swift: None,
+        round_trip: None,
     };
     batch.set_node("n".into(), down);
     batch.orphan_tasks("n".into());
@@ -174,6 +177,7 @@ async fn records_since_when_a_node_is_down() {
             addr: None,
             description: None,
             is_swift: None,
+            round_trip: None,
         };
         let mut batch = Batch::default();
         batch.set_node("n".into(), update);

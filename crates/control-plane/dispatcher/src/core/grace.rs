@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
+use swarm_heartbeat::allowance;
 use swarm_proto::id::NodeId;
 
-use super::{Core, Liveness};
+use super::{Core, Liveness, StreamId};
 
 impl Core {
     /// A node that is alive but cannot register, because packets are lost or the machine is busy, gets as much time as
@@ -15,8 +16,20 @@ impl Core {
         };
         let last = self.led_at.unwrap_or(now) + self.timing.unknown_grace(false, 0);
         node.is_looking = true;
-        node.deadline = node.deadline.max((now + self.timing.suspect_grace()).min(last));
+        let until = (now + self.timing.suspect_grace()).min(last) + allowance(node.round_trip);
+        node.deadline = node.deadline.max(until);
         self.heard(now, node_id);
+    }
+
+    /// Starts the timeout of a registering node again, since the time that this manager takes to answer is not the
+    /// node's silence. The answer waits for a commit, which takes seconds on a slow disk.
+    pub(super) fn excuse_wait(&mut self, now: Instant, node_id: &NodeId, stream: StreamId) {
+        if let Some(node) = self.alive.get_mut(node_id)
+            && let Some(session) = node.session.as_ref().filter(|session| session.stream == stream)
+        {
+            let grace = self.timing.grace(session.is_swift) + allowance(node.round_trip);
+            node.deadline = node.deadline.max(now + grace);
+        }
     }
 
     /// Gives a node that has announced a restart of its daemon time to register again.
@@ -39,7 +52,7 @@ impl Core {
         }
         let grace = self.timing.suspect_grace();
         for node in self.alive.values_mut() {
-            node.deadline = node.deadline.max(now + grace);
+            node.deadline = node.deadline.max(now + grace + allowance(node.round_trip));
         }
         true
     }
@@ -58,6 +71,7 @@ impl Core {
         self.note_deadline(deadline);
         for (id, node) in self.alive.iter_mut().filter(|(_, node)| node.is_extended) {
             node.is_extended = false;
+            let deadline = deadline + allowance(node.round_trip);
             node.deadline = if id == node_id { deadline } else { node.deadline.min(deadline) };
         }
     }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Runs lines of `<second> <event> <arguments>`, where `@x` is the caller's address, and returns `<second> <command>`
-/// for every command.
+/// Runs lines of `<second> <event> <arguments>`, where `@x` is the caller's address and `~x` a round trip in
+/// milliseconds, and returns `<second> <command>` for every command.
 fn trace(script: &str) -> Vec<String> {
     let timing = Timing { heartbeat_epsilon: Duration::ZERO, ..Timing::default() };
     let mut core = Core::new(timing, "own", 1);
@@ -11,6 +11,8 @@ fn trace(script: &str) -> Vec<String> {
     let mut stream = 0;
     let mut trace = Vec::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        let (line, round_trip) = line.split_once('~').unwrap_or((line, "0"));
+        let round_trip = Duration::from_millis(round_trip.parse().expect("a round trip"));
         let words: Vec<&str> = line.split_whitespace().collect();
         let second: f64 = words[0].parse().expect("a time");
         let node_id = NodeId::from(words.get(2).copied().unwrap_or_default());
@@ -30,6 +32,11 @@ fn trace(script: &str) -> Vec<String> {
                         is_swift: word.ends_with("(swift)") || word.ends_with("(restarting)"),
                         is_restarting: word.ends_with("(restarting)"),
                         addr: addr.to_owned(),
+                        round_trip: if word.starts_with("near") {
+                            Duration::ZERO
+                        } else {
+                            round_trip
+                        },
                     })
                     .collect(),
             ),
@@ -45,7 +52,11 @@ fn trace(script: &str) -> Vec<String> {
                     stream,
                     is_swift: kind == "swift",
                     addr: addr.to_owned(),
+                    round_trip,
                 })
+            }
+            "waiting" => {
+                Event::KeptWaiting { node_id, stream: words[3].parse().expect("a stream") }
             }
             "heartbeat" => Event::Heartbeat { node_id, session_id: session(3) },
             "datagram" => Event::Datagram { node_id, session_id: session(3) },
@@ -356,6 +367,7 @@ fn wakeup_is_the_earliest_deadline() {
     let now = Instant::now();
     assert_eq!(core.wakeup(), None);
     let known = |node_id: &str, is_down| KnownNode {
+        round_trip: Duration::ZERO,
         node_id: node_id.into(),
         is_down,
         is_swift: false,
@@ -726,4 +738,45 @@ fn a_stalled_manager_reads_the_calls_before_it_doubts_a_connection() {
          63.1 tick",
         &["0 accept n s1", "60 heartbeat 500ms", "60 heartbeat 500ms", "60.2 heartbeat 500ms"],
     );
+}
+
+/// Checks that the node `n` is declared down at this second, and not a tenth of a second earlier.
+fn check_down_at(script: &str, second: f64) {
+    let trace = trace(&format!("{script}\n{} tick\n{second} tick", second - 0.1));
+    let down = trace.iter().find(|line| line.contains(" n Down"));
+    assert!(
+        down.is_some_and(|line| line.starts_with(&format!("{second} "))),
+        "{script}: {trace:?}"
+    );
+}
+
+#[test]
+fn every_timeout_is_longer_by_ten_round_trips() {
+    for (script, second) in [
+        ("0 swift n", 3.0),
+        ("0 swift n ~300", 6.0),
+        ("0 swift n ~60000", 13.0),
+        ("0 swift n ~300\n1 datagram n s1", 7.0),
+        ("0 swift n ~300\n1 swift n s1 ~100", 5.0),
+        ("0 register n ~300\n1 broken n 1", 7.0),
+        ("0 lead n(swift) ~300", 6.0),
+        ("0 lead n(swift) ~300\n5 sign n", 11.0),
+        ("0 lead n(swift) ~300\n1 swift n", 4.0),
+    ] {
+        check_down_at(script, second);
+    }
+}
+
+#[test]
+fn a_new_leader_takes_every_node_for_as_distant_as_the_farthest_live_one() {
+    for (far, is_down) in [("far(swift)", false), ("far(down)", true)] {
+        let trace = trace(&format!("0 lead near(swift) {far} ~300\n2.5 sign far\n3 tick"));
+        assert_eq!(trace.iter().any(|line| line.contains("near Down")), is_down, "{trace:?}");
+    }
+}
+
+#[test]
+fn the_wait_for_the_answer_to_a_registration_is_no_silence() {
+    check_down_at("0 swift n\n2 waiting n 1\n4 waiting n 1", 7.0);
+    check_down_at("0 swift n\n1 swift n\n2 waiting n 1", 4.0);
 }

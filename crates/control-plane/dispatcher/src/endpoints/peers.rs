@@ -1,6 +1,7 @@
 //! The nodes that have a number, as ends of tunnels. Every follower of any network gets all of them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use prost::bytes::Bytes;
 use swarm_proto::endpoints::{Frame, Peer};
@@ -23,6 +24,7 @@ pub(super) struct Standing {
     /// Whether its tasks may get new connections: it is live, and its machine does not shut down.
     pub(super) is_serving: bool,
     pub(super) checks_recipients: bool,
+    pub(super) round_trip: Duration,
 }
 
 /// The table of peers.
@@ -54,6 +56,12 @@ impl Peers {
         self.standing(node_id).is_some_and(|standing| standing.is_live)
     }
 
+    /// The round trip to a node; `None` unless the node is live.
+    pub(super) fn round_trip_if_live(&self, node_id: &str) -> Option<Duration> {
+        let live = self.standing(node_id).filter(|standing| standing.is_live);
+        live.map(|standing| standing.round_trip)
+    }
+
     pub(super) fn node_ids(&self) -> impl Iterator<Item = &NodeId> {
         self.nodes.keys()
     }
@@ -82,7 +90,13 @@ impl Peers {
         let checks_recipients = node.data_path().is_some_and(|path| path.checks_recipients);
         self.nodes.insert(
             node_id.clone(),
-            Standing { number: node.number, is_live, is_serving, checks_recipients },
+            Standing {
+                number: node.number,
+                is_live,
+                is_serving,
+                checks_recipients,
+                round_trip: node.round_trip(),
+            },
         );
         let record = (node_id.clone(), peer(node));
         if self.records.get(&node.number) != Some(&record) {

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use swarm_heartbeat::allowance;
 use swarm_proto::id::{NodeId, TaskId};
 use swarm_proto::v1::Task;
 
@@ -35,19 +36,21 @@ struct Wait {
 }
 
 impl Waits {
-    /// Holds the tasks until these followers have acknowledged the round `sequence`.
+    /// Holds the tasks until these followers, each given with its round trip, have acknowledged the round `sequence`.
     pub(super) fn begin<'a>(
         &mut self,
         now: Instant,
         sequence: u64,
         version_before: u64,
-        followers: impl Iterator<Item = &'a NodeId>,
+        followers: impl Iterator<Item = (&'a NodeId, Duration)>,
         tasks: Vec<Arc<Task>>,
     ) {
         self.last += 1;
         let first_open = self.open.keys().next().copied().unwrap_or(self.last);
         let mut missing = 0;
-        for node_id in followers {
+        let mut farthest = Duration::ZERO;
+        for (node_id, round_trip) in followers {
+            farthest = farthest.max(round_trip);
             let owed = self.owed.entry(node_id.clone()).or_default();
             owed.drain(..owed.partition_point(|(_, id)| *id < first_open));
             owed.push_back((sequence, self.last));
@@ -60,7 +63,10 @@ impl Waits {
             let held = self.held.entry(task.node_id.as_str().into()).or_default();
             held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
         }
-        let deadline = now + ACKNOWLEDGEMENT_WAIT_MAX;
+        let deadline = now + ACKNOWLEDGEMENT_WAIT_MAX + allowance(farthest);
+        // Waits expire in their order, so none ends before an earlier one.
+        let deadline =
+            self.open.values().next_back().map_or(deadline, |last| deadline.max(last.deadline));
         self.open.insert(self.last, Wait { deadline, version_before, missing, tasks });
     }
 

@@ -328,6 +328,35 @@ async fn silence_makes_the_node_down_and_ends_its_streams() {
 }
 
 #[tokio::test]
+async fn the_round_trip_of_a_forwarded_session_is_that_of_both_connections() {
+    let fixture = Fixture::start(Timing::default()).await;
+    let peer = |node_id: &str, role, micros| PeerIdentity {
+        identity: Some(Identity { node_id: node_id.into(), role, organization: "org".into() }),
+        round_trip: Duration::from_micros(micros),
+        ..PeerIdentity::default()
+    };
+    let manager = Node {
+        id: "m2".into(),
+        role: swarm_proto::v1::NodeRole::Manager.into(),
+        ..Node::default()
+    };
+    fixture.store.update::<_, Error>(|tx| tx.create(manager)).await.expect("created");
+    let mut request = Request::new(SessionRequest::default());
+    request.extensions_mut().insert(peer("m2", Role::Manager, 200_400));
+    request.metadata_mut().insert(swarm_base::header::AGENT, "1".parse().expect("a value"));
+    swarm_transport::ForwardedCaller::for_peer(&peer("n1", Role::Worker, 100_000))
+        .write(request.metadata_mut());
+    let session =
+        swarm_proto::v1::dispatcher_server::Dispatcher::session(&fixture.dispatcher, request).await;
+    let _session = session.expect("a session");
+    let round_trip = Duration::from_millis(300);
+    let silence_max = Duration::from_secs(6);
+    let distance = swarm_dispatcher::NodeDistance { node_id: "n1".into(), round_trip, silence_max };
+    assert_eq!(fixture.dispatcher.distances(), [distance]);
+    assert_eq!(fixture.store.view().get::<Node>("n1").expect("a node").round_trip(), round_trip);
+}
+
+#[tokio::test]
 async fn our_own_agents_get_a_short_period() {
     let timing = Timing { heartbeat_epsilon: Duration::ZERO, ..Timing::default() };
     let fixture = Fixture::start(timing).await;

@@ -76,6 +76,19 @@ fn a_silent_follower_delays_a_stop_by_two_seconds() {
 }
 
 #[test]
+fn a_distant_follower_has_ten_round_trips_more() {
+    let (mut world, _) = start();
+    let mut distant = node(2, NodeState::Ready);
+    distant.status.get_or_insert_default().round_trip_ms = 300;
+    world.put(distant);
+    stop(&mut world);
+    world.publish();
+    let deadline = world.now + Duration::from_secs(5);
+    assert_eq!(world.publisher.tick(deadline - Duration::from_millis(1)), Wakeups::default());
+    assert!(world.publisher.tick(deadline).released.contains("n1"));
+}
+
+#[test]
 fn a_node_that_is_down_is_not_awaited() {
     let (mut world, mut set) = start();
     world.put(node(2, NodeState::Down));
