@@ -14,13 +14,16 @@
 //!
 //! A manager with many nodes assigns longer heartbeat periods. All delays here grow in proportion, so that the nodes'
 //! reactions cannot keep an overloaded manager busy.
+//!
+//! The delays are for a local network. With a distant leader, the node asks one round trip later, and waits longer by the
+//! [`allowance`] for that round trip before it gives up a query, a connection or the session.
 
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::{Mutex, MutexGuard};
-use swarm_heartbeat::Pulse;
+use swarm_heartbeat::{Pulse, allowance};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -65,14 +68,17 @@ struct GrpcHeartbeats {
     answered_at: Instant,
     /// How long the last answer took.
     round_trip: Duration,
+    /// How long the quickest answer took. Unlike the last one, it shows the distance without load and lost packets.
+    quickest: Duration,
 }
 
 impl Heartbeats {
-    /// The registration counts as the first answer.
-    pub(crate) fn new(datagrams: Option<watch::Receiver<Pulse>>) -> Self {
+    /// The registration counts as the first answer. `round_trip` is how long it took.
+    pub(crate) fn new(datagrams: Option<watch::Receiver<Pulse>>, round_trip: Duration) -> Self {
         let grpc = GrpcHeartbeats {
             period: Duration::ZERO,
             round_trip: Duration::ZERO,
+            quickest: round_trip,
             asked_at: None,
             answered_at: Instant::now(),
         };
@@ -86,7 +92,14 @@ impl Heartbeats {
     pub(crate) fn answered(&self, period: Duration) {
         let mut grpc = self.grpc();
         let round_trip = grpc.asked_at.map(|at| at.elapsed()).unwrap_or_default();
-        *grpc = GrpcHeartbeats { period, round_trip, asked_at: None, answered_at: Instant::now() };
+        let quickest = grpc.quickest.min(round_trip);
+        *grpc = GrpcHeartbeats {
+            period,
+            round_trip,
+            quickest,
+            asked_at: None,
+            answered_at: Instant::now(),
+        };
     }
 
     /// The period that the manager last assigned.
@@ -136,10 +149,10 @@ impl Snapshot {
         let last_answer = [Some(self.grpc.answered_at), datagrams, self.confirmed_at];
         let last_answer = last_answer.into_iter().flatten().max().unwrap_or(self.now);
         let silence = self.now.saturating_duration_since(last_answer);
-        if silence > self.grpc.period + SILENCE_MAX {
+        if silence > self.grpc.period + SILENCE_MAX + allowance(self.grpc.quickest) {
             return Action::GiveUp;
         }
-        if silence > self.grpc.period + self.scaled(ASK_AFTER) {
+        if silence > self.grpc.period + self.scaled(ASK_AFTER) + self.grpc.quickest {
             return Action::Ask(self.scaled(ASK_INTERVAL));
         }
         let is_settled =
@@ -162,7 +175,8 @@ impl Snapshot {
     /// Whether the session's own connection has been silent for much longer than another call took.
     fn is_slower_than(&self, round_trip: Duration) -> bool {
         let waits = self.grpc.asked_at.map(|at| self.now.saturating_duration_since(at));
-        waits.is_some_and(|waits| waits > self.scaled(STUCK_AFTER) + round_trip * 2)
+        let limit = self.scaled(STUCK_AFTER) + allowance(self.grpc.quickest) + round_trip * 2;
+        waits.is_some_and(|waits| waits > limit)
     }
 
     /// Scales a delay to this manager's heartbeat period.
@@ -253,7 +267,8 @@ impl FailureDetector<'_> {
     async fn ask(&self, connection: Connection) -> Reply {
         let address = connection.address.clone();
         let start = Instant::now();
-        let answer = ask(connection, self.session_id, ANSWER_MAX).await;
+        let limit = ANSWER_MAX + allowance(self.heartbeats.grpc().quickest);
+        let answer = ask(connection, self.session_id, limit).await;
         Reply { address, answer, round_trip: start.elapsed() }
     }
 }
@@ -320,6 +335,7 @@ mod tests {
                     asked_at: asked.map(ago),
                     answered_at: ago(answered),
                     round_trip: Duration::ZERO,
+                    quickest: Duration::ZERO,
                 },
                 datagrams: Pulse {
                     answered_at: datagrams.map(|at| ago(at).into_std()),
@@ -333,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_slow_manager_is_not_taken_for_a_stuck_connection() {
-        let heartbeats = Heartbeats::new(None);
+        let heartbeats = Heartbeats::new(None, Duration::ZERO);
         for (seconds, is_stuck) in [(1, false), (3, false), (0, false), (3, true)] {
             heartbeats.grpc().asked_at = Some(Instant::now() - Duration::from_secs(seconds));
             let grpc = *heartbeats.grpc();
@@ -345,6 +361,31 @@ mod tests {
             };
             assert_eq!(snapshot.is_stuck(), is_stuck, "{snapshot:?}");
             heartbeats.answered(PERIOD_USUAL);
+        }
+    }
+
+    #[test]
+    fn a_distant_leader_gets_more_time() {
+        let round_trip = Duration::from_millis(300);
+        let grpc = *Heartbeats::new(None, round_trip).grpc();
+        let start = grpc.answered_at;
+        let grpc =
+            GrpcHeartbeats { period: PERIOD_USUAL, asked_at: Some(start), round_trip, ..grpc };
+        let ask = Action::Ask(ASK_INTERVAL);
+        // The milliseconds of silence, whether datagrams are answered meanwhile, and the action.
+        for (silence, has_datagrams, expect) in [
+            (1200, false, Action::Healthy),
+            (1400, false, ask),
+            (8400, false, ask),
+            (8600, false, Action::GiveUp),
+            (5000, true, Action::Healthy),
+            (5200, true, Action::Ask(STUCK_ASK_INTERVAL)),
+        ] {
+            let now = start + Duration::from_millis(silence);
+            let datagrams =
+                Pulse { answered_at: has_datagrams.then(|| now.into_std()), doubted_at: None };
+            let snapshot = Snapshot { now, grpc, datagrams, confirmed_at: None };
+            assert_eq!(snapshot.evaluate(), expect, "after {silence} ms");
         }
     }
 

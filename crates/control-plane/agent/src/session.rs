@@ -5,7 +5,7 @@
 //! `heartbeat`). The module `failure_detector` decides what silence means. Mirrors SwarmKit's `agent/session.go`.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_csi::NodeVolumes;
 use swarm_heartbeat::{INVITATION_HEADER, Sender};
@@ -89,6 +89,7 @@ impl Session<'_> {
         let description = self.describe().await;
         let data_path = description.data_path.as_ref();
         let gateway = data_path.map(|path| path.gateway_subnet.clone()).unwrap_or_default();
+        let began = Instant::now();
         let registering = self.register(description.clone(), session_id.clone().into());
         let registered =
             tokio::time::timeout(self.patience.scale(REGISTRATION_MAX), registering).await;
@@ -103,6 +104,7 @@ impl Session<'_> {
                 ));
             }
         };
+        let registration_time = began.elapsed();
         if let Err(why) = self.config.connector.admit(self.address, &first).await {
             session_id.clear();
             return End::not_established(Status::failed_precondition(why.to_string()));
@@ -118,7 +120,8 @@ impl Session<'_> {
         let has_passed_stock = detour::has_passed_stock(&first);
         self.deliver(first).await;
 
-        let heartbeats = Heartbeats::new(self.heartbeat_sender.map(Sender::pulse));
+        let heartbeats =
+            Heartbeats::new(self.heartbeat_sender.map(Sender::pulse), registration_time);
         let connector = &*self.config.connector;
         let detector = FailureDetector {
             session_id: &id,
