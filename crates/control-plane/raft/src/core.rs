@@ -4,7 +4,9 @@
 //! applied. Its outputs are [`Command`]s, which must be executed in order. This follows the `raft` crate's asynchronous
 //! ready.
 
+mod clock;
 pub mod command;
+mod held;
 pub mod member;
 mod options;
 pub mod window;

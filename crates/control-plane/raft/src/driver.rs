@@ -1,8 +1,9 @@
 //! The driver: one thread that executes the core's commands, and the handle to it.
 //!
-//! The thread collects waiting inputs (proposals, messages, ticks), writes them to the log with one flush, and then
-//! applies committed entries in order. Submitted entries wait until the previous ones are committed, so under load many
-//! share a flush and a round of messages. The thread does not use tokio. Users of a [`RaftNode`] may be sync or async.
+//! The thread collects waiting inputs (proposals, messages, ticks), hands what they add to the log to a second thread,
+//! and applies committed entries in order. Submitted entries wait a moment for the previous ones to be committed, so
+//! under load many share a flush and a round of messages. The threads do not use tokio. Users of a [`RaftNode`] may be
+//! sync or async.
 
 mod config;
 mod gauges;
@@ -15,11 +16,15 @@ mod reform;
 mod snapshots;
 mod status;
 mod thread;
+mod write;
+mod writer;
 
 pub use config::{RaftConfig, Seed};
 pub use manual::ManualNode;
 pub use node::RaftNode;
-pub use status::{Role, Status};
+pub use status::{Role, Status, TermBoundary};
+
+use std::time::Duration;
 
 use crate::change::MemberChange;
 use crate::error::RaftError;
@@ -119,5 +124,10 @@ pub trait Transport: Send + Sync {
     /// Whether this leader sends heartbeats at SwarmKit's pace, and no majority would replace it sooner.
     fn is_slow_leader(&self, _leader: u64) -> bool {
         false
+    }
+
+    /// The usual round trip to the farthest member. The election timeout follows it.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
     }
 }

@@ -13,6 +13,7 @@ pub mod error;
 pub mod fuzzing;
 pub mod log;
 pub mod metrics;
+pub mod patience;
 pub mod sealer;
 pub mod store_adapter;
 pub mod wire;
@@ -25,6 +26,7 @@ pub use driver::{
 pub use error::RaftError;
 pub use log::portable::{PortableLog, PortableLogError};
 pub use log::{LogError, LogStore, Position, has_log};
+pub use patience::{Delays, Patience};
 pub use sealer::{Plain, SealError, Sealer};
 pub use store_adapter::{Members, RaftProposer, StoreMachine};
 pub use wire::Peer;

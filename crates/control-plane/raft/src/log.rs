@@ -23,6 +23,7 @@ mod snapshot_file;
 mod tests;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use raft::eraftpb::{Entry, HardState, Snapshot};
 
@@ -136,9 +137,9 @@ pub trait LogStore: Send {
     /// Returns a function that writes a snapshot on another thread, before the batch that refers to it. This keeps the
     /// batch itself small. Does nothing for logs that don't need it.
     fn snapshot_writer(&self) -> SnapshotWriter {
-        Box::new(|_| Ok(()))
+        Arc::new(|_| Ok(()))
     }
 }
 
-/// Writes one snapshot; see [`LogStore::snapshot_writer`].
-pub type SnapshotWriter = Box<dyn FnOnce(&Snapshot) -> Result<(), LogError> + Send>;
+/// Writes a snapshot; see [`LogStore::snapshot_writer`].
+pub type SnapshotWriter = Arc<dyn Fn(&Snapshot) -> Result<(), LogError> + Send + Sync>;

@@ -212,7 +212,7 @@ impl LogStore for OpenDisk {
     fn snapshot_writer(&self) -> SnapshotWriter {
         let disk = self.disk.clone();
         let writer = self.log.snapshot_writer();
-        Box::new(move |snapshot| match disk.state().fault {
+        Arc::new(move |snapshot| match disk.state().fault {
             Some(DiskFault::Full) => Err(failed(io::ErrorKind::StorageFull)),
             _ => writer(snapshot),
         })

@@ -10,7 +10,8 @@ use crate::log::{Compact, LogBatch, position};
 pub enum Command {
     /// Send these messages.
     Send(Vec<Message>),
-    /// Write this to the log, and then call `Member::persisted` with its number.
+    /// Write this to the log, and then call `Member::persisted` with its number. Later commands need not wait for that,
+    /// unless the batch has a snapshot.
     Persist(Persist),
     /// Replace the state with this snapshot.
     Restore(Box<Snapshot>),

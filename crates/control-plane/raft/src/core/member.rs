@@ -2,18 +2,24 @@
 //!
 //! After any input method, call [`Member::ready`] and execute its commands until it returns none.
 
-use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot};
+use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{RawNode, SnapshotStatus, StateRole, Storage as _};
 
+use super::clock::ElectionClock;
 use super::command::{Command, Persist};
+use super::held::{Held, is_change};
 use super::options::{MemberOptions, Timeouts};
 use super::window::Window;
 use crate::change::MemberChange;
 use crate::error::RaftError;
 use crate::log::{Compact, Position, Recovered, position};
+use crate::patience::Patience;
 
 /// How many election timeouts a member waits for a slow leader. A tick of SwarmKit takes as long as so many of ours.
-const PATIENCE: usize = 20;
+const SLOW_LEADER_TIMEOUTS: usize = 20;
+/// How many election timeouts a leader waits for the first answer of a member that it has added. The member must start
+/// and open its connections first, and the majority may need it.
+const NEWCOMER_TIMEOUTS: usize = 10;
 
 /// A member of the group.
 pub struct Member {
@@ -28,6 +34,15 @@ pub struct Member {
     /// The last entry that it had acknowledged before its log was reset. Its vote takes that into account until the log
     /// is complete again.
     acknowledged: Position,
+    clock: ElectionClock,
+    held: Held,
+    newcomer: Option<Newcomer>,
+}
+
+/// A member that this leader has added, and that has not answered yet.
+struct Newcomer {
+    id: u64,
+    ticks_left: usize,
 }
 
 impl Member {
@@ -47,6 +62,9 @@ impl Member {
             timeouts: Timeouts::of(options),
             first_term: Some(options.first_term),
             acknowledged: recovered.acknowledged,
+            clock: ElectionClock::default(),
+            held: Held::default(),
+            newcomer: None,
         };
         member.set_timeout();
         Ok(member)
@@ -80,10 +98,16 @@ impl Member {
 
     /// Advances the time by one tick.
     pub fn tick(&mut self) {
-        if self.is_catching_up() {
-            self.tick_without_campaign();
-        } else {
+        let counts = self.clock.advance(self.term(), self.leader().is_some());
+        if !counts || self.awaits_newcomer() {
+            // Only a leader sends heartbeats.
+            return self.raw.ping();
+        }
+        if self.is_leader() || self.may_campaign() {
             self.raw.tick();
+        } else if self.role() != StateRole::Candidate {
+            // A candidate's time begins only once its requests have left.
+            self.tick_without_campaign();
         }
         self.raise_first_term();
         self.set_timeout();
@@ -93,6 +117,31 @@ impl Member {
         if self.offer_idle_ticks > self.offer_idle_ticks_max {
             self.raw.mut_store().set_offer(None);
         }
+    }
+
+    /// Sets how much longer than usual the election timeout is.
+    pub fn set_patience(&mut self, patience: Patience) {
+        self.clock.patience = patience;
+    }
+
+    /// How much longer than usual the election timeout is.
+    pub fn patience(&self) -> Patience {
+        self.clock.patience
+    }
+
+    /// Counts a tick of the wait for a new member, and returns whether that wait goes on.
+    fn awaits_newcomer(&mut self) -> bool {
+        let Some(Newcomer { id, ticks_left }) = self.newcomer.take() else { return false };
+        let is_silent = self.raw.raft.prs().get(id).is_some_and(|peer| peer.matched == 0);
+        if self.is_leader() && is_silent && ticks_left > 0 {
+            self.newcomer = Some(Newcomer { id, ticks_left: ticks_left - 1 });
+        }
+        self.newcomer.is_some()
+    }
+
+    /// A member that waits for its disk can't request votes, and would make a poor leader.
+    fn may_campaign(&self) -> bool {
+        !self.is_catching_up() && !self.held.is_flushing()
     }
 
     /// Forgets a silent leader in time, since a member refuses to vote while it believes in one.
@@ -108,7 +157,7 @@ impl Member {
     /// votes for another as soon as usual.
     pub fn tick_patiently(&mut self) {
         let raft = &mut self.raw.raft;
-        let ticks_max = raft.randomized_election_timeout() * PATIENCE;
+        let ticks_max = raft.randomized_election_timeout() * SLOW_LEADER_TIMEOUTS;
         if raft.state == StateRole::Follower && raft.election_elapsed < ticks_max {
             raft.election_elapsed += 1;
         } else {
@@ -188,6 +237,33 @@ impl Member {
         self.set_timeout();
     }
 
+    /// Like [`Member::step`], while this member's disk is stuck. The member only keeps track of who leads. It stores
+    /// no entries and answers no heartbeats, so that the leader does not count on it.
+    pub fn step_while_stuck(&mut self, message: Message) {
+        if message.get_msg_type() != MessageType::MsgHeartbeat || message.term < self.term() {
+            return;
+        }
+        if message.term == self.term() && self.leader() == Some(message.from) {
+            self.raw.raft.election_elapsed = 0;
+        } else {
+            self.step(message);
+        }
+    }
+
+    /// Gives up leadership at once. The follower with the longest log is asked to start an election.
+    pub fn resign(&mut self) {
+        if !self.is_leader() {
+            return;
+        }
+        let followers = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.id());
+        let successor = followers.max_by_key(|(id, peer)| (peer.matched, peer.recent_active, **id));
+        // The only member has nobody to hand over to.
+        let Some((&successor, _)) = successor else { return };
+        self.raw.raft.send_timeout_now(successor);
+        self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
+        self.set_timeout();
+    }
+
     /// Whether this member's vote could elect a leader that lacks entries which this member had acknowledged.
     fn must_ignore(&self, message: &Message) -> bool {
         let candidate = Position { index: message.index, term: message.log_term };
@@ -195,6 +271,8 @@ impl Member {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 candidate.is_behind(self.acknowledged)
             }
+            // The only member would lead at once, which requires that all of its entries are on disk.
+            MessageType::MsgTimeoutNow if self.is_alone() => !self.may_campaign(),
             MessageType::MsgTimeoutNow => self.is_catching_up(),
             _ => false,
         }
@@ -207,7 +285,7 @@ impl Member {
 
     /// Starts an election now, without waiting for the timeout.
     pub fn campaign(&mut self) {
-        if self.is_catching_up() {
+        if !self.may_campaign() {
             return;
         }
         // This fails while committed membership changes are not applied yet. The timeout tries again.
@@ -264,6 +342,7 @@ impl Member {
     /// Reports that the batch with this number, and so every earlier one, is on disk.
     pub fn persisted(&mut self, number: u64) {
         self.raw.on_persist_ready(number);
+        self.held.flush_ends(number);
     }
 
     /// Reports that the entries up to `index` are applied.
@@ -323,6 +402,12 @@ impl Member {
         if self.raw.has_ready() {
             self.collect(&mut commands);
         }
+        let promises = self.held.release_messages();
+        if !promises.is_empty() {
+            commands.push(Command::Send(promises));
+        }
+        let committed = self.held.release_committed();
+        self.apply(committed, &mut commands);
         if self.raw.store().take_wanted() {
             commands.push(Command::MakeSnapshot);
         }
@@ -331,15 +416,14 @@ impl Member {
 
     fn collect(&mut self, commands: &mut Vec<Command>) {
         let mut ready = self.raw.ready();
-        let messages = well_formed(ready.take_messages());
+        let mut messages = well_formed(ready.take_messages());
         let after = well_formed(ready.take_persisted_messages());
         let committed = ready.take_committed_entries();
         let reads = ready.take_read_states();
         let snapshot = (!ready.snapshot().is_empty()).then(|| Box::new(ready.snapshot().clone()));
         let persist = Persist {
             number: ready.number(),
-            // A membership change is applied only after its commit is on disk. Otherwise a restarted member could start
-            // an election with the old membership.
+            // See `Held::hold_committed`.
             must_sync: ready.must_sync() || committed.iter().any(is_change),
             hard_state: ready.hs().cloned(),
             entries: ready.take_entries(),
@@ -348,34 +432,29 @@ impl Member {
         let window = self.raw.mut_store();
         if let Some(snapshot) = &persist.snapshot {
             window.restore(snapshot);
+            self.held.drop_committed();
         }
         window.append(&persist.entries);
         if let Some(state) = &persist.hard_state {
             window.set_hard_state(state);
         }
         self.raw.advance_append_async(ready);
+        if persist.must_sync {
+            self.held.flush_begins(persist.number);
+        }
+        self.held.hold_committed(committed);
+        messages.extend(self.held.hold_promises(after));
         // Send before the flush, so that the leader's disk works in parallel with its followers' (thesis, 10.2.1).
         if !messages.is_empty() {
             commands.push(Command::Send(messages));
         }
-        // Committed entries are on disk already, so the leader's callers need not wait for the next flush. A follower
-        // flushes first, because the leader waits for that.
-        let applies_first =
-            self.is_leader() && snapshot.is_none() && !committed.iter().any(is_change);
-        let (now, later) =
-            if applies_first { (committed, Vec::new()) } else { (Vec::new(), committed) };
-        self.apply(now, commands);
         commands.push(Command::Persist(persist));
-        if !after.is_empty() {
-            commands.push(Command::Send(after));
-        }
         commands.extend(snapshot.map(Command::Restore));
         commands.extend(
             reads
                 .into_iter()
                 .map(|read| Command::Read { context: read.request_ctx, index: read.index }),
         );
-        self.apply(later, commands);
     }
 
     /// Splits committed entries at membership changes, which the core applies to itself at once.
@@ -403,6 +482,10 @@ impl Member {
             MemberChange::Updated { .. } => return Some(change),
             _ => self.raw.apply_conf_change(&change.to_raft()).ok()?,
         };
+        if let MemberChange::Added { id, .. } = change {
+            let ticks_left = self.raw.raft.election_timeout() * NEWCOMER_TIMEOUTS;
+            self.newcomer = self.is_leader().then_some(Newcomer { id, ticks_left });
+        }
         if self.is_leader() && !members.voters.contains(&self.id()) {
             // The `raft` crate leaves a removed leader in its role, and panics when that leader commits another entry.
             // This leader may not have proposed the change itself: the entry may be from an earlier one.
@@ -502,8 +585,4 @@ fn is_malformed(message: &Message) -> bool {
 fn well_formed(mut messages: Vec<Message>) -> Vec<Message> {
     messages.retain(|message| !is_malformed(message));
     messages
-}
-
-fn is_change(entry: &Entry) -> bool {
-    entry.get_entry_type() == EntryType::EntryConfChange
 }

@@ -41,6 +41,8 @@ pub(super) enum Input {
     Capture { done: Captured },
     /// The pending snapshot was written, or writing it failed.
     SnapshotMade(Box<Result<Snapshot, LogError>>),
+    /// A write to the log has ended.
+    Written,
     /// Stop the thread.
     Shutdown,
 }

@@ -12,12 +12,14 @@ pub struct ManualNode {
     driver: Driver,
     inputs: Receiver<Input>,
     is_running: bool,
+    /// Whether writes to the log last until [`ManualNode::finish_write`]. Otherwise they end at once.
+    has_slow_disk: bool,
 }
 
 impl ManualNode {
     pub(super) fn new(mut driver: Driver, inputs: Receiver<Input>) -> Self {
         driver.take_snapshots_inline();
-        Self { driver, inputs, is_running: true }
+        Self { driver, inputs, is_running: true, has_slow_disk: false }
     }
 
     /// Runs what precedes the first iteration.
@@ -42,6 +44,25 @@ impl ManualNode {
         self.finish(result)
     }
 
+    /// Sets whether writes to the log last until [`ManualNode::finish_write`]. By default they end at once.
+    pub fn set_slow_disk(&mut self, is_slow: bool) {
+        self.has_slow_disk = is_slow;
+    }
+
+    /// Whether a write to the log is under way.
+    pub fn is_writing(&mut self) -> bool {
+        !self.driver.writer().is_idle()
+    }
+
+    /// Ends the write that is under way. The next iteration executes what follows from that.
+    ///
+    /// # Errors
+    /// The error that stopped the member.
+    pub fn finish_write(&mut self) -> Result<(), RaftError> {
+        let result = self.driver.finish_write();
+        self.finish(result)
+    }
+
     /// Whether the member is still running.
     pub fn is_running(&self) -> bool {
         self.is_running
@@ -57,7 +78,8 @@ impl ManualNode {
         if ticked {
             self.driver.tick();
         }
-        self.driver.settle()
+        self.driver.settle(ticked)?;
+        if self.has_slow_disk { Ok(()) } else { self.driver.pump_until_written() }
     }
 
     fn finish(&mut self, result: Result<(), RaftError>) -> Result<(), RaftError> {

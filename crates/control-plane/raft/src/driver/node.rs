@@ -13,6 +13,7 @@ use super::manual::ManualNode;
 use super::reform::{self, Reform};
 use super::snapshots::Snapshots;
 use super::thread::Driver;
+use super::writer::Writer;
 use super::{Capture, RaftConfig, StateMachine, Status, Transport};
 use crate::change::MemberChange;
 use crate::core::Member;
@@ -64,7 +65,8 @@ impl RaftNode {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, RaftError> {
         let on_start = config.on_start;
-        let (node, driver, inputs) = Self::assemble(config, log, machine, transport)?;
+        let (node, mut driver, inputs) = Self::assemble(config, log, machine, transport)?;
+        driver.writer().spawn(Arc::downgrade(&node.shared.inbox), on_start)?;
         let run = move || {
             on_start.into_iter().for_each(|begin| begin());
             driver.run(&inputs);
@@ -105,13 +107,22 @@ impl RaftNode {
         let member = Member::new(&config.member, &recovered)?;
         let (inbox, inputs) = mpsc::channel();
         let inbox = Arc::new(inbox);
-        let (status, watcher) = watch::channel(Status::of(&member, false));
+        let (status, watcher) = watch::channel(Status::of(&member));
         let gauges = Arc::new(Gauges::default());
         let index = position(&recovered.snapshot).index;
         let bytes = member.window_bytes();
-        let snapshots = Snapshots::new(Arc::downgrade(&inbox), index, bytes);
-        let driver =
-            Driver::new(config, member, snapshots, log, machine, transport, status, gauges.clone());
+        let snapshots = Snapshots::new(Arc::downgrade(&inbox), log.snapshot_writer(), index, bytes);
+        let writer = Writer::new(log);
+        let driver = Driver::new(
+            config,
+            member,
+            snapshots,
+            writer,
+            machine,
+            transport,
+            status,
+            gauges.clone(),
+        );
         let shared = Shared { inbox, status: watcher, gauges, thread: Mutex::default() };
         Ok((Self { shared: Arc::new(shared) }, driver, inputs))
     }

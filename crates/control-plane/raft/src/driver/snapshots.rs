@@ -18,12 +18,15 @@ enum Running {
     Thread(JoinHandle<()>),
     /// It was taken synchronously, and its result is in the inbox.
     Taken,
+    /// Its file is written, and the log is about to refer to it.
+    Recording,
 }
 
 /// Decides when to take snapshots, and keeps track of the callers that wait for one.
 pub(super) struct Snapshots {
     /// The raft thread's inbox, as long as any sender exists.
     inbox: Weak<Sender<Input>>,
+    writer: SnapshotWriter,
     running: Option<Running>,
     /// Whether snapshots are taken on the raft thread itself, which blocks meanwhile.
     pub(super) is_inline: bool,
@@ -45,9 +48,15 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     /// The log has a snapshot up to `index`, followed by this many bytes of entries.
-    pub(super) fn new(inbox: Weak<Sender<Input>>, index: u64, bytes: u64) -> Self {
+    pub(super) fn new(
+        inbox: Weak<Sender<Input>>,
+        writer: SnapshotWriter,
+        index: u64,
+        bytes: u64,
+    ) -> Self {
         Self {
             inbox,
+            writer,
             running: None,
             is_inline: false,
             index,
@@ -90,13 +99,14 @@ impl Snapshots {
     }
 
     /// Starts a snapshot. `head` is its metadata, and `capture` produces its body.
-    pub(super) fn begin(&mut self, mut head: Snapshot, capture: Capture, writer: SnapshotWriter) {
+    pub(super) fn begin(&mut self, mut head: Snapshot, capture: Capture) {
         let Some(inbox) = self.inbox.upgrade() else { return };
         let inbox = Sender::clone(&inbox);
         self.begun = position(&head).index;
         self.bytes = 0;
         self.resealed.append(&mut self.resealing);
         let is_new = self.begun > self.index || self.is_reseal();
+        let writer = self.writer.clone();
         let work = move || {
             let timer = metrics::SNAPSHOT.start_timer();
             head.data = capture().into();
@@ -142,21 +152,24 @@ impl Snapshots {
         index > self.index
     }
 
-    /// Records that the log has a snapshot up to `index`.
-    pub(super) fn recorded(&mut self, index: u64) {
-        self.index = index;
-        self.settle();
+    /// Records that the finished snapshot is on its way into the log. No other one starts until it is there.
+    pub(super) fn recording(&mut self) {
+        self.running = Some(Running::Recording);
     }
 
-    /// Reports that everything on disk was rewritten.
-    pub(super) fn resealed(&mut self) {
-        self.resealed.drain(..).for_each(|done| done(Ok(self.index)));
+    /// Records that the log has the finished snapshot, which goes up to `index`.
+    pub(super) fn recorded(&mut self, index: u64) {
+        self.running = None;
+        self.index = index;
+        self.settle();
+        self.resealed.drain(..).for_each(|done| done(Ok(index)));
     }
 
     /// Records that the leader's snapshot replaced the state and the log.
     pub(super) fn replaced(&mut self, index: u64) {
         (self.begun, self.bytes) = (self.begun.max(index), 0);
-        self.recorded(index);
+        self.index = index;
+        self.settle();
     }
 
     /// Stops with the member. Nothing may be written to its directory afterwards.

@@ -16,10 +16,15 @@ use super::inbox::Input;
 use super::keepalive::Keepalive;
 use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
-use super::{Committed, Leadership, Outgoing, RaftConfig, StateMachine, Status, Transport};
+use super::write::{Purpose, Write};
+use super::writer::Writer;
+use super::{
+    Committed, Leadership, Outgoing, RaftConfig, StateMachine, Status, TermBoundary, Transport,
+};
 use crate::core::{Command, Member, Persist};
 use crate::error::RaftError;
-use crate::log::{LogBatch, LogStore, Position, position};
+use crate::log::{LogBatch, Position, position};
+use crate::patience::Patience;
 use crate::wire;
 
 /// The maximum number of inputs to process before writing the log, so that the flush is not postponed for ever under
@@ -31,6 +36,10 @@ const BATCH_MAX: usize = 1024;
 const GATHER_GAP: Duration = Duration::from_micros(300);
 /// The maximum time that it waits for one batch. With longer waits, the processors fall idle.
 const GATHER_MAX: Duration = Duration::from_micros(800);
+
+/// Submitted entries wait at most this long for the commit of the previous batch. A local commit takes less, and at a
+/// distance the wait would cost a write a second round trip.
+const HOLD_MAX: Duration = Duration::from_millis(5);
 
 /// A submitted entry that the leader has not appended yet.
 type Submission = (Vec<u8>, u64, u64);
@@ -45,7 +54,7 @@ fn causes(error: &dyn std::error::Error) -> String {
 pub(super) struct Driver {
     config: RaftConfig,
     member: Member,
-    log: Box<dyn LogStore>,
+    writer: Writer,
     machine: Box<dyn StateMachine>,
     transport: Arc<dyn Transport>,
     status: watch::Sender<Status>,
@@ -59,6 +68,7 @@ pub(super) struct Driver {
     serving: bool,
     /// A hard state that may be written with the next flush.
     unflushed: Option<HardState>,
+    boundary: TermBoundary,
     ticks: u64,
     snapshots: Snapshots,
 }
@@ -72,7 +82,7 @@ impl Driver {
         config: RaftConfig,
         member: Member,
         snapshots: Snapshots,
-        log: Box<dyn LogStore>,
+        writer: Writer,
         machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
         status: watch::Sender<Status>,
@@ -82,7 +92,7 @@ impl Driver {
         Self {
             config,
             member,
-            log,
+            writer,
             machine,
             transport,
             status,
@@ -93,6 +103,7 @@ impl Driver {
             leading: None,
             serving: false,
             unflushed: None,
+            boundary: TermBoundary::default(),
             ticks: 0,
             snapshots,
         }
@@ -101,6 +112,10 @@ impl Driver {
     /// Makes snapshots synchronous.
     pub(super) fn take_snapshots_inline(&mut self) {
         self.snapshots.is_inline = true;
+    }
+
+    pub(super) fn writer(&mut self) -> &mut Writer {
+        &mut self.writer
     }
 
     /// Runs the raft thread.
@@ -114,8 +129,10 @@ impl Driver {
     fn serve(&mut self, inputs: &Receiver<Input>) -> Result<(), RaftError> {
         self.begin()?;
         let mut next_tick = Instant::now() + self.config.tick;
+        let mut held_until = None;
         loop {
-            let wait = next_tick.saturating_duration_since(Instant::now());
+            let wake_at = held_until.map_or(next_tick, |until| next_tick.min(until));
+            let wait = wake_at.saturating_duration_since(Instant::now());
             let first = match inputs.recv_timeout(wait) {
                 Ok(input) => Some(input),
                 Err(RecvTimeoutError::Timeout) => None,
@@ -132,7 +149,13 @@ impl Driver {
             if !self.gather(inputs)? {
                 return Ok(());
             }
-            self.settle()?;
+            let is_overdue = held_until.take_if(|until| *until <= Instant::now()).is_some();
+            self.settle(is_overdue)?;
+            held_until = if self.waiting.is_empty() {
+                None
+            } else {
+                held_until.or_else(|| Some(Instant::now() + HOLD_MAX))
+            };
         }
     }
 
@@ -156,10 +179,10 @@ impl Driver {
 
     /// Runs before the first input. The only member of a group becomes leader at once.
     pub(super) fn begin(&mut self) -> Result<(), RaftError> {
-        self.pump()?;
+        self.pump_until_written()?;
         if self.member.is_alone() {
             self.member.campaign();
-            self.pump()?;
+            self.pump_until_written()?;
         }
         Ok(())
     }
@@ -181,17 +204,34 @@ impl Driver {
     /// Processes a tick.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
+        self.watch_disk();
+        let delay = self.transport.round_trip() + self.writer.flush_time();
+        self.member.set_patience(Patience::of(delay));
         match self.member.leader() {
             Some(leader) if self.transport.is_slow_leader(leader) => self.member.tick_patiently(),
             _ => self.member.tick(),
         }
     }
 
-    /// Executes what follows from inputs and ticks.
-    pub(super) fn settle(&mut self) -> Result<(), RaftError> {
+    /// Counts a tick of the running write. A leader whose disk is stuck hands over.
+    fn watch_disk(&mut self) {
+        let was_stuck = self.writer.is_stuck();
+        self.writer.tick(self.config.tick);
+        if self.writer.is_stuck() && !was_stuck {
+            tracing::warn!(raft.id = self.member.id(), "the disk of the Raft log is stuck");
+            self.member.resign();
+        }
+    }
+
+    /// Executes what follows from inputs and ticks. `is_overdue` says that submitted entries have waited long enough.
+    pub(super) fn settle(&mut self, is_overdue: bool) -> Result<(), RaftError> {
         // A leader replicates one batch at a time, so that later entries share a flush and a round trip. A single
         // member waits for nobody, and any other member must refuse the entries at once.
-        if self.is_all_committed() || self.member.is_alone() || !self.member.is_leader() {
+        if is_overdue
+            || self.is_all_committed()
+            || self.member.is_alone()
+            || !self.member.is_leader()
+        {
             self.append_waiting();
         }
         self.pump()
@@ -250,14 +290,14 @@ impl Driver {
             },
             Input::Message(message) => {
                 self.gauges.messages.fetch_sub(1, Ordering::Relaxed);
-                self.member.check_commit(&message)?;
-                if let Some(agreed) = self.member.find_divergence(&message) {
-                    return Err(self.reset_log(agreed)?);
-                }
-                self.member.step(*message);
+                self.step(*message)?;
+            }
+            Input::Read { done } if self.writer.is_stuck() && !self.member.is_leader() => {
+                done(Err(RaftError::NotLeader { leader: self.member.leader() }));
             }
             Input::Read { done } => {
-                let tick_max = self.ticks + self.config.member.election_ticks as u64;
+                let timeout = self.member.patience().ticks(self.config.member.election_ticks);
+                let tick_max = self.ticks + timeout;
                 let deadline = match self.serving_term() {
                     Some(term) => Deadline::EndOfTerm(term),
                     None => Deadline::Tick(tick_max),
@@ -284,8 +324,12 @@ impl Driver {
             }
             Input::SnapshotMade(made) => {
                 if let Some(snapshot) = self.snapshots.ended(*made) {
-                    self.compact(snapshot)?;
+                    self.compact(snapshot);
                 }
+            }
+            Input::Written => {
+                let ended = self.writer.poll()?;
+                self.written(ended);
             }
             // Handled by the caller.
             Input::Shutdown => {}
@@ -293,12 +337,26 @@ impl Driver {
         Ok(())
     }
 
+    fn step(&mut self, message: Message) -> Result<(), RaftError> {
+        self.member.check_commit(&message)?;
+        if self.writer.is_stuck() {
+            self.member.step_while_stuck(message);
+        } else if let Some(agreed) = self.member.find_divergence(&message) {
+            return Err(self.reset_log(agreed)?);
+        } else {
+            self.member.step(message);
+        }
+        Ok(())
+    }
+
     /// Backs up and resets this member's log, whose committed entries contradict the leader's. Returns the error that
     /// stops the member. After the restart, the leader fills the empty log.
     fn reset_log(&mut self, agreed: Position) -> Result<RaftError, RaftError> {
-        let backup = self.log.back_up()?.unwrap_or_default();
+        self.finish_writes()?;
+        let mut log = self.writer.log();
+        let backup = log.back_up()?.unwrap_or_default();
         let hard_state = HardState { commit: 0, ..self.member.hard_state() };
-        self.log.write(LogBatch {
+        log.write(LogBatch {
             hard_state: Some(&hard_state),
             reset: Some(agreed),
             ..LogBatch::default()
@@ -344,9 +402,15 @@ impl Driver {
         if self.snapshots.is_due(self.member.applied_index(), &self.config) {
             // The body follows later. Index, term and members belong to the state that is captured here.
             let head = self.member.snapshot_of(Vec::new());
-            self.snapshots.begin(head, self.machine.snapshot(), self.log.snapshot_writer());
+            self.snapshots.begin(head, self.machine.snapshot());
         }
-        let next = Status::of(&self.member, self.serving);
+        let next = Status {
+            serving: self.serving,
+            boundary: self.boundary,
+            flush_time: self.writer.flush_time(),
+            is_stuck: self.writer.is_stuck(),
+            ..Status::of(&self.member)
+        };
         self.status.send_if_modified(|status| {
             let is_changed = status.must_notify(&next);
             *status = next;
@@ -354,6 +418,16 @@ impl Driver {
         });
         // A reader may look at the status as soon as it has its answer.
         self.reads.settle(self.member.applied_index(), self.ticks, self.serving_term());
+        Ok(())
+    }
+
+    /// Like [`Driver::pump`], until nothing is left to write either.
+    pub(super) fn pump_until_written(&mut self) -> Result<(), RaftError> {
+        self.pump()?;
+        while !self.writer.is_idle() {
+            self.finish_write()?;
+            self.pump()?;
+        }
         Ok(())
     }
 
@@ -370,7 +444,7 @@ impl Driver {
     fn execute(&mut self, command: Command) -> Result<(), RaftError> {
         match command {
             Command::Send(messages) => self.transport.send(messages.iter().map(outgoing).collect()),
-            Command::Persist(persist) => self.persist(persist)?,
+            Command::Persist(persist) => self.persist(persist),
             Command::Restore(snapshot) => self.restore(&snapshot)?,
             Command::Apply(entries) => self.apply(&entries)?,
             Command::Membership { index, change } => self.machine.membership(index, change),
@@ -380,31 +454,58 @@ impl Driver {
         Ok(())
     }
 
-    fn persist(&mut self, mut persist: Persist) -> Result<(), RaftError> {
-        persist.hard_state = persist.hard_state.or_else(|| self.unflushed.take());
-        if persist.must_sync {
-            self.log.write(persist.batch())?;
-            self.unflushed = None;
-        } else {
-            self.unflushed = persist.hard_state.take();
-        }
+    fn persist(&mut self, mut persist: Persist) {
+        let unflushed = self.unflushed.take();
+        persist.hard_state = persist.hard_state.or(unflushed);
         self.snapshots.grow(persist.entries.iter().map(|entry| entry.data.len() as u64).sum());
-        self.member.persisted(persist.number);
+        if persist.must_sync {
+            return self.writer.push(persist.into());
+        }
+        self.unflushed = persist.hard_state;
+        // The number also stands for all earlier batches.
+        if self.writer.is_idle() {
+            self.member.persisted(persist.number);
+        }
+    }
+
+    /// Processes the end of a write.
+    fn written(&mut self, purpose: Option<Purpose>) {
+        match purpose {
+            Some(Purpose::Batch(number)) => self.member.persisted(number),
+            Some(Purpose::Compaction(index)) => self.snapshots.recorded(index),
+            Some(Purpose::Other) | None => {}
+        }
+    }
+
+    /// Waits for the write that is under way.
+    pub(super) fn finish_write(&mut self) -> Result<(), RaftError> {
+        let ended = self.writer.wait()?;
+        self.written(ended);
         Ok(())
     }
 
+    fn finish_writes(&mut self) -> Result<(), RaftError> {
+        while !self.writer.is_idle() {
+            self.finish_write()?;
+        }
+        Ok(())
+    }
+
+    /// Writes everything that is not on disk yet, before the member stops.
     fn flush(&mut self) -> Result<(), RaftError> {
         let hard_state = self.unflushed.take();
         if hard_state.is_some() {
-            self.log.write(LogBatch { hard_state: hard_state.as_ref(), ..LogBatch::default() })?;
+            self.writer.push(Write { hard_state, ..Write::default() });
         }
-        Ok(())
+        self.finish_writes()
     }
 
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), RaftError> {
+        self.finish_writes()?;
         let restored = self.machine.restore(&snapshot.data);
         restored.map_err(|error| RaftError::Restore(error.to_string()))?;
         let index = position(snapshot).index;
+        self.boundary = TermBoundary::restored(position(snapshot));
         self.snapshots.replaced(index);
         self.member.applied(index);
         Ok(())
@@ -415,7 +516,9 @@ impl Driver {
         let mut committed = Vec::with_capacity(entries.len());
         let mut callers = Vec::new();
         for entry in entries {
-            let waiter = self.proposals.take(Position { index: entry.index, term: entry.term });
+            let at = Position { index: entry.index, term: entry.term };
+            self.boundary.pass(at);
+            let waiter = self.proposals.take(at);
             let ticket = match &waiter {
                 Some(Waiter::Ticket(ticket)) => Some(*ticket),
                 _ => None,
@@ -468,7 +571,10 @@ impl Driver {
 
     /// Records a finished snapshot in the log, drops the entries that it covers, and offers it to a follower that needs
     /// it.
-    fn compact(&mut self, snapshot: Snapshot) -> Result<(), RaftError> {
+    fn compact(&mut self, snapshot: Snapshot) {
+        if std::mem::take(&mut self.snapshots.is_wanted) {
+            self.member.offer_snapshot(snapshot.clone());
+        }
         let index = position(&snapshot).index;
         let is_whole = self.snapshots.is_reseal();
         if self.snapshots.is_new(index) || is_whole {
@@ -481,21 +587,16 @@ impl Driver {
             let compact = Some(self.member.compact(upto));
             let hard_state = self.unflushed.take();
             let entries = if is_whole { self.member.window_entries() } else { Vec::new() };
-            self.log.write(LogBatch {
-                entries: &entries,
-                hard_state: hard_state.as_ref(),
-                snapshot: Some(&snapshot),
+            self.writer.push(Write {
+                purpose: Purpose::Compaction(index),
+                entries,
+                hard_state,
+                snapshot: Some(Box::new(snapshot)),
                 compact,
                 is_whole,
-                ..LogBatch::default()
-            })?;
-            self.snapshots.recorded(index);
-            self.snapshots.resealed();
+            });
+            self.snapshots.recording();
         }
-        if std::mem::take(&mut self.snapshots.is_wanted) {
-            self.member.offer_snapshot(snapshot);
-        }
-        Ok(())
     }
 }
 

@@ -218,7 +218,7 @@ impl LogStore for DiskLog {
         let dir = self.dir.clone();
         let sealer = self.sealer.clone();
         let unreferenced = self.unreferenced.clone();
-        Box::new(move |snapshot| {
+        Arc::new(move |snapshot| {
             let written = snapshot_file::write(&dir, sealer.as_ref(), snapshot)?;
             *lock(&unreferenced) = Some(written);
             Ok(())
