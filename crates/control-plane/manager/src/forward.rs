@@ -8,14 +8,14 @@
 //! it is still the leader.
 //!
 //! This is a middleware for all services. It only looks at a request's path and the current leader, not at messages.
-//! Mirrors SwarmKit's generated `raftproxy`. In addition, a call that did not reach a dead leader is retried with the
-//! next one, and streams end when their leader loses leadership.
+//! Mirrors SwarmKit's generated `raftproxy`. In addition, a call that a lost leader has certainly not carried out is
+//! retried with the next one, and streams end when their leader loses leadership.
 
 mod answer;
 mod leader;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -95,8 +95,10 @@ const UNARY_SERVICES: [&str; 6] = [
 const RESPONSE_REST_MAX: Duration = Duration::from_secs(2);
 /// Marks a forwarded call. Forwarding it again could cause a loop.
 const REDIRECT: &str = "redirect";
-/// How long a call waits for a leader. An election takes less, and the caller gets its answer within a second.
-const LEADER_WAIT_MAX: Duration = Duration::from_millis(800);
+/// How a manager that is not the leader begins to refuse a forwarded call, in SwarmKit's words.
+const SECOND_REDIRECT: &str = "more than one redirect to leader";
+/// The maximum number of leaders that one call is retried with.
+const RETRIES_MAX: usize = 3;
 /// A request is buffered for retries. This is also the maximum that a manager accepts.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
@@ -117,16 +119,16 @@ pub(crate) async fn forward_to_leader(
     {
         return next.run(request).await;
     }
-    let deadline = Instant::now() + LEADER_WAIT_MAX;
+    let wait = leaders.wait_from_now(outlasts_elections(path));
     if is_read(path) && leaders.caught_up().await {
         return next.run(request).await;
     }
     let is_join = path == JOIN;
-    match leaders.find(deadline, None).await {
+    match leaders.find(wait, None).await {
         Ok(Leader::Own) => next.run(request).await,
-        Ok(Leader::Other(_)) if request.headers().contains_key(REDIRECT) => refuse(
-            Status::resource_exhausted("more than one redirect to leader: this manager follows"),
-        ),
+        Ok(Leader::Other(_)) if request.headers().contains_key(REDIRECT) => {
+            refuse(Status::resource_exhausted(format!("{SECOND_REDIRECT}: this manager follows")))
+        }
         Ok(Leader::Other(other)) => call_leader(&leaders, other, request, next).await,
         Err(status) if is_join => {
             let answer = next.run(request).await;
@@ -147,7 +149,17 @@ fn service(path: &str) -> &str {
 
 /// How long a response that has begun may go on after its leader has lost leadership.
 fn grace_period(path: &str) -> Duration {
-    if UNARY_SERVICES.contains(&service(path)) { RESPONSE_REST_MAX } else { Duration::ZERO }
+    if is_unary(path) { RESPONSE_REST_MAX } else { Duration::ZERO }
+}
+
+fn is_unary(path: &str) -> bool {
+    UNARY_SERVICES.contains(&service(path))
+}
+
+/// Whether the call waits for the end of a slow election. The callers of streams try another manager instead, and the
+/// election may need the vote of a manager that joins.
+fn outlasts_elections(path: &str) -> bool {
+    is_unary(path) && path != JOIN
 }
 
 fn is_read(path: &str) -> bool {
@@ -168,9 +180,8 @@ fn refuse(status: Status) -> Response {
     status.into_http::<Body>().into_response()
 }
 
-/// Sends the call to the leader. If it did not arrive, retries with the next leader.
+/// Sends the call to the leader, and retries with the next leader where that is safe.
 async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Next) -> Response {
-    let deadline = Instant::now() + LEADER_WAIT_MAX;
     let (mut parts, body) = request.into_parts();
     let original_headers = parts.headers.clone();
     add_caller(leaders, &mut parts);
@@ -184,6 +195,7 @@ async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Ne
     };
     let buffered = buffered.to_bytes();
     let mut other = first;
+    let mut retries = 0;
     loop {
         let body = tonic::body::Body::new(Full::new(buffered.clone()));
         let failure = match call(leaders, &other, &parts, body).await {
@@ -191,10 +203,11 @@ async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Ne
             Err(failure) => failure,
         };
         debug!(manager.addr = other.addr, status = %failure.status, "failed to reach the leader");
-        if !failure.is_unsent {
+        if retries == RETRIES_MAX {
             return refuse(failure.status);
         }
-        match leaders.find(deadline, Some(other.raft_id)).await {
+        retries += 1;
+        match leader_for_retry(leaders, &other, parts.uri.path(), failure).await {
             Ok(Leader::Own) => {
                 // The caller is connected to this manager directly, so the call is no longer a forwarded one.
                 parts.headers = original_headers;
@@ -204,6 +217,29 @@ async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Ne
             Err(status) => return refuse(status),
         }
     }
+}
+
+/// The leader with which a call that has failed with `lost` is retried.
+///
+/// # Errors
+/// The error for the caller, if there is no new leader or the call may have been carried out.
+async fn leader_for_retry(
+    leaders: &Leaders,
+    lost: &Other,
+    path: &str,
+    failure: Failure,
+) -> Result<Leader, Status> {
+    let wait = leaders.wait_from_now(outlasts_elections(path));
+    if failure.is_unsent {
+        return leaders.find(wait, Some(lost.raft_id)).await;
+    }
+    if outlasts_elections(path)
+        && let Ok(next) = leaders.find(wait, Some(lost.raft_id)).await
+        && (is_query(path) || leaders.has_changed_nothing(lost).await)
+    {
+        return Ok(next);
+    }
+    Err(failure.status)
 }
 
 /// Adds the identity of the caller. Replaces any such headers from the caller itself.
@@ -220,7 +256,7 @@ fn add_caller(leaders: &Leaders, parts: &mut Parts) {
 /// A failed call.
 struct Failure {
     status: Status,
-    /// Whether the call certainly did not reach the leader.
+    /// Whether the call certainly did not reach a leader.
     is_unsent: bool,
 }
 
@@ -241,12 +277,16 @@ async fn call(
     let answer = tokio::select! {
         biased;
         answer = calling => Ok(answer),
-        status = leaders.error_after_leader_loss(other.raft_id) => Err(status),
+        status = leaders.error_after_leader_loss(other.raft_id, outlasts_elections(parts.uri.path())) => Err(status),
     };
     match answer {
         Ok(Ok(answer)) => {
+            let refusal = Status::from_header_map(answer.headers());
+            if let Some(status) = refusal.filter(|it| it.message().starts_with(SECOND_REDIRECT)) {
+                return Err(Failure { status, is_unsent: true });
+            }
             let lost_leadership = leaders.lost_leadership(other.raft_id);
-            let grace = grace_period(parts.uri.path());
+            let grace = leaders.limit(grace_period(parts.uri.path()));
             Ok(answer.map(|body| Body::new(Answer::new(body, lost_leadership, grace))))
         }
         Ok(Err(error)) => {

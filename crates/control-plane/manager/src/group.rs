@@ -13,10 +13,12 @@ mod chunks;
 mod connection;
 mod contact;
 mod denial;
+mod early_receipts;
 mod headers;
 pub(crate) mod health;
 mod heartbeats;
 pub(crate) mod joining;
+mod lane;
 mod last_seen;
 mod membership;
 mod merge;
@@ -36,7 +38,7 @@ use swarm_ca::TlsMaterials;
 use swarm_proto::v1::raft_client::RaftClient;
 use swarm_proto::v1::raft_member_status::Reachability;
 use swarm_proto::v1::{ManagerStatus, RaftMember as Member, ResolveAddressRequest};
-use swarm_raft::{MemberChange, Members, RaftError, RaftNode};
+use swarm_raft::{MemberChange, Members, Patience, RaftError, RaftNode};
 use swarm_store::Store;
 use swarm_transport::Credentials;
 use tokio::sync::{Mutex, Notify};
@@ -47,12 +49,15 @@ use crate::control::{RaftMember, RaftMembership};
 use crate::roles;
 pub(crate) use connection::member_to;
 pub(crate) use denial::is_removal;
+pub use lane::Lane;
 pub(crate) use last_seen::{LastSeen, Sighting};
 pub(crate) use membership::MembershipService;
 pub(crate) use raft_runtime::{RaftRuntime, raise_thread_priority};
+pub use receipts::IN_FLIGHT_MAX;
 pub(crate) use service::RaftService;
 pub(crate) use transport::PeerTransport;
 
+// The limits are those of a local swarm, see `Group::patience`.
 /// How long to wait for a majority to accept a membership change.
 const CHANGE_MAX: Duration = Duration::from_secs(5);
 /// The delay between attempts while another change is pending.
@@ -115,6 +120,11 @@ impl Group {
         self.node().is_some_and(|node| node.status().serving)
     }
 
+    /// How much longer than in a local swarm time limits must be, given the round trips and the disk.
+    pub(crate) fn patience(&self) -> Patience {
+        self.node().map(|node| node.watch().borrow().patience).unwrap_or_default()
+    }
+
     /// Whether this member is not the leader and knows of none.
     pub(crate) fn is_leaderless(&self) -> bool {
         self.node().is_some_and(|node| node.status().leader.is_none())
@@ -128,7 +138,7 @@ impl Group {
             let credentials = Credentials::Member(self.materials.clone());
             let mut client = RaftClient::new(swarm_transport::connect(&addr, credentials).ok()?);
             let query = client.resolve_address(ResolveAddressRequest { raft_id: own });
-            let refusal = timeout(QUERY_MAX, query).await.ok()?.err()?;
+            let refusal = timeout(self.patience().limit(QUERY_MAX), query).await.ok()?.err()?;
             (refusal.code() == Code::NotFound).then(|| self.transport.note_denial(member.raft_id))
         });
         join_all(asked).await;
@@ -174,7 +184,7 @@ impl Group {
     /// Commits one change. The caller holds `changing`.
     async fn change(&self, change: MemberChange) -> Result<(), ChangeError> {
         let node = self.node().ok_or(ChangeError::NoMember)?;
-        let deadline = Instant::now() + CHANGE_MAX;
+        let deadline = Instant::now() + self.patience().limit(CHANGE_MAX);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = timeout(left, node.propose_change(change.clone())).await;
@@ -207,7 +217,7 @@ impl Group {
         let mut status_changes = node.watch();
         let moved = status_changes
             .wait_for(|now| now.leader.is_some_and(|id| id != status.id) || now.stopped);
-        matches!(timeout(TRANSFER_MAX, moved).await, Ok(Ok(_)))
+        matches!(timeout(self.patience().limit(TRANSFER_MAX), moved).await, Ok(Ok(_)))
     }
 }
 

@@ -206,7 +206,7 @@ impl Manager {
         let own = self.raft.status().id;
         let others = self.group.members.list().into_iter().filter(|member| member.raft_id != own);
         let remotes: Vec<String> = others.map(|member| member.addr).collect();
-        joining::leave(&self.group.materials, &remotes, own).await
+        joining::leave(&self.group.materials, &remotes, own, self.group.patience()).await
     }
 
     /// The numbers of reachable and unreachable managers, including this one. None if there is no leader.

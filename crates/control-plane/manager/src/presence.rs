@@ -25,7 +25,7 @@ pub(crate) async fn watch_members(group: Group, own: u64, peers: watch::Sender<V
     let mut changes = group.members.watch();
     let mut logged = 0;
     loop {
-        group.transport.drop_removed();
+        group.transport.follow_members(own);
         if group.members.is_removed(own) {
             group.transport.note_removed();
         }

@@ -18,6 +18,12 @@ use crate::group::{Group, health, member_to};
 
 /// SwarmKit's message, which Docker's users search for.
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
+// The limits are those of a local swarm, see `Leaders::limit`.
+/// How long a call waits for a leader. An election takes less, and the caller gets its answer within a second.
+const LEADER_WAIT_MAX: Duration = Duration::from_millis(800);
+/// How much longer a call may wait while a majority of the managers answers. Their election will succeed, but may take
+/// several rounds or meet a slow disk.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long to wait for an election before probing the other managers.
 const PROBE_AFTER: Duration = Duration::from_millis(300);
 /// A manager that does not answer within this time is listed as unreachable.
@@ -46,6 +52,16 @@ pub(super) enum Leader {
 pub(super) struct Other {
     pub(super) raft_id: u64,
     pub(super) addr: String,
+    /// This manager's status when it looked for the leader, and so before the call.
+    seen: Box<RaftStatus>,
+}
+
+/// How long a call waits for a leader.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    deadline: Instant,
+    /// Whether it waits beyond the deadline for an election that can succeed.
+    outlasts_elections: bool,
 }
 
 /// A connection to a leader.
@@ -71,6 +87,16 @@ impl Leaders {
         Self { group, own_addr, connection: Mutex::default(), probe_result: Mutex::default() }
     }
 
+    /// The time limit that replaces that of a local swarm.
+    pub(super) fn limit(&self, local: Duration) -> Duration {
+        self.group.patience().limit(local)
+    }
+
+    /// A wait for a leader that begins now.
+    pub(super) fn wait_from_now(&self, outlasts_elections: bool) -> Wait {
+        Wait { deadline: Instant::now() + self.limit(LEADER_WAIT_MAX), outlasts_elections }
+    }
+
     pub(super) fn is_leading(&self) -> bool {
         self.group.is_leading()
     }
@@ -84,7 +110,10 @@ impl Leaders {
         let Some(node) = self.group.node().filter(|node| node.status().leader.is_some()) else {
             return false;
         };
-        matches!(tokio::time::timeout(CATCH_UP_MAX, node.read_index()).await, Ok(Ok(Ok(_))))
+        matches!(
+            tokio::time::timeout(self.limit(CATCH_UP_MAX), node.read_index()).await,
+            Ok(Ok(Ok(_)))
+        )
     }
 
     /// Whether a majority confirms that this manager is the leader. Waits for the confirmation or for the loss of
@@ -109,15 +138,11 @@ impl Leaders {
         }
     }
 
-    /// Returns the leader. Waits for one until `deadline`, and ignores `lost`, which does not answer.
+    /// Returns the leader. Waits for one if necessary, and ignores `lost`, which does not answer.
     ///
     /// # Errors
     /// The error for the user.
-    pub(super) async fn find(
-        &self,
-        deadline: Instant,
-        lost: Option<u64>,
-    ) -> Result<Leader, Status> {
+    pub(super) async fn find(&self, wait: Wait, lost: Option<u64>) -> Result<Leader, Status> {
         let Some(node) = self.group.node() else {
             return Err(Status::unavailable("this manager has not joined the others yet"));
         };
@@ -129,9 +154,12 @@ impl Leaders {
                 return silent;
             }
             tokio::time::sleep(PROBE_AFTER).await;
-            let silent = self.silent(PROBE_MAX).await;
-            tokio::time::sleep_until(deadline.into()).await;
-            *self.probe_result.lock() = Some((Instant::now(), silent.clone()));
+            let silent = self.silent(self.limit(PROBE_MAX)).await;
+            tokio::time::sleep_until(wait.deadline.into()).await;
+            if wait.outlasts_elections && self.is_electing(&silent) {
+                tokio::time::sleep(self.limit(ELECTION_WAIT_MAX)).await;
+            }
+            self.remember(&silent, wait.outlasts_elections);
             silent
         };
         tokio::select! {
@@ -139,6 +167,29 @@ impl Leaders {
             leader = found => leader,
             silent = silent => Err(no_leader(&silent)),
         }
+    }
+
+    /// Whether there is no leader, while enough managers answer to elect one.
+    fn is_electing(&self, silent: &[String]) -> bool {
+        self.group.is_leaderless() && silent.len() * 2 < self.group.members.list().len()
+    }
+
+    /// Lets the next calls fail at once, unless they would wait longer than this one has.
+    fn remember(&self, silent: &[String], has_outlasted_election: bool) {
+        if has_outlasted_election || !self.is_electing(silent) {
+            *self.probe_result.lock() = Some((Instant::now(), silent.to_vec()));
+        }
+    }
+
+    /// Whether the log proves that a former leader has carried out no call since it was found.
+    pub(super) async fn has_changed_nothing(&self, former: &Other) -> bool {
+        let Some(mut status) = self.group.node().map(swarm_raft::RaftNode::watch) else {
+            return false;
+        };
+        // The first entry of the next leader settles which entries of the former one count.
+        let settled = status.wait_for(|now| now.boundary.term() > former.seen.term);
+        let settled = tokio::time::timeout(self.limit(ELECTION_WAIT_MAX), settled).await;
+        matches!(settled, Ok(Ok(now)) if now.is_unchanged_since(&former.seen))
     }
 
     fn probe_result(&self) -> Option<Vec<String>> {
@@ -160,7 +211,7 @@ impl Leaders {
             if let Some(raft_id) = now.leader.filter(|id| *id != now.id && Some(*id) != lost)
                 && let Some(addr) = self.group.transport.address(raft_id)
             {
-                return Ok(Leader::Other(Other { raft_id, addr }));
+                return Ok(Leader::Other(Other { raft_id, addr, seen: Box::new(now) }));
             }
             // The same leader may return after a partition. TCP would then wait for many seconds on the old connection.
             self.connection.lock().take();
@@ -190,11 +241,15 @@ impl Leaders {
 
     /// Completes some time after the leader has lost leadership during a call. Returns the error for a call that got no
     /// answer by then.
-    pub(super) async fn error_after_leader_loss(&self, raft_id: u64) -> Status {
+    pub(super) async fn error_after_leader_loss(
+        &self,
+        raft_id: u64,
+        outlasts_elections: bool,
+    ) -> Status {
         self.lost_leadership(raft_id).await;
         let lost_at = Instant::now();
         let succeeded = async {
-            tokio::time::sleep(LAST_ANSWER_MAX).await;
+            tokio::time::sleep(self.limit(LAST_ANSWER_MAX)).await;
             match self.group.node().map(swarm_raft::RaftNode::watch) {
                 Some(mut status) => drop(status.wait_for(|now| now.leader.is_some()).await),
                 None => std::future::pending().await,
@@ -202,8 +257,13 @@ impl Leaders {
         };
         // Probes the other managers at the same time, because the call has already waited long.
         let silent = async {
-            let silent = self.silent(LAST_PROBE_MAX).await;
-            tokio::time::sleep_until((lost_at + LAST_PROBE_MAX).into()).await;
+            let probe_max = self.limit(LAST_PROBE_MAX);
+            let silent = self.silent(probe_max).await;
+            tokio::time::sleep_until((lost_at + probe_max).into()).await;
+            if outlasts_elections && self.is_electing(&silent) {
+                tokio::time::sleep(self.limit(ELECTION_WAIT_MAX)).await;
+            }
+            self.remember(&silent, outlasts_elections);
             silent
         };
         tokio::select! {

@@ -7,6 +7,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt as _, StreamExt as _};
 use swarm_ca::{NodeCertificate, TlsMaterials};
 use swarm_proto::Channel;
 use swarm_proto::raftpb::Message;
@@ -17,14 +20,14 @@ use swarm_proto::v1::{
 };
 use swarm_transport::{Answering, Credentials};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_stream::Stream;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::headers::ADDRESS_HEADER;
-use super::receipts::Receipts;
+use super::headers::{ADDRESS_HEADER, PIPELINED_HEADER};
+use super::receipts::{Awaited, Receipts};
 
 /// The additional time for the TLS handshake and for opening the call, once the member's machine has accepted the
 /// connection. They take several round trips, and seconds on a slow machine.
@@ -48,6 +51,7 @@ pub(super) struct Connection {
     client: RaftClient<Channel>,
     answering: Answering,
     carrier: Carrier,
+    receipts: Receipts,
 }
 
 /// How messages are sent. This also distinguishes our managers from stock ones.
@@ -55,31 +59,14 @@ enum Carrier {
     Unopened,
     Open(Box<Call>),
     /// A separate call for each message, as the member does not support the streaming call.
-    Calls,
+    Calls(FuturesOrdered<BoxFuture<'static, Result<(), Status>>>),
 }
 
 /// The streaming call.
 struct Call {
-    messages: mpsc::Sender<CarryRaftMessagesRequest>,
+    /// [`Receipts::has_room`] bounds this queue.
+    messages: mpsc::UnboundedSender<CarryRaftMessagesRequest>,
     answers: Streaming<CarryRaftMessagesResponse>,
-    receipts: Receipts,
-}
-
-impl Call {
-    /// Sends a message, or asks only for a receipt.
-    async fn send(&mut self, message: Option<Message>) -> Result<(), Status> {
-        let omit_receipt =
-            message.as_ref().is_some_and(|message| self.receipts.waive(Instant::now(), message));
-        let sent = self.messages.send(CarryRaftMessagesRequest { message, omit_receipt }).await;
-        if omit_receipt && sent.is_ok() {
-            return Ok(());
-        }
-        // If the call has ended, the error is in its answers.
-        let receipt = self.answers.message().await?;
-        let receipt = receipt.ok_or_else(|| Status::unavailable("the member ended the call"))?;
-        self.receipts.note(Instant::now(), receipt);
-        Ok(())
-    }
 }
 
 impl Connection {
@@ -103,6 +90,7 @@ impl Connection {
             client: RaftClient::new(channel),
             answering,
             carrier: Carrier::Unopened,
+            receipts: Receipts::default(),
         })
     }
 
@@ -116,24 +104,51 @@ impl Connection {
         self.answering.is(node_id)
     }
 
-    /// Sends a message, and waits for its receipt if it needs one. After an error the connection must not be used again.
-    pub(super) async fn deliver(
-        &mut self,
-        message: Message,
-        limit: Duration,
-    ) -> Result<(), Status> {
-        self.opened(limit).await?;
-        timeout(limit, self.carry(message)).await.unwrap_or_else(|_| Err(no_answer()))
+    /// Whether the member's machine has accepted the connection.
+    pub(super) fn is_accepted(&self) -> bool {
+        self.answering.has_accepted()
     }
 
-    /// Waits until the member has all messages so far.
-    pub(super) async fn flush(&mut self, limit: Duration) -> Result<(), Status> {
-        match &mut self.carrier {
-            Carrier::Open(call) if call.receipts.has_unconfirmed() => {
-                timeout(limit, call.send(None)).await.unwrap_or_else(|_| Err(no_answer()))
-            }
-            _ => Ok(()),
+    /// What is in flight.
+    pub(super) fn receipts(&self) -> &Receipts {
+        &self.receipts
+    }
+
+    /// Sends a message or a probe after [`Connection::opened`]. [`Connection::receipt`] reports the result.
+    pub(super) fn send(&mut self, message: Option<Message>) {
+        let omit_receipt = self.receipts.note_sent(Instant::now(), message.as_ref());
+        if let Carrier::Open(call) = &self.carrier {
+            // If the call has ended, the error is in its answers.
+            let _ = call.messages.send(CarryRaftMessagesRequest { message, omit_receipt });
+            return;
         }
+        let request = self.request(ProcessRaftMessageRequest { message });
+        let mut client = self.client.clone();
+        if let Carrier::Calls(calls) = &mut self.carrier {
+            calls.push_back(
+                async move { client.process_raft_message(request).await.map(drop) }.boxed(),
+            );
+        }
+    }
+
+    /// Waits for the next receipt, and returns the request that it answers. The wait may be cancelled. After an error
+    /// the connection must not be used again.
+    pub(super) async fn receipt(&mut self) -> Result<Awaited, Status> {
+        let can_waive = match &mut self.carrier {
+            Carrier::Open(call) => {
+                let receipt = call.answers.message().await?;
+                receipt
+                    .ok_or_else(|| Status::unavailable("the member ended the call"))?
+                    .can_omit_receipts
+            }
+            Carrier::Calls(calls) if !calls.is_empty() => {
+                calls.next().await.transpose()?;
+                false
+            }
+            Carrier::Calls(_) | Carrier::Unopened => std::future::pending().await,
+        };
+        let awaited = self.receipts.note_receipt(Instant::now(), can_waive);
+        awaited.ok_or_else(|| Status::internal("the member sent a receipt for no message"))
     }
 
     /// Whether the member is a stock manager; `None` before the first message.
@@ -141,14 +156,8 @@ impl Connection {
         match self.carrier {
             Carrier::Unopened => None,
             Carrier::Open(_) => Some(false),
-            Carrier::Calls => Some(true),
+            Carrier::Calls(_) => Some(true),
         }
-    }
-
-    /// Whether the member can reassemble a split entry.
-    pub(super) async fn joins_entries(&mut self, limit: Duration) -> Result<bool, Status> {
-        self.opened(limit).await?;
-        Ok(matches!(self.carrier, Carrier::Open(_)))
     }
 
     /// Delivers one message in chunks.
@@ -161,7 +170,7 @@ impl Connection {
     }
 
     /// Opens the call unless it is open. The member's machine must accept the connection within `limit`.
-    async fn opened(&mut self, limit: Duration) -> Result<(), Status> {
+    pub(super) async fn opened(&mut self, limit: Duration) -> Result<(), Status> {
         if !matches!(self.carrier, Carrier::Unopened) {
             return Ok(());
         }
@@ -181,25 +190,17 @@ impl Connection {
         Ok(())
     }
 
-    async fn carry(&mut self, message: Message) -> Result<(), Status> {
-        let Carrier::Open(call) = &mut self.carrier else {
-            let request = self.request(ProcessRaftMessageRequest { message: Some(message) });
-            return self.client.process_raft_message(request).await.map(drop);
-        };
-        call.send(Some(message)).await
-    }
-
     async fn open(&mut self) -> Result<Carrier, Status> {
-        // Messages wait in the sender's queue, where they can be merged.
-        let (messages, waiting) = mpsc::channel(1);
-        let request = self.request(ReceiverStream::new(waiting));
+        let (messages, waiting) = mpsc::unbounded_channel();
+        let mut request = self.request(UnboundedReceiverStream::new(waiting));
+        request.metadata_mut().insert(PIPELINED_HEADER, MetadataValue::from_static("true"));
         match self.client.carry_raft_messages(request).await {
-            Ok(answers) => Ok(Carrier::Open(Box::new(Call {
-                messages,
-                answers: answers.into_inner(),
-                receipts: Receipts::default(),
-            }))),
-            Err(status) if status.code() == Code::Unimplemented => Ok(Carrier::Calls),
+            Ok(answers) => {
+                Ok(Carrier::Open(Box::new(Call { messages, answers: answers.into_inner() })))
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(Carrier::Calls(FuturesOrdered::new()))
+            }
             Err(status) => Err(status),
         }
     }
@@ -213,6 +214,6 @@ impl Connection {
     }
 }
 
-fn no_answer() -> Status {
+pub(super) fn no_answer() -> Status {
     Status::deadline_exceeded("the member does not answer")
 }

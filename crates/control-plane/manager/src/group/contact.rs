@@ -1,20 +1,31 @@
-//! How long a member has been reachable, what kind of manager it is, and which heartbeats it has answered.
+//! How long a member has been reachable, how far away it is, what kind of manager it is, and which heartbeats it has
+//! answered.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use swarm_raft::{Delays, Patience};
 
 use super::heartbeats::HeartbeatWindow;
 
-/// A member counts as unreachable after this much silence. Heartbeats are far more frequent.
+/// A local member counts as unreachable after this much silence. Heartbeats are far more frequent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The pause between two measurements of the round trip, so that a single hiccup spoils only one.
+const MEASUREMENT_PAUSE: Duration = Duration::from_millis(200);
 
 /// When a member was last reached, and since when without a long silence.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     times: Mutex<Option<(Instant, Instant)>>,
     kind: Mutex<Kind>,
+    round_trips: Mutex<RoundTrips>,
     pub(super) heartbeats: Mutex<HeartbeatWindow>,
+}
+
+#[derive(Debug, Default)]
+struct RoundTrips {
+    delays: Delays,
+    measured_at: Option<Instant>,
 }
 
 /// What the last message to a member has shown.
@@ -37,11 +48,31 @@ pub(super) fn are_ours_a_majority(members: impl Iterator<Item = Kind>) -> bool {
 impl Contact {
     /// Records that the member has answered.
     pub(super) fn note(&self, now: Instant) {
+        let silence_max = self.patience().limit(SILENCE_MAX);
         let mut times = self.times.lock();
         *times = Some(match *times {
-            Some((since, last)) if now.duration_since(last) <= SILENCE_MAX => (since, now),
+            Some((since, last)) if now.duration_since(last) <= silence_max => (since, now),
             _ => (now, now),
         });
+    }
+
+    /// Records the receipt for a small request.
+    pub(super) fn note_round_trip(&self, sent_at: Instant, now: Instant) {
+        let mut round_trips = self.round_trips.lock();
+        if round_trips.measured_at.is_none_or(|last| sent_at >= last + MEASUREMENT_PAUSE) {
+            round_trips.measured_at = Some(now);
+            round_trips.delays.note(now.saturating_duration_since(sent_at));
+        }
+    }
+
+    /// The usual round trip. Zero until it is measured.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trips.lock().delays.usual()
+    }
+
+    /// How much longer than for a local member the time limits are.
+    pub(super) fn patience(&self) -> Patience {
+        Patience::of(self.round_trip())
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -64,7 +95,9 @@ impl Contact {
     pub(super) fn active_since(&self, now: Instant) -> Option<Instant> {
         let times = *self.times.lock();
         times
-            .filter(|(_, last)| now.saturating_duration_since(*last) <= SILENCE_MAX)
+            .filter(|(_, last)| {
+                now.saturating_duration_since(*last) <= self.patience().limit(SILENCE_MAX)
+            })
             .map(|(since, _)| since)
     }
 }
@@ -84,6 +117,18 @@ mod tests {
             (&[Stock, Ours, Ours], true),
         ] {
             assert_eq!(are_ours_a_majority(members.iter().copied()), expect, "{members:?}");
+        }
+    }
+
+    #[test]
+    fn a_pause_of_the_member_does_not_make_it_distant() {
+        let contact = Contact::default();
+        let start = Instant::now();
+        let heartbeat = |number: u32| start + Duration::from_millis(50) * number;
+        for number in 0..200 {
+            let answered = if (100..160).contains(&number) { 160 } else { number };
+            contact.note_round_trip(heartbeat(number), heartbeat(answered));
+            assert_eq!(contact.round_trip(), Duration::ZERO);
         }
     }
 

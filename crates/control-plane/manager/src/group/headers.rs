@@ -12,3 +12,5 @@ pub(super) const CHOSEN_ID_HEADER: &str = "swarm-chosen-raft-id";
 /// Marks the answer to an existing member that asks to join while there is no leader. It confirms the membership and
 /// changes nothing.
 pub(super) const LEADERLESS_HEADER: &str = "swarm-leaderless";
+/// Marks a stream of Raft messages whose sender does not wait for each receipt. See `early_receipts` for the others.
+pub(super) const PIPELINED_HEADER: &str = "swarm-pipelined";

@@ -2,7 +2,8 @@
 //!
 //! A stock manager accepts messages at once, but sends its answers one call at a time, from a queue of 4,096. If a call
 //! takes longer than one of our ticks, that queue grows, and every read and write has to wait behind it. So a leader
-//! skips its periodic heartbeats while earlier ones are unanswered.
+//! skips its periodic heartbeats while earlier ones are unanswered, and leaves half of the calls to the answers to its
+//! appends. It also skips the empty appends with which Raft asks about entries that are still on their way.
 //!
 //! A follower returns a heartbeat's context in its answer, so the heartbeat's number is appended to the context.
 
@@ -16,6 +17,10 @@ const UNANSWERED_MAX: u64 = 2;
 const SILENCE_MAX: Duration = Duration::from_millis(150);
 /// A stock follower expects a heartbeat this often.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The minimum number of round trips between periodic heartbeats.
+const HEARTBEAT_ROUND_TRIPS: u32 = 2;
+/// The number of round trips that the answer to an append may take, including its time in the member's queue.
+const APPEND_ROUND_TRIPS: u32 = 4;
 /// Precedes the number in a context.
 const MARK: &[u8] = b"/heartbeat/";
 
@@ -52,18 +57,35 @@ pub(super) struct HeartbeatWindow {
     answered_at: Option<Instant>,
     /// The context of the last read that the member was asked to confirm.
     last_read: Vec<u8>,
+    last_append: Option<(Instant, AppendEnd)>,
+}
+
+/// What a member knows after an append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct AppendEnd {
+    term: u64,
+    index: u64,
+    commit: u64,
 }
 
 impl HeartbeatWindow {
-    /// Returns the message as it should be sent, or `None` for a heartbeat to skip.
-    pub(super) fn admit(&mut self, mut message: Message, now: Instant) -> Option<Message> {
+    /// Returns the message as it should be sent, or `None` for a message to skip.
+    pub(super) fn admit(
+        &mut self,
+        mut message: Message,
+        now: Instant,
+        round_trip: Duration,
+    ) -> Option<Message> {
+        if message.r#type() == MessageType::MsgApp {
+            return self.admits_append(&message, now, round_trip).then_some(message);
+        }
         if message.r#type() != MessageType::MsgHeartbeat {
             return Some(message);
         }
         // Raft counts the confirmations of each read separately, so every member must be asked once.
         if !message.context().is_empty() && message.context() != self.last_read {
             self.last_read = message.context().to_vec();
-        } else if !self.is_open(now) {
+        } else if !self.is_open(now, round_trip) {
             return None;
         }
         self.sent.0 += 1;
@@ -72,11 +94,25 @@ impl HeartbeatWindow {
         Some(message)
     }
 
-    fn is_open(&self, now: Instant) -> bool {
+    fn admits_append(&mut self, append: &Message, now: Instant, round_trip: Duration) -> bool {
+        let index = append.index() + append.entries.len() as u64;
+        let end = AppendEnd { term: append.term(), index, commit: append.commit() };
+        let is_repetition = append.entries.is_empty()
+            && self.last_append.is_some_and(|(sent_at, last)| {
+                last == end && now < sent_at + round_trip * APPEND_ROUND_TRIPS
+            });
+        if !is_repetition {
+            self.last_append = Some((now, end));
+        }
+        !is_repetition
+    }
+
+    fn is_open(&self, now: Instant, round_trip: Duration) -> bool {
+        let interval = round_trip * HEARTBEAT_ROUND_TRIPS;
         let has_passed =
             |since: Option<Instant>, time| since.is_none_or(|since| now >= since + time);
-        self.sent.0 - self.answered.0 < UNANSWERED_MAX
-            || has_passed(self.sent_at.max(self.answered_at), SILENCE_MAX)
+        (self.sent.0 - self.answered.0 < UNANSWERED_MAX && has_passed(self.sent_at, interval))
+            || has_passed(self.sent_at.max(self.answered_at), SILENCE_MAX + interval)
             || has_passed(self.sent_at, PAUSE_MAX)
     }
 
@@ -104,7 +140,7 @@ mod tests {
 
     /// Offers a heartbeat, and returns the number in its answer if it was sent.
     fn offer(window: &mut HeartbeatWindow, now: Instant) -> Option<HeartbeatNumber> {
-        let sent = window.admit(message(MessageType::MsgHeartbeat, None), now)?;
+        let sent = window.admit(message(MessageType::MsgHeartbeat, None), now, Duration::ZERO)?;
         HeartbeatNumber::take(&mut message(MessageType::MsgHeartbeatResp, sent.context))
     }
 
@@ -133,7 +169,7 @@ mod tests {
         window.note_answer(HeartbeatNumber(99), start);
         assert_eq!(offer(&mut window, start), None);
         let append = message(MessageType::MsgApp, None);
-        assert_eq!(window.admit(append.clone(), start), Some(append));
+        assert_eq!(window.admit(append.clone(), start, Duration::ZERO), Some(append));
 
         let later = start + SILENCE_MAX;
         let number = offer(&mut window, later).expect("a heartbeat");
@@ -148,8 +184,8 @@ mod tests {
         while offer(&mut window, start).is_some() {}
         for read in 0..100 {
             let heartbeat = message(MessageType::MsgHeartbeat, Some(vec![read]));
-            assert!(window.admit(heartbeat.clone(), start).is_some());
-            assert_eq!(window.admit(heartbeat, start), None);
+            assert!(window.admit(heartbeat.clone(), start, Duration::ZERO).is_some());
+            assert_eq!(window.admit(heartbeat, start, Duration::ZERO), None);
         }
         let sent = (1..50_u32).filter(|&tick| {
             window.note_answer(HeartbeatNumber(tick.into()), start + TICK * tick);
@@ -159,10 +195,26 @@ mod tests {
     }
 
     #[test]
+    fn a_distant_follower_is_asked_less_often_than_it_can_answer() {
+        let round_trip = TICK * 6;
+        let start = Instant::now();
+        for (kind, expect) in [(MessageType::MsgHeartbeat, 10), (MessageType::MsgApp, 5)] {
+            let mut window = HeartbeatWindow::default();
+            let sent = (0..120).filter_map(|tick| {
+                window.note_answer(window.sent, start);
+                window.admit(message(kind, None), start + TICK * tick, round_trip)
+            });
+            assert_eq!(sent.count(), expect, "{kind:?} in 20 round trips");
+        }
+    }
+
+    #[test]
     fn the_context_of_a_read_comes_back_unchanged() {
         let context = Some(vec![7; 24]);
         let heartbeat = message(MessageType::MsgHeartbeat, context.clone());
-        let sent = HeartbeatWindow::default().admit(heartbeat, Instant::now()).expect("sent");
+        let sent = HeartbeatWindow::default()
+            .admit(heartbeat, Instant::now(), Duration::ZERO)
+            .expect("sent");
         let mut answer = message(MessageType::MsgHeartbeatResp, sent.context);
         for number in [Some(HeartbeatNumber(1)), None] {
             assert_eq!(HeartbeatNumber::take(&mut answer), number);

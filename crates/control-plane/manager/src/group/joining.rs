@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarm_ca::TlsMaterials;
 use swarm_proto::v1::raft_membership_client::RaftMembershipClient;
 use swarm_proto::v1::{JoinRequest, JoinResponse, LeaveRequest, RaftMember};
+use swarm_raft::Patience;
 use swarm_transport::Credentials;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
@@ -16,7 +17,7 @@ use super::{ChangeError, health};
 
 /// One manager's answer may have to wait for a slow TLS handshake, a health check and a majority.
 const JOIN_MAX: Duration = Duration::from_secs(30);
-/// Leaving is optional and must not delay the node for long.
+/// Leaving is optional and must not delay the node of a local swarm for long.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// Raft IDs are positive as signed numbers, like SwarmKit's.
 const ID_MAX: u64 = i64::MAX.unsigned_abs();
@@ -113,12 +114,15 @@ pub(crate) async fn leave(
     materials: &TlsMaterials,
     remotes: &[String],
     raft_id: u64,
+    patience: Patience,
 ) -> Result<(), Status> {
     let mut refused = Status::unavailable("no other manager is known");
     for remote in remotes {
         let mut client = client(materials, remote)?;
         let node = Some(RaftMember { raft_id, ..RaftMember::default() });
-        match tokio::time::timeout(LEAVE_MAX, client.leave(LeaveRequest { node })).await {
+        match tokio::time::timeout(patience.limit(LEAVE_MAX), client.leave(LeaveRequest { node }))
+            .await
+        {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(status)) => refused = status,
             Err(_) => refused = Status::deadline_exceeded("leaving the managers took too long"),

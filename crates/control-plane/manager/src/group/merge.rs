@@ -1,7 +1,7 @@
-//! Merges Raft messages that wait for a member while another one is in flight.
+//! Merges Raft messages that wait for a member.
 //!
-//! Each lane delivers one message at a time. Under load, the next delivery contains everything that has arrived in the
-//! meantime, like group commit in a log. A merged message is an ordinary Raft message: an append with more entries, or
+//! Messages wait while the sender is busy or has too much in flight. The next delivery then contains everything that has
+//! arrived in the meantime, like group commit in a log. A merged message is an ordinary Raft message: an append with more entries, or
 //! an answer that confirms more. Stock members accept them too.
 
 use swarm_proto::raftpb::{Message, MessageType};

@@ -1,44 +1,104 @@
-//! Decides for which Raft messages the sender waits for the member's receipt. Pure.
+//! Keeps track of what a sender has in flight to one member: which receipts it awaits, whether it may send more, and
+//! when the next receipt is overdue. Pure.
 //!
-//! A receipt proves that the connection works, and costs as much as a small message. So for a moment after one, small
-//! appends and their responses need none. If such a message is lost, Raft repeats it, and that attempt finds the fault.
+//! A receipt proves that the connection works, and costs as much as a small message. So for a moment after a request
+//! for one, small appends and their responses need none. If such a message is lost, Raft repeats it, and that attempt
+//! finds the fault.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use swarm_proto::raftpb::{Message, MessageType};
-use swarm_proto::v1::CarryRaftMessagesResponse;
+use swarm_raft::Patience;
 
-/// How long a receipt counts as proof.
-const VALIDITY: Duration = Duration::from_millis(20);
-/// A larger message could use up the timeout of the one behind it.
-const UNCONFIRMED_BYTES_MAX: usize = 64 * 1024;
+/// The maximum number of receipts that a sender awaits. It is more than the messages of a round trip of a second.
+pub const IN_FLIGHT_MAX: usize = 256;
+/// The maximum size of the messages in flight. It fills a link of 200 Mbit/s at a round trip of 300 ms.
+const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
+/// How long after a request for a receipt other messages go without one.
+const WAIVER: Duration = Duration::from_millis(20);
+/// A larger message always gets a receipt, so that little data is ever unaccounted for.
+const WAIVED_BYTES_MAX: usize = 64 * 1024;
+/// TCP carries more than this in a round trip even if the link loses 2 % of its packets.
+const BYTES_PER_ROUND_TRIP: usize = 4096;
+/// Below this round trip, the limit is the link's or the receiver's speed.
+const TRANSFER_ROUND_TRIP_MIN: Duration = Duration::from_millis(10);
 
-/// The receipts of one call.
+/// The time for a member to confirm this many bytes. `local` is the time for a small message in a local swarm.
+pub(super) fn time_limit(local: Duration, bytes: usize, round_trip: Duration) -> Duration {
+    let round_trips = u32::try_from(bytes / BYTES_PER_ROUND_TRIP).unwrap_or(u32::MAX);
+    Patience::of(round_trip).limit(local) + round_trip.max(TRANSFER_ROUND_TRIP_MIN) * round_trips
+}
+
+/// A request whose receipt has not arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Awaited {
+    pub(super) sent_at: Instant,
+    /// The size of its message and of those without a receipt before it.
+    pub(super) bytes: usize,
+    /// Whether the request has no message.
+    pub(super) is_probe: bool,
+}
+
+/// The receipts of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    valid_until: Option<Instant>,
-    has_unconfirmed: bool,
+    awaited: VecDeque<Awaited>,
+    /// The size of the messages since the last request for a receipt.
+    waived_bytes: usize,
+    /// Whether the member omits receipts on request. The oldest releases don't.
+    can_waive: bool,
+    last_receipt: Option<Instant>,
 }
 
 impl Receipts {
-    /// Records that a message is sent. Returns whether it goes without a receipt.
-    pub(super) fn waive(&mut self, now: Instant, message: &Message) -> bool {
-        self.has_unconfirmed = true;
-        matches!(message.r#type(), MessageType::MsgApp | MessageType::MsgAppResp)
-            && self.valid_until.is_some_and(|until| now < until)
-            && message.encoded_len() <= UNCONFIRMED_BYTES_MAX
+    /// Records that a message or a probe is sent. Returns whether it goes without a receipt.
+    pub(super) fn note_sent(&mut self, now: Instant, message: Option<&Message>) -> bool {
+        self.waived_bytes += message.map_or(0, Message::encoded_len);
+        let last_request = self.awaited.back().map(|last| last.sent_at).max(self.last_receipt);
+        let is_frequent =
+            |it: &Message| matches!(it.r#type(), MessageType::MsgApp | MessageType::MsgAppResp);
+        let is_waived = self.can_waive
+            && message.is_some_and(is_frequent)
+            && last_request.is_some_and(|last| now < last + WAIVER)
+            && self.waived_bytes <= WAIVED_BYTES_MAX;
+        if !is_waived {
+            let bytes = std::mem::take(&mut self.waived_bytes);
+            self.awaited.push_back(Awaited { sent_at: now, bytes, is_probe: message.is_none() });
+        }
+        is_waived
     }
 
-    /// Records a receipt, which covers all messages so far.
-    pub(super) fn note(&mut self, now: Instant, receipt: CarryRaftMessagesResponse) {
-        self.valid_until = receipt.can_omit_receipts.then(|| now + VALIDITY);
-        self.has_unconfirmed = false;
+    /// Records a receipt, and returns the request that it answers.
+    pub(super) fn note_receipt(&mut self, now: Instant, can_waive: bool) -> Option<Awaited> {
+        self.can_waive = can_waive;
+        self.last_receipt = Some(now);
+        self.awaited.pop_front()
     }
 
-    /// Whether a message may still be on its way.
-    pub(super) fn has_unconfirmed(&self) -> bool {
-        self.has_unconfirmed
+    /// Whether another message may be sent.
+    pub(super) fn has_room(&self) -> bool {
+        let bytes: usize = self.awaited.iter().map(|awaited| awaited.bytes).sum();
+        self.awaited.len() < IN_FLIGHT_MAX && bytes < IN_FLIGHT_BYTES_MAX
+    }
+
+    /// Whether the receipt of a message is awaited, and not only that of a probe.
+    pub(super) fn awaits_message(&self) -> bool {
+        self.awaited.iter().any(|awaited| !awaited.is_probe)
+    }
+
+    /// Whether messages were sent that no awaited receipt covers.
+    pub(super) fn has_waived(&self) -> bool {
+        self.waived_bytes > 0
+    }
+
+    /// When the next receipt is overdue, if one is awaited. See [`time_limit`] for the arguments.
+    pub(super) fn deadline(&self, local: Duration, round_trip: Duration) -> Option<Instant> {
+        let next = self.awaited.front()?;
+        // The time that a request has spent behind earlier ones does not count.
+        let since = self.last_receipt.map_or(next.sent_at, |last| last.max(next.sent_at));
+        Some(since + time_limit(local, next.bytes, round_trip))
     }
 }
 
@@ -48,34 +108,76 @@ mod tests {
 
     use super::*;
 
-    fn message(kind: MessageType) -> Message {
-        Message { r#type: Some(kind.into()), ..Message::default() }
+    const LIMIT: Duration = Duration::from_millis(500);
+
+    fn message(kind: MessageType, bytes: usize) -> Message {
+        Message { r#type: Some(kind.into()), context: Some(vec![0; bytes]), ..Message::default() }
     }
 
     #[test]
     fn only_small_appends_and_their_responses_right_after_a_receipt_need_none() {
         let now = Instant::now();
         let mut receipts = Receipts::default();
-        assert!(!receipts.waive(now, &message(MsgApp)));
-        receipts.note(now, CarryRaftMessagesResponse { can_omit_receipts: true });
-        assert!(!receipts.has_unconfirmed());
+        assert!(!receipts.note_sent(now, Some(&message(MsgApp, 0))));
+        receipts.note_receipt(now, true);
 
-        assert!(receipts.waive(now, &message(MsgApp)));
-        assert!(receipts.waive(now, &message(MsgAppResp)));
-        assert!(receipts.has_unconfirmed());
+        assert!(receipts.note_sent(now, Some(&message(MsgApp, 0))));
+        assert!(receipts.note_sent(now, Some(&message(MsgAppResp, 0))));
+        assert!(receipts.has_waived());
 
-        let large = Message { context: Some(vec![0; UNCONFIRMED_BYTES_MAX]), ..message(MsgApp) };
-        for other in [message(MsgHeartbeat), message(MsgVote), large] {
-            assert!(!receipts.waive(now, &other));
+        for other in
+            [message(MsgHeartbeat, 0), message(MsgVote, 0), message(MsgApp, WAIVED_BYTES_MAX)]
+        {
+            assert!(!receipts.note_sent(now, Some(&other)));
         }
-        assert!(!receipts.waive(now + VALIDITY, &message(MsgApp)));
+        assert!(!receipts.has_waived());
+        assert!(!receipts.note_sent(now + WAIVER, Some(&message(MsgApp, 0))));
     }
 
     #[test]
-    fn the_sender_waits_for_every_receipt_of_an_older_member() {
+    fn an_older_member_sends_every_receipt() {
         let now = Instant::now();
         let mut receipts = Receipts::default();
-        receipts.note(now, CarryRaftMessagesResponse::default());
-        assert!(!receipts.waive(now, &message(MsgApp)));
+        receipts.note_receipt(now, false);
+        assert!(!receipts.note_sent(now, Some(&message(MsgApp, 0))));
+    }
+
+    #[test]
+    fn messages_do_not_wait_for_each_other_until_the_window_is_full() {
+        for (bytes, expect) in [(0, IN_FLIGHT_MAX), (1 << 20, 8)] {
+            let now = Instant::now();
+            let mut receipts = Receipts::default();
+            let mut sent = 0;
+            while receipts.has_room() {
+                receipts.note_sent(now, Some(&message(MsgApp, bytes)));
+                sent += 1;
+            }
+            assert_eq!(sent, expect);
+            receipts.note_receipt(now, true);
+            assert!(receipts.has_room());
+        }
+    }
+
+    #[test]
+    fn each_receipt_gets_its_time_after_the_previous_one() {
+        let start = Instant::now();
+        let mut receipts = Receipts::default();
+        assert_eq!(receipts.deadline(LIMIT, Duration::ZERO), None);
+        receipts.note_sent(start, None);
+        assert!(!receipts.awaits_message());
+        receipts.note_sent(start, Some(&message(MsgHeartbeat, 0)));
+        assert!(receipts.awaits_message());
+        assert_eq!(receipts.deadline(LIMIT, Duration::ZERO), Some(start + LIMIT));
+        receipts.note_receipt(start + LIMIT, true);
+        assert_eq!(receipts.deadline(LIMIT, Duration::ZERO), Some(start + LIMIT * 2));
+    }
+
+    #[test]
+    fn a_megabyte_has_time_to_cross_a_distant_lossy_link() {
+        // With 2 % loss, TCP keeps about eight packets in flight.
+        let round_trip = Duration::from_millis(300);
+        let needed = round_trip * ((1 << 20) / (8 * 1448));
+        assert!(time_limit(LIMIT, 1 << 20, round_trip) > needed * 2);
+        assert!(time_limit(LIMIT, 1 << 20, Duration::ZERO) < Duration::from_secs(4));
     }
 }

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use swarm_ca::{Identity, PeerIdentity, Role};
 use swarm_dispatcher::standing;
@@ -19,13 +20,13 @@ use swarm_proto::v1::{
 };
 use swarm_raft::RaftError;
 use swarm_transport::{Admission, Authorizer};
-use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::debug;
 
 use super::chunks::Assembly;
 use super::denial::MEMBER_REMOVED;
-use super::headers::ADDRESS_HEADER;
+use super::early_receipts::EarlyReceipts;
+use super::headers::{ADDRESS_HEADER, PIPELINED_HEADER};
 use super::heartbeats::HeartbeatNumber;
 use super::{ChangeError, Group};
 use crate::raft_senders::{Listener, RaftSender, Refusal};
@@ -209,18 +210,26 @@ impl Raft for RaftService {
         let node_id = &source.identity.node_id;
         let is_removed = standing(&self.group.store.view(), node_id) == Admission::Removed;
         let service = self.clone();
+        let is_pipelined = request.metadata().contains_key(PIPELINED_HEADER);
+        let mut early_receipts = EarlyReceipts::default();
         let answers = request.into_inner().map(move |request| {
             let CarryRaftMessagesRequest { message, omit_receipt } = request?;
             // If a node was removed, so was its member. This is how the member finds out.
             if is_removed {
                 return Err(service.refuse_removed_node(&source, message.as_ref()).into());
             }
+            let mut receipts = usize::from(!omit_receipt);
             if let Some(message) = message {
+                let from = message.from();
                 service.receive(&source, message)?;
+                if !is_pipelined {
+                    receipts += early_receipts.grant(service.group.transport.round_trip_to(from));
+                }
             }
-            Ok((!omit_receipt).then_some(CarryRaftMessagesResponse { can_omit_receipts: true }))
+            let receipt = CarryRaftMessagesResponse { can_omit_receipts: true };
+            Ok::<_, Status>(stream::repeat(receipt).take(receipts).map(Ok))
         });
-        Ok(Response::new(Box::pin(answers.filter_map(Result::transpose))))
+        Ok(Response::new(Box::pin(answers.try_flatten())))
     }
 
     async fn stream_raft_message(

@@ -1,11 +1,11 @@
-//! Sends messages to the other members. Each has two bounded queues, so that heartbeats never wait behind bulk data.
+//! Sends messages to the other members. Each has two bounded queues, see [`Lane`].
 //!
 //! Mirrors SwarmKit's `manager/state/raft/transport`. Addresses come from the group's log, unless a member has reported
 //! a newer one with its certificate. The module `service` receives messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use swarm_ca::TlsMaterials;
@@ -16,16 +16,10 @@ use tracing::info;
 
 use super::contact::{self, Contact, Kind};
 use super::heartbeats::HeartbeatNumber;
+use super::lane::Lane;
 use super::last_seen::{LastSeen, Sighting};
-use super::sender::{Lane, Sender};
+use super::sender::Sender;
 use super::transport_state::{Peer, TransportState};
-
-/// The maximum number of small messages that wait for one member, which is a few seconds of heartbeats. Further ones
-/// are dropped, as Raft repeats what matters.
-const SMALL_WAITING_MAX: usize = 64;
-/// The maximum number of appends and snapshots that wait for one member. It is as many as Raft keeps in flight, so none
-/// are dropped while the member answers.
-const BULK_WAITING_MAX: usize = 128;
 
 /// The queues and connections to all members.
 #[derive(Clone)]
@@ -130,10 +124,19 @@ impl PeerTransport {
         self.shared.note_removed();
     }
 
-    /// Drops the connections to removed members.
-    pub(crate) fn drop_removed(&self) {
+    /// Connects to the members other than `own`, and drops the connections to removed ones.
+    pub(crate) fn follow_members(&self, own: u64) {
         let members = &self.shared.members;
-        self.shared.peers().retain(|id, _| !members.is_removed(*id));
+        let mut peers = self.shared.peers();
+        peers.retain(|id, _| !members.is_removed(*id));
+        for member in members.list().into_iter().filter(|member| member.raft_id != own) {
+            peers.entry(member.raft_id).or_insert_with(|| self.peer(member.raft_id));
+        }
+    }
+
+    /// The usual round trip to a member. Zero until it is measured.
+    pub(crate) fn round_trip_to(&self, raft_id: u64) -> Duration {
+        self.shared.peers().get(&raft_id).map(|peer| peer.contact.round_trip()).unwrap_or_default()
     }
 
     /// Closes all connections.
@@ -147,13 +150,13 @@ impl PeerTransport {
 
     fn peer(&self, raft_id: u64) -> Peer {
         let contact = Arc::new(Contact::default());
-        let start = |lane: Lane, waiting_max: usize| {
-            let (queue, messages) = mpsc::channel(waiting_max);
-            let sender = Sender::new(self.shared.clone(), raft_id, lane, contact.clone());
-            (queue, self.shared.runtime.spawn(sender.run(messages)).abort_handle())
+        let start = |lane: Lane| {
+            let (queue, messages) = mpsc::channel(lane.waiting_max());
+            let sender = Sender::new(self.shared.clone(), raft_id, lane, contact.clone(), messages);
+            (queue, self.shared.runtime.spawn(sender.run()).abort_handle())
         };
-        let (small, small_task) = start(Lane::Small, SMALL_WAITING_MAX);
-        let (bulk, bulk_task) = start(Lane::Bulk, BULK_WAITING_MAX);
+        let (small, small_task) = start(Lane::Small);
+        let (bulk, bulk_task) = start(Lane::Bulk);
         Peer { small, bulk, contact, tasks: [small_task, bulk_task] }
     }
 }
@@ -167,6 +170,10 @@ impl Transport for PeerTransport {
         kind(leader) == Kind::Stock && !contact::are_ours_a_majority(members())
     }
 
+    fn round_trip(&self) -> Duration {
+        self.shared.peers().values().map(|peer| peer.contact.round_trip()).max().unwrap_or_default()
+    }
+
     fn send(&self, messages: Vec<Outgoing>) {
         let mut peers = self.shared.peers();
         for message in messages {
@@ -175,7 +182,7 @@ impl Transport for PeerTransport {
                 continue;
             }
             let peer = peers.entry(to).or_insert_with(|| self.peer(to));
-            let queue = match Lane::of(&message) {
+            let queue = match Lane::of(&message.body) {
                 Lane::Small => &peer.small,
                 Lane::Bulk => &peer.bulk,
             };

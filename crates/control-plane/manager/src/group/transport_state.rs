@@ -69,10 +69,11 @@ impl TransportState {
         let _ = node.report_unreachable(raft_id);
     }
 
-    pub(super) fn snapshot_arrived(&self, raft_id: u64) {
+    /// Reports whether a snapshot has arrived.
+    pub(super) fn report_snapshot(&self, raft_id: u64, has_arrived: bool) {
         if let Some(node) = self.node.get() {
             // A member that has stopped needs no reports.
-            let _ = node.report_snapshot(raft_id, true);
+            let _ = node.report_snapshot(raft_id, has_arrived);
         }
     }
 
