@@ -4,7 +4,9 @@
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use swarm_testkit::{Cluster, Daemon, Engine, busybox_image_tar, require_command, wait_until};
+use swarm_testkit::{
+    Cluster, Daemon, Engine, busybox_image_tar, require_command, stretched, wait_until,
+};
 
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, create_replicas, processes, spread};
 
@@ -54,7 +56,7 @@ fn fail_node(mut cluster: Cluster, lost: usize, what: &str, fail: impl FnOnce(&m
     });
     let elsewhere = start.elapsed();
     println!("all tasks elsewhere {elsewhere:?} after {what}");
-    assert!(elsewhere < ELSEWHERE_MAX, "{elsewhere:?}");
+    assert!(elsewhere < stretched(ELSEWHERE_MAX), "{elsewhere:?}");
     for (node, before) in others.into_iter().zip(before) {
         let after = processes(&cluster[node]);
         assert!(

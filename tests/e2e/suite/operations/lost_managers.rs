@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use swarm_testkit::{Cluster, Daemon, Engine, require_command, wait_until};
+use swarm_testkit::{Cluster, Daemon, Engine, require_command, stretched, wait_until};
 
 use crate::operations::managers::leader;
 use crate::support::load::Load;
@@ -59,7 +59,7 @@ fn five_managers_survive_two_kills_while_clients_write() {
     let written = load.end();
     let times = written.first_after(&kills);
     println!("{} writes; first accepted after two kills: {times:?}", written.count());
-    assert!(times.iter().all(|time| *time < FAILOVER_MAX), "{times:?}");
+    assert!(times.iter().all(|time| *time < stretched(FAILOVER_MAX)), "{times:?}");
     written.assert_kept(&cluster);
 }
 
@@ -98,7 +98,7 @@ fn await_refusal(daemon: &Daemon) {
         let (status, body) = request(daemon, "POST", "/services/create", spec);
         let elapsed = start.elapsed();
         let message = body["message"].as_str().unwrap_or_default();
-        assert!(elapsed < ANSWER_MAX, "{elapsed:?}: {message}");
+        assert!(elapsed < stretched(ANSWER_MAX), "{elapsed:?}: {message}");
         assert!(status >= 500, "{status}: {message}");
         message.contains("The swarm does not have a leader").then_some(())
     });
@@ -125,7 +125,7 @@ fn cut(cluster: &Cluster, name: &str, cut: Cut, with_leader: bool, count: usize)
         written.count(),
         written.longest
     );
-    assert!(times[0] < FAILOVER_MAX && written.longest < FAILOVER_MAX);
+    assert!(times[0] < stretched(FAILOVER_MAX) && written.longest < stretched(FAILOVER_MAX));
     written.assert_kept(cluster);
 }
 

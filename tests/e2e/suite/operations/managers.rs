@@ -4,7 +4,9 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use swarm_testkit::{Cluster, Engine, StockEngine, busybox_image_tar, require_command, wait_until};
+use swarm_testkit::{
+    Cluster, Engine, StockEngine, busybox_image_tar, require_command, stretched, wait_until,
+};
 
 use crate::support::load::Load;
 use swarm_e2e::{
@@ -73,7 +75,7 @@ fn a_lost_leader_is_replaced_and_comes_back() {
     });
     let failover = start.elapsed();
     println!("first write {failover:?} after the leader's death");
-    assert!(failover < FAILOVER_MAX, "{failover:?}");
+    assert!(failover < stretched(FAILOVER_MAX), "{failover:?}");
     let inspect = ["node", "inspect", "node1", "--format", "{{.ManagerStatus.Reachability}}"];
     await_output(&cluster[2], &inspect, |text| text == "unreachable");
     println!("unreachable after {:?}", start.elapsed());
@@ -235,7 +237,7 @@ fn a_lost_quorum_is_reported_and_recovers() {
         let output = cluster[0].docker(arguments).refused();
         let answer = start.elapsed();
         println!("answered after {answer:?}: {output}");
-        assert!(answer < ANSWER_MAX, "{answer:?}");
+        assert!(answer < stretched(ANSWER_MAX), "{answer:?}");
         for part in ["The swarm does not have a leader.", "node2 (10.77.0.2:2377)"] {
             assert!(output.contains(part), "{output}");
         }
@@ -302,7 +304,7 @@ fn five_managers_survive_the_loss_of_two() {
     });
     let failover = start.elapsed();
     println!("first write {failover:?} after two of five died, the leader among them");
-    assert!(failover < FAILOVER_MAX, "{failover:?}");
+    assert!(failover < stretched(FAILOVER_MAX), "{failover:?}");
     // Three of five managers are left, so none of them can be demoted now.
     wait_until(PATIENCE, "the two to be out of reach", || {
         (nodes(&cluster[1]).concat().matches("Unreachable").count() == 2).then_some(())

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use swarm_testkit::{
-    Cluster, Daemon, Engine, Lab, StockEngine, busybox_image_tar, require_command, swarm_binary,
-    wait_until,
+    Cluster, Daemon, Engine, Lab, StockEngine, busybox_image_tar, require_command, stretched,
+    swarm_binary, wait_until,
 };
 
 use swarm_e2e::{
@@ -64,7 +64,7 @@ fn one_manager_continues_alone_after_the_loss_of_the_quorum() {
     assert!(!file.exists());
 
     let took = force(&cluster[0], &["--listen-addr", "10.77.0.1:2377"]);
-    assert!(took < FORCE_MAX, "{took:?}");
+    assert!(took < stretched(FORCE_MAX), "{took:?}");
     assert_eq!(cluster[0].docker(&["info", "--format", "{{.Swarm.Cluster.ID}}"]).ok(), id);
     assert_eq!(cluster[0].docker(&["info", "--format", "{{.Swarm.Managers}}"]).ok(), "1");
     await_nodes(
@@ -623,7 +623,7 @@ fn copied_data_becomes_a_swarm_on_another_machine() {
     spare.restart();
     let listen = format!("{}:2377", spare.host().address());
     let took = force(&spare, &["--listen-addr", &listen]);
-    assert!(took < FORCE_MAX, "{took:?}");
+    assert!(took < stretched(FORCE_MAX), "{took:?}");
     assert_eq!(services(&spare), ["web"]);
     assert_eq!(spare.docker(&["config", "ls", "--format", "{{.Name}}"]).ok(), config);
     let addr = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Addr}}"];

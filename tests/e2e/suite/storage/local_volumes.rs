@@ -6,7 +6,7 @@ mod others;
 use swarm_e2e::{
     PATIENCE, await_output, await_task_error, can_run, create_idle_service, run_in_container, swarm,
 };
-use swarm_testkit::{Cluster, Daemon, Engine, wait_until, words};
+use swarm_testkit::{Cluster, Daemon, Engine, stretched, wait_until, words};
 
 const MOUNT: &str = "--no-resolve-image --restart-delay 0s --mount source=data,target=/data";
 
@@ -35,7 +35,7 @@ fn running_on(cluster: &Cluster) -> Option<usize> {
 /// Waits until `db` runs on a node that suits the condition, and returns the node's index.
 #[track_caller]
 fn await_node(cluster: &Cluster, suits: impl Fn(usize) -> bool) -> usize {
-    let deadline = std::time::Instant::now() + 3 * PATIENCE;
+    let deadline = std::time::Instant::now() + stretched(3 * PATIENCE);
     wait_until(4 * PATIENCE, "db to run", || {
         let is_late = std::time::Instant::now() > deadline;
         assert!(!is_late, "{}", cluster[0].docker_line("service ps --no-trunc db"));

@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use swarm_e2e::{PATIENCE, can_run};
 use swarm_network::netns;
-use swarm_testkit::{Cluster, Engine, Host, program_image_tar, wait_until};
+use swarm_testkit::{Cluster, Conditions, Engine, Host, program_image_tar, wait_until};
 
 /// Busybox and the command `probe`.
 pub(crate) const IMAGE: &str = "probe:latest";
 
 /// How long a client waits by default. Long enough for a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// No client gives up sooner if `ROUGH` is set. TCP repeats a lost SYN after one second, and after three at the latest.
+const ROUGH_TIMEOUT_MIN: Duration = Duration::from_secs(4);
+/// With 2% loss on each of four hops, about one exchange in 30,000 fails despite these repeats.
+const LOSSY_REPEATS_MAX: usize = 3;
 const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 0, 11), 53);
 const DATAGRAM_MAX: usize = 65_535;
 
@@ -78,7 +82,8 @@ impl Place {
 
     /// The same place, with another time limit for connecting and for each answer.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { netns: self.netns.clone(), timeout }
+        let least = Conditions::from_environment().map_or(Duration::ZERO, |_| ROUGH_TIMEOUT_MIN);
+        Self { netns: self.netns.clone(), timeout: timeout.max(least) }
     }
 
     /// Runs a function on a thread in the namespace. Sockets that it opens stay in the namespace.
@@ -191,7 +196,20 @@ impl Datagrams {
         }
     }
 
+    /// Repeats a request that gets no answer, but only if the lab loses packets. Elsewhere a loss is a fault.
     fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let is_lossy = Conditions::from_environment().is_some_and(|it| it.loss > 0.0);
+        let repeats = if is_lossy { LOSSY_REPEATS_MAX } else { 0 };
+        for _ in 0..repeats {
+            match self.exchange_once(request) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+        }
+        self.exchange_once(request)
+    }
+
+    fn exchange_once(&self, request: &[u8]) -> io::Result<Vec<u8>> {
         self.0.send(request)?;
         let mut reply = vec![0; DATAGRAM_MAX];
         let size = self.0.recv(&mut reply)?;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use swarm_e2e::{PATIENCE, await_output, can_run, check_networks};
-use swarm_testkit::{Daemon, Engine, Lab, StockEngine, require_command, wait_until};
+use swarm_testkit::{Daemon, Engine, Lab, StockEngine, require_command, stretched, wait_until};
 
 use crate::support::probe::{self, IMAGE, Place};
 pub(super) use crate::support::traffic::Traffic;
@@ -111,7 +111,7 @@ pub(super) fn await_gone(from: &Place, name: &str) {
 /// Waits until `swarm network check` says this.
 #[track_caller]
 pub(super) fn await_check(manager: &impl Engine, text: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + stretched(PATIENCE);
     wait_until(PATIENCE * 2, "the check of the networks", || {
         let said = check_networks(manager, &[]).to_string();
         assert!(Instant::now() < deadline, "{said}");

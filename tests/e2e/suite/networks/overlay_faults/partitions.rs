@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use swarm_e2e::can_run;
-use swarm_testkit::Engine;
+use swarm_testkit::{Engine, stretched};
 
 use super::load::Load;
 use super::restarts::await_other_leader;
@@ -95,7 +95,8 @@ fn names_and_virtual_ips_are_right_soon_after_a_partition() {
     let median = times[count / 2];
     let worst = times[count - 1];
     println!("{count} partitions: right after {median:.2?} (median) and {worst:.2?} (worst)");
-    assert!(long.is_none() || worst <= RECOVERY_MAX, "the limit is {RECOVERY_MAX:?}");
+    let limit = stretched(RECOVERY_MAX);
+    assert!(long.is_none() || worst <= limit, "the limit is {limit:?}");
 }
 
 /// Returns the time that each recovery took.

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use swarm_e2e::{PATIENCE, check_networks};
-use swarm_testkit::{Cluster, Daemon, Engine, Host};
+use swarm_testkit::{Cluster, Daemon, Engine, Host, stretched};
 
 use crate::support::probe::{self, IMAGE, Place};
 
@@ -90,7 +90,7 @@ pub(super) fn create_probes(manager: &Daemon, name: &str, flags: &str) {
 /// Repeats an attempt until it succeeds. Panics with its last error if that takes too long.
 #[track_caller]
 pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE * 2;
+    let deadline = Instant::now() + stretched(PATIENCE * 2);
     loop {
         match attempt() {
             Ok(value) => return value,
