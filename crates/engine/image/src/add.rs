@@ -10,6 +10,7 @@ use swarm_files::durable;
 
 use super::config::Image;
 use super::lease::Lease;
+use super::state_guard::StateGuard;
 use super::store::{ImageStore, StoreState};
 
 /// An image's config and its names.
@@ -25,7 +26,7 @@ impl ImageStore {
     pub(crate) fn add_all(&self, new: &[NewImage<'_>], _lease: &Lease) -> Result<Vec<Arc<Image>>> {
         let images = new.iter().map(|(config, _)| Image::parse(config).map(Arc::new));
         let images: Vec<Arc<Image>> = images.collect::<Result<_>>()?;
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let written = self.write_images(&mut state, &images, new);
         for image in &images {
             if written.is_ok() {
@@ -42,13 +43,14 @@ impl ImageStore {
 
     fn write_images(
         &self,
-        state: &mut StoreState,
+        state: &mut StateGuard<'_>,
         images: &[Arc<Image>],
         new: &[NewImage<'_>],
     ) -> Result<()> {
         for (image, (config, _)) in images.iter().zip(new) {
             check_layers(image, state)?;
-            durable::write(&self.scratch(), &self.blob(&image.id), config)
+            state
+                .wait_for_disk(|| durable::write(&self.scratch(), &self.blob(&image.id), config))
                 .map_err(io("write image config"))?;
         }
         self.update(state, |index| {

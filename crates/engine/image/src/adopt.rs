@@ -32,7 +32,7 @@ impl ImageStore {
             durable::publish_directory(scratch.path(), &self.layer_directory(&chain))
         };
         publish().map_err(io("store layer"))?;
-        self.state().layers.insert(chain, record);
+        self.state_mut().layers.insert(chain, record);
         Ok(())
     }
 }

@@ -68,7 +68,7 @@ impl ImageStore {
 
     /// Records where an image came from. The image is complete without this.
     fn set_parent(&self, image: &Digest, parent: &Digest) {
-        let recorded = self.update(&mut self.state(), |index| {
+        let recorded = self.update(&mut self.state_mut(), |index| {
             if let Some(record) = index.images.get_mut(image) {
                 record.parent = Some(parent.clone());
             }

@@ -19,7 +19,7 @@ impl ImageStore {
     /// Records that an index offered an image for a platform that the image's config does not name. Some builders write
     /// their own machine's platform into it.
     pub fn note_platform(&self, image: &Image, platform: &Platform) -> Result<()> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let is_known = state.is_for(image, platform);
         if is_known || !state.index.images.contains_key(&image.id) {
             return Ok(());

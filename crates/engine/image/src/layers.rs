@@ -152,7 +152,7 @@ impl ImageStore {
         let chain = layer.chain();
         durable::move_directory(layer.directory(), &self.layer_directory(&chain))
             .map_err(io("store layer"))?;
-        self.state().layers.insert(chain, layer.record);
+        self.state_mut().layers.insert(chain, layer.record);
         Ok(())
     }
 

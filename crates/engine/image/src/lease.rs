@@ -21,14 +21,14 @@ impl Lease {
 
     /// Holds a layer, whether or not it exists yet.
     pub(crate) fn hold(&mut self, layer: &Digest) {
-        *self.store.state().leases.entry(layer.clone()).or_default() += 1;
+        *self.store.state_mut().leases.entry(layer.clone()).or_default() += 1;
         self.held.push(layer.clone());
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut state = self.store.state();
+        let mut state = self.store.state_mut();
         for layer in self.held.drain(..) {
             if let Some(count) = state.leases.get_mut(&layer) {
                 *count -= 1;

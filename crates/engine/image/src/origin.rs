@@ -26,7 +26,7 @@ impl ImageStore {
 
     /// Records how a pull found an image. If that fails, the next pull reads the manifest again.
     pub fn note_origin(&self, image: &Image, origin: Origin) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let record = state.index.images.get(&image.id);
         if record.is_none_or(|record| record.origins.contains(&origin)) {
             return;

@@ -34,7 +34,7 @@ impl ImageStore {
 
     /// Pins a layer that the caller's lease holds; returns its size.
     pub(crate) fn pin(&self, chain: &Digest) -> Result<u64> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         File::create(self.layer_directory(chain).join(PIN)).map_err(io_error("pin layer"))?;
         state.pinned.insert(chain.clone());
         Ok(state.layers.get(chain).map_or(0, |layer| layer.size_bytes))
@@ -42,7 +42,7 @@ impl ImageStore {
 
     /// Releases layers. Those that no image has are removed.
     pub fn unpin(&self, chains: &[Digest]) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         for chain in chains {
             state.pinned.remove(chain);
             let _ = fs::remove_file(self.layer_directory(chain).join(PIN));
@@ -74,7 +74,7 @@ impl ImageStore {
                 Err(io_error("store layer")(error))
             };
         }
-        let mut state = self.state();
+        let mut state = self.state_mut();
         state.pinned.insert(chain.clone());
         state.layers.insert(chain.clone(), layer.record.clone());
         drop(state);

@@ -14,6 +14,7 @@ use swarm_docker_values::reference::Reference;
 
 use super::config::Image;
 use super::list::Selection;
+use super::state_guard::StateGuard;
 use super::store::{ImageStore, StoreState};
 
 /// A container that was created from an image.
@@ -50,7 +51,7 @@ impl ImageStore {
     ) -> Result<Records> {
         // `users` takes locks of its own, so call it while the store is not locked.
         let users = users(&self.resolve(name)?.id);
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let image = state.resolve(name)?;
         let mut records = Records::new();
         if is_id_prefix(&image.id, name) {
@@ -91,7 +92,7 @@ impl ImageStore {
     pub fn drop_removed(&self, users: ImageUsers<'_>) -> Result<()> {
         let removed: Vec<_> = self.state().removed.values().cloned().collect();
         for image in removed.iter().filter(|image| users(&image.id).is_empty()) {
-            let mut state = self.state();
+            let mut state = self.state_mut();
             if state.removed.contains_key(&image.id) {
                 self.delete(image, &[], &[], &mut state, &mut Records::new())?;
             }
@@ -104,7 +105,7 @@ impl ImageStore {
         if !users(id).is_empty() {
             return Ok(false);
         }
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let is_spare = state.record(id).is_some_and(|record| record.is_fetched && !record.is_kept);
         let Some(image) = state.images.get(id).filter(|_| is_spare).cloned() else {
             return Ok(false);
@@ -145,7 +146,7 @@ impl ImageStore {
             }
 
             // `users` must be called without the lock, so the image may have been tagged or removed in the meantime.
-            let mut state = self.state();
+            let mut state = self.state_mut();
             let is_unused = state.images.contains_key(&image.id) && !is_kept(&state, &image);
             if (!only_dangling || is_dangling(&state)) && is_unused {
                 let names = state.index.names(&image.id);
@@ -170,7 +171,7 @@ impl ImageStore {
         image: &Image,
         names: &[Reference],
         users: &[ImageUser],
-        state: &mut StoreState,
+        state: &mut StateGuard<'_>,
         records: &mut Records,
     ) -> Result<u64> {
         if !users.is_empty() {

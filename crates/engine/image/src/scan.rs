@@ -19,7 +19,7 @@ use super::store::{ImageStore, StoreState};
 impl ImageStore {
     /// Fills the state from what is on disk.
     pub(super) fn scan(&self) -> Result<()> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let mut damaged = Vec::new();
         for chain in self.stored("layers")? {
             match read_layer(&self.layer_directory(&chain)) {

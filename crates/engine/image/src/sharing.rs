@@ -75,7 +75,7 @@ impl ImageStore {
 
     /// Makes these the images that a prune leaves alone, and that only a forced removal deletes.
     pub fn keep(&self, kept: &BTreeSet<Digest>) -> Result<()> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let is_right = |(id, record): (&Digest, &Record)| record.is_kept == kept.contains(id);
         if state.index.images.iter().all(is_right) {
             return Ok(());
@@ -88,7 +88,7 @@ impl ImageStore {
     /// Records that credentials with this fingerprint were good enough to get the image. The empty fingerprint stands
     /// for no credentials. If the write fails, other nodes ask the registry instead of this one.
     pub fn note_grant(&self, image: &Digest, grant: &str) {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let is_new = |record: &Record| !record.grants.iter().any(|it| it == grant || it.is_empty());
         if !state.record(image).is_some_and(is_new) {
             return;

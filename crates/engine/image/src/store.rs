@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::{EventMessageTypeEnum, ImageConfig};
-use parking_lot::Mutex;
+use parking_lot::{RwLock, RwLockReadGuard};
 use swarm_base::error::{Error, Result, io};
 use swarm_docker_values::digest::{Digest, is_lower_hex};
 use swarm_docker_values::reference::{AnyReference, Reference};
@@ -35,7 +35,7 @@ pub struct ImageStore {
 
 struct Inner {
     root: PathBuf,
-    state: Mutex<StoreState>,
+    state: RwLock<StoreState>,
     events: Listener,
     changes: watch::Sender<()>,
 }
@@ -78,7 +78,7 @@ impl ImageStore {
         };
         let inner = Inner {
             root,
-            state: Mutex::new(state),
+            state: RwLock::new(state),
             events: Listener::new(),
             changes: watch::Sender::default(),
         };
@@ -169,7 +169,7 @@ impl ImageStore {
 
     /// Gives an image another name. If another image has the name, it moves.
     pub fn tag(&self, name: &str, target: &Reference) -> Result<Arc<Image>> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let image = state.resolve(name)?;
         self.update(&mut state, |index| {
             index.set(target, &image.id);
@@ -185,7 +185,7 @@ impl ImageStore {
 
     /// Gives names to an image that a pull found in the store; returns whether it lacked one of them.
     pub fn name_all(&self, image: &Image, names: &[Reference]) -> Result<bool> {
-        let mut state = self.state();
+        let mut state = self.state_mut();
         let is_named = names.iter().all(|name| state.index.get(name) == Some(&image.id));
         let is_taken_over =
             !self.is_for_swarm && state.record(&image.id).is_some_and(|it| it.is_fetched);
@@ -221,20 +221,25 @@ impl ImageStore {
         self.inner.root.join("layers").join(chain.hex())
     }
 
-    /// Locks the state. A panic can't leave a change half-done, since the index is replaced as a whole.
-    pub(crate) fn state(&self) -> StateGuard<'_> {
-        StateGuard::new(self.inner.state.lock())
+    /// Locks the state for reading, which never waits for a flush.
+    pub(crate) fn state(&self) -> RwLockReadGuard<'_, StoreState> {
+        self.inner.state.read()
+    }
+
+    /// Locks the state for a change. A panic can't leave a change half-done, since the index is replaced as a whole.
+    pub(crate) fn state_mut(&self) -> StateGuard<'_> {
+        StateGuard::new(&self.inner.state)
     }
 
     /// Changes the index, on disk first, then in memory. A failed write changes nothing.
     pub(crate) fn update(
         &self,
-        state: &mut StoreState,
+        state: &mut StateGuard<'_>,
         change: impl FnOnce(&mut Index),
     ) -> Result<()> {
         let mut index = state.index.clone();
         change(&mut index);
-        index.write(&self.index_path())?;
+        state.wait_for_disk(|| index.write(&self.index_path()))?;
         state.index = index;
         self.note_change();
         Ok(())
@@ -242,7 +247,7 @@ impl ImageStore {
 
     /// Removes images whose configs are gone from the index. Every start forgets them anyway, so the file may be
     /// updated later.
-    pub(crate) fn forget(&self, state: &mut StoreState, images: &[Digest]) {
+    pub(crate) fn forget(&self, state: &mut StateGuard<'_>, images: &[Digest]) {
         images.iter().for_each(|image| state.index.forget(image));
         images.iter().for_each(|image| self.remove_manifests(image));
         self.note_change();

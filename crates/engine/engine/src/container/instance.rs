@@ -11,6 +11,7 @@ use std::time::Duration;
 use bollard_stubs::models::EventMessageTypeEnum;
 use parking_lot::{Mutex, MutexGuard};
 use swarm_base::error::Result;
+use swarm_blocking::aside;
 use swarm_events::EventBus;
 use swarm_files::overlay::Overlay;
 use swarm_shim::ExitRecord;
@@ -40,7 +41,10 @@ pub(crate) struct Container {
     pub(crate) cgroup: PathBuf,
     /// When it was created, in nanoseconds since the epoch.
     pub(crate) created: u64,
+    /// Never locked during a write to the disk, since lists and checks of other containers read every record.
     record: Mutex<Record>,
+    /// Held while the record changes, so that the file and the memory change in the same order.
+    changing: Mutex<()>,
     /// Its entry in recent lists. Set and cleared only while the record is locked.
     list_entry: Mutex<Weak<ListedJson>>,
     /// Held by everything that changes the container's lifecycle.
@@ -86,6 +90,7 @@ impl Container {
             progress: watch::Sender::new(Progress::of(&record)),
             created: created(&record),
             record: Mutex::new(record),
+            changing: Mutex::default(),
             list_entry: Mutex::default(),
             operation: tokio::sync::Mutex::new(()),
             shim: Mutex::new(None),
@@ -125,13 +130,14 @@ impl Container {
     /// Changes the record on disk, then in memory, then notifies everything that waits for it. After an error nothing
     /// has changed.
     pub(crate) fn update(&self, durable: bool, change: impl FnOnce(&mut Record)) -> Result<Record> {
-        // Save under the lock, so that the file and the memory change in the same order.
-        let mut record = self.lock_for_change();
-        let mut changed = record.clone();
-        change(&mut changed);
-        changed.save(&self.directory, durable)?;
-        record.clone_from(&changed);
-        drop(record);
+        let changed = self.in_turn(durable, || {
+            let mut changed = self.record();
+            change(&mut changed);
+            changed.save(&self.directory, durable).map(|()| {
+                self.lock_for_change().clone_from(&changed);
+                changed
+            })
+        })?;
         self.progress.send_modify(|progress| progress.apply(&changed));
         Ok(changed)
     }
@@ -156,11 +162,13 @@ impl Container {
         durable: bool,
         change: impl FnOnce(&mut Record) -> bool,
     ) -> Record {
-        let mut record = self.lock_for_change();
-        let must_save = change(&mut record);
-        let changed = record.clone();
-        let saved = if must_save { changed.save(&self.directory, durable) } else { Ok(()) };
-        drop(record);
+        let (changed, saved) = self.in_turn(durable, || {
+            let mut changed = self.record();
+            let must_save = change(&mut changed);
+            let saved = if must_save { changed.save(&self.directory, durable) } else { Ok(()) };
+            self.lock_for_change().clone_from(&changed);
+            (changed, saved)
+        });
         self.progress.send_modify(|progress| progress.apply(&changed));
         if let Err(error) = saved {
             tracing::warn!(container.id = %self.id, %error, "saving the container's record failed; retrying");
@@ -224,6 +232,17 @@ impl Container {
         bus.publish(EventMessageTypeEnum::CONTAINER, action, self.id.as_str(), attributes);
     }
 
+    /// Runs one change of the record at a time. A change that may wait for the disk holds up no other task.
+    fn in_turn<T>(&self, durable: bool, work: impl FnOnce() -> T) -> T {
+        if !durable && let Some(_turn) = self.changing.try_lock() {
+            return work();
+        }
+        aside(|| {
+            let _turn = self.changing.lock();
+            work()
+        })
+    }
+
     /// Locks the record, and discards what was made from it.
     fn lock_for_change(&self) -> MutexGuard<'_, Record> {
         let record = self.lock_record();
@@ -252,5 +271,47 @@ async fn retry_saving(container: Weak<Container>) {
         {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use bollard_stubs::models::{ContainerConfig, HostConfig};
+    use nix::sys::stat::Mode;
+    use swarm_files::record_file;
+
+    use super::super::record::FILE;
+    use super::*;
+
+    #[test]
+    fn a_record_that_waits_for_the_disk_holds_up_no_reader_and_no_task() {
+        let root = tempfile::tempdir().expect("a directory");
+        let config = EngineConfig::new(root.path().into(), root.path().into(), PathBuf::new());
+        let record =
+            Record::new(ContainerId::random(), ContainerConfig::default(), HostConfig::default());
+        let container = Arc::new(Container::new(record, &config));
+        std::fs::create_dir_all(&container.directory).expect("a directory");
+        // A write to a pipe waits until the pipe has a reader.
+        let pipe = record_file::temporary(&container.directory.join(FILE));
+        nix::unistd::mkfifo(&pipe, Mode::S_IRWXU).expect("a pipe");
+
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build();
+        let runtime = runtime.expect("a runtime");
+        let (begin, has_begun) = mpsc::channel();
+        let writer = container.clone();
+        runtime.spawn(async move {
+            writer.update(true, |record| {
+                record.name = "changed".to_owned();
+                begin.send(()).expect("the test waits");
+            })
+        });
+        has_begun.recv().expect("a change");
+        let (answer, answered) = mpsc::channel();
+        runtime.spawn(async move { answer.send(container.record().name) });
+        let name = answered.recv_timeout(Duration::from_secs(30));
+        std::fs::read(pipe).expect("the record");
+        assert_eq!(name, Ok(String::new()));
     }
 }

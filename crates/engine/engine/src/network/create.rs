@@ -26,7 +26,7 @@ impl Networks {
     pub async fn create(&self, request: NetworkCreateRequest) -> Result<String> {
         let id = hex::encode(rand::random::<[u8; 32]>());
         let definition = define(&id, request)?;
-        let _changes = self.local.changes.write().await;
+        let _changes = self.local.changes.lock().await;
         self.add(definition).await.map(|()| id)
     }
 
@@ -36,7 +36,7 @@ impl Networks {
             return Err(Error::invalid(format!("invalid network ID {id:?}")));
         }
         let definition = Definition { of_swarm: true, ..define(id, request)? };
-        let _changes = self.local.changes.write().await;
+        let _changes = self.local.changes.lock().await;
         match self.local.named(&definition.name) {
             Ok(present) if present.definition.id == id => return Ok(()),
             Ok(outdated) if outdated.definition.of_swarm => self.remove_unused(&outdated).await?,

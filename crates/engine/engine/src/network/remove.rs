@@ -12,7 +12,7 @@ use super::store::Network;
 impl Networks {
     /// Removes a network on which no container runs.
     pub async fn remove(&self, reference: &str) -> Result<()> {
-        let _changes = self.local.changes.write().await;
+        let _changes = self.local.changes.lock().await;
         self.remove_unused(&*self.local.find(reference)?).await
     }
 
@@ -47,7 +47,7 @@ impl Networks {
             if unused(&name).is_none() {
                 continue;
             }
-            let _changes = self.local.changes.write().await;
+            let _changes = self.local.changes.lock().await;
             if let Some(network) = unused(&name)
                 && let Err(error) = self.remove_unused(&network).await
             {
@@ -65,6 +65,7 @@ impl Networks {
             )));
         }
         super::config_only::check_unused(name, &self.local)?;
+        let links = self.local.links.write().await;
         let is_used = if network.is_usable() {
             !network.attachments().is_empty()
         } else {
@@ -75,7 +76,7 @@ impl Networks {
                 "error while removing network: network {name} id {id} has active endpoints"
             )));
         }
-        self.local.remove(network).await?;
+        self.local.remove(network, links).await?;
         network.publish(&self.events, "destroy", None);
         Ok(())
     }

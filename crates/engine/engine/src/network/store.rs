@@ -12,9 +12,11 @@ use bollard_stubs::models::EventMessageTypeEnum::NETWORK;
 use parking_lot::Mutex;
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_base::file::{self, Durability};
+use swarm_blocking::aside;
 use swarm_events::EventBus;
 use swarm_files::record_file;
 use swarm_network::{AttachRequest, Attachment, Bridge, BridgeConfig, DirectAccess, Lan};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 
 use super::addressing::Subnet;
 use super::definition::{BRIDGE, Definition, HOST, NONE, VERSION};
@@ -91,8 +93,11 @@ pub(crate) struct NetworkStore {
     /// What all bridges have in common.
     pub(super) defaults: BridgeConfig,
     by_name: Mutex<BTreeMap<String, Arc<Network>>>,
-    /// Locked exclusively to add or remove a network, and shared to attach a container.
-    pub(crate) changes: tokio::sync::RwLock<()>,
+    /// Held while a network is added or removed.
+    pub(super) changes: tokio::sync::Mutex<()>,
+    /// Locked exclusively while that changes the kernel, and shared to attach a container. It is not held during a
+    /// flush, which would hold up the containers of all networks.
+    pub(crate) links: RwLock<()>,
 }
 
 impl NetworkStore {
@@ -114,6 +119,7 @@ impl NetworkStore {
             defaults,
             by_name: Mutex::default(),
             changes: Default::default(),
+            links: RwLock::default(),
         };
         store.insert(Definition::predefined(&config.id, HOST, HOST), None);
         store.insert(Definition::predefined(&config.id, NONE, "null"), None);
@@ -181,13 +187,14 @@ impl NetworkStore {
             .then(|| definition.bridge_config(&self.defaults))
             .transpose()?;
         let path = self.path(&definition);
-        save(&self.directory, &definition)?;
+        aside(|| save(&self.directory, &definition))?;
+        let links = self.links.write().await;
         let Some(config) = config else {
             let network = Network { definition, bridge: None, lan };
             if let Some(lan) = &network.lan
                 && let Err(error) = lan.prepare().await
             {
-                let _ = self.remove(&network).await;
+                let _ = self.remove(&network, links).await;
                 let _ = file::remove(&path);
                 return Err(error.into());
             }
@@ -203,8 +210,12 @@ impl NetworkStore {
         }
     }
 
-    /// Removes a user-defined network. The caller holds `changes`.
-    pub(super) async fn remove(&self, network: &Network) -> Result<()> {
+    /// Removes a user-defined network. The caller holds `changes`, and hands over its lock of `links`.
+    pub(super) async fn remove(
+        &self,
+        network: &Network,
+        links: RwLockWriteGuard<'_, ()>,
+    ) -> Result<()> {
         let definition = &network.definition;
         if let Some(lan) = &network.lan {
             let shares = |other: &Definition| {
@@ -217,11 +228,10 @@ impl NetworkStore {
             Bridge::remove(definition.bridge_config(&self.defaults)?).await?;
         }
         let path = self.path(definition);
-        file::remove(&path)
-            .and_then(|()| file::sync_parent(&path))
-            .map_err(io_error(path.display()))?;
+        file::remove(&path).map_err(io_error(path.display()))?;
         self.by_name.lock().remove(&definition.name);
-        Ok(())
+        drop(links);
+        aside(|| file::sync_parent(&path)).map_err(io_error(path.display()))
     }
 
     async fn load(&self, path: &Path) -> Result<()> {

@@ -108,7 +108,7 @@ impl Networking {
             _ => {}
         }
         let settings = &record.networks.get(name).cloned().unwrap_or_default();
-        let _no_removal = self.networks.local.changes.read().await;
+        let _no_removal = self.networks.local.links.read().await;
         let network = self.network_of(record, name)?;
         check_attachable(record, &network)?;
         for other in
@@ -181,7 +181,7 @@ impl Networking {
     /// Disconnects a container from a network of this node, if it is connected.
     pub(super) async fn detach_endpoint(&self, id: &str, name: &str) -> Result<()> {
         // Detaching loads the bridge's rules again, which must not follow their removal.
-        let _no_removal = self.networks.local.changes.read().await;
+        let _no_removal = self.networks.local.links.read().await;
         match self.networks.local.named(name) {
             Ok(network) => network.detach(id).await,
             Err(_) => Ok(()),

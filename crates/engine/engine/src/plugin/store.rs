@@ -11,6 +11,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io};
+use swarm_blocking::aside;
 use swarm_docker_values::digest::is_lower_hex;
 use swarm_files::tree_removal::remove_tree;
 use swarm_files::{durable, record_file};
@@ -192,7 +193,7 @@ impl Managed {
     pub(crate) fn update(&self, change: impl FnOnce(&mut Record)) -> Result<()> {
         let mut record = self.record();
         change(&mut record);
-        record.save(&self.directory)?;
+        aside(|| record.save(&self.directory))?;
         *self.record.lock() = record;
         Ok(())
     }

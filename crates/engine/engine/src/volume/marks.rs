@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io};
+use swarm_base::file::sync_parent;
+use swarm_blocking::aside;
 use swarm_files::durable::{self, ScratchDirectory};
 
 use super::name;
@@ -74,22 +76,24 @@ impl VolumeStore {
 
     /// Gives a volume a mark, in place of an earlier one of the same slot. Waits for the disk.
     pub fn mark(&self, name: &str, mark: SlotMark) -> Result<()> {
-        let mut volumes = self.volumes();
-        let volume = volumes.get_mut(name).ok_or_else(|| no_such_volume(name))?;
-        let mut record = volume.record.clone();
+        let _changing = self.lock_for_change();
+        let mut record =
+            self.volumes().get(name).ok_or_else(|| no_such_volume(name))?.record.clone();
         record.marks.retain(|earlier| earlier.slot != mark.slot);
         record.marks.push(mark);
         let json = serde_json::to_vec(&record)
             .map_err(|error| Error::system("encode volume").with_source(error))?;
-        durable::write(&self.scratch(), &self.directory(name).join("volume.json"), &json)
+        let path = self.directory(name).join("volume.json");
+        aside(|| durable::write(&self.scratch(), &path, &json))
             .map_err(io(format!("mark volume {name}")))?;
-        volume.record = record;
+        self.volumes().get_mut(name).ok_or_else(|| no_such_volume(name))?.record = record;
         Ok(())
     }
 
     /// Gives a volume that no container has mounted a name that is free. Waits for the disk.
     pub fn rename(&self, from: &str, to: &str) -> Result<()> {
         name::validate(to)?;
+        let changing = self.lock_for_change();
         let mut volumes = self.volumes();
         if !volumes.get(from).ok_or_else(|| no_such_volume(from))?.mounted_by.is_empty() {
             return Err(Error::conflict(format!("rename {from}: volume is in use")));
@@ -100,10 +104,10 @@ impl VolumeStore {
         if let Some(volume) = volumes.remove(from) {
             volumes.insert(to.to_owned(), volume);
         }
-        drop(volumes);
+        drop((volumes, changing));
         self.publish("destroy", from, &[]);
         self.publish("create", to, &[]);
-        fs::File::open(target.join("..")).and_then(|root| root.sync_all()).map_err(failed)
+        aside(|| sync_parent(&target)).map_err(failed)
     }
 
     /// A directory for [`insert`](Self::insert). The next daemon removes it if this one does not.

@@ -10,9 +10,12 @@ use bollard_stubs::models::{EventMessageTypeEnum, Mount, Volume, VolumeScopeEnum
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Error, Result, io};
+use swarm_base::file::sync_parent;
+use swarm_blocking::aside;
 use swarm_docker_values::timestamp;
 use swarm_events::{EventBus, Listener};
-use swarm_files::durable;
+use swarm_files::durable::{self, ScratchDirectory};
+use swarm_files::rename;
 
 use super::marks::SlotMark;
 use super::mount_options::MountOptions;
@@ -65,7 +68,10 @@ pub struct VolumeStore {
 
 struct Inner {
     root: PathBuf,
+    /// Never locked during a flush, since every container with a volume needs it to start and to end.
     volumes: Mutex<BTreeMap<String, StoredVolume>>,
+    /// Held while a volume is marked, renamed or removed.
+    changing: Mutex<()>,
     events: Listener,
 }
 
@@ -130,7 +136,8 @@ impl VolumeStore {
         }
         let root = root.to_owned();
         let volumes = Mutex::new(volumes);
-        Ok(Self { inner: Arc::new(Inner { root, volumes, events: Listener::new() }) })
+        let inner = Inner { root, volumes, changing: Mutex::default(), events: Listener::new() };
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// The same store, publishing its volumes' events to `events`.
@@ -175,17 +182,25 @@ impl VolumeStore {
         name::validate(&name)?;
         MountOptions::parse(&options)
             .map_err(|e| Error::new(e.class(), format!("create {name}: {e}")).with_source(e))?;
-        let mut volumes = self.volumes();
-        if !volumes.contains_key(&name) {
-            let record = Record::new(options, labels, made_for);
-            self.store(&name, &record, |_| Ok(()))?;
-            volumes.insert(name.clone(), StoredVolume::new(record));
-            self.publish("create", &name, &[]);
+        if let Ok(present) = self.inspect(&name) {
+            return Ok(present);
         }
-        volumes
-            .get(&name)
-            .map(|entry| self.describe(&name, entry))
-            .ok_or_else(|| no_such_volume(&name))
+        aside(|| self.add(&name, Record::new(options, labels, made_for)))
+    }
+
+    /// Stores a new volume, unless another caller has created one of this name in the meantime.
+    fn add(&self, name: &str, record: Record) -> Result<Volume> {
+        let staged = self.stage(name, &record, |_| Ok(()))?;
+        let mut volumes = self.volumes();
+        if !volumes.contains_key(name) {
+            self.put_in_place(name, &staged)?;
+            self.publish("create", name, &[]);
+        }
+        let entry = volumes.entry(name.to_owned()).or_insert_with(|| StoredVolume::new(record));
+        let volume = self.describe(name, entry);
+        drop(volumes);
+        sync_parent(&self.directory(name)).map_err(io(format!("create {name}")))?;
+        Ok(volume)
     }
 
     /// Stores a volume of another engine for the next daemon. `fill` gets its directory before it is complete.
@@ -219,6 +234,7 @@ impl VolumeStore {
     pub fn remove(&self, name: &str, force: bool, users: VolumeUsers<'_>) -> Result<()> {
         // `users` takes locks of its own, so call it while the store is not locked.
         let mut users: BTreeSet<String> = users(name).into_iter().collect();
+        let changing = self.lock_for_change();
         let mut volumes = self.volumes();
         let Some(entry) = volumes.get(name) else {
             return if force { Ok(()) } else { Err(no_such_volume(name)) };
@@ -233,8 +249,8 @@ impl VolumeStore {
             .map_err(io(format!("remove {name}")))?;
         volumes.remove(name);
         self.publish("destroy", name, &[]);
-        drop(volumes);
-        swarm_blocking::aside(|| drop(files));
+        drop((volumes, changing));
+        aside(|| drop(files));
         Ok(())
     }
 
@@ -245,6 +261,11 @@ impl VolumeStore {
 
     pub(super) fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, StoredVolume>> {
         self.inner.volumes.lock()
+    }
+
+    /// Waits until no other volume is being marked, renamed or removed, which may take a flush.
+    pub(super) fn lock_for_change(&self) -> MutexGuard<'_, ()> {
+        self.inner.changing.try_lock().unwrap_or_else(|| aside(|| self.inner.changing.lock()))
     }
 
     pub(super) fn describe(&self, name: &str, entry: &StoredVolume) -> Volume {
@@ -266,8 +287,19 @@ impl VolumeStore {
         record: &Record,
         fill: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
+        self.put_in_place(name, &self.stage(name, record, fill)?)?;
+        sync_parent(&self.directory(name)).map_err(io(format!("create {name}")))
+    }
+
+    /// Makes the directory of a volume in the scratch directory, and waits until it is on the disk.
+    fn stage(
+        &self,
+        name: &str,
+        record: &Record,
+        fill: impl FnOnce(&Path) -> Result<()>,
+    ) -> Result<ScratchDirectory> {
         let failed = |error| io(format!("create {name}"))(error);
-        let scratch = durable::ScratchDirectory::new(&self.scratch()).map_err(failed)?;
+        let scratch = ScratchDirectory::new(&self.scratch()).map_err(failed)?;
         let data = scratch.path().join("_data");
         fs::create_dir(&data).map_err(failed)?;
         fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).map_err(failed)?;
@@ -277,12 +309,19 @@ impl VolumeStore {
         let json = serde_json::to_vec(record)
             .map_err(|e| Error::system("encode volume").with_source(e))?;
         fs::write(scratch.path().join("volume.json"), json).map_err(failed)?;
-        if durable::publish_directory(scratch.path(), &self.directory(name)).map_err(failed)? {
-            Ok(())
-        } else {
-            // Leave a damaged volume of this name alone, as its data may be needed.
-            Err(Error::conflict(format!("create {name}: volume name must be unique")))
-        }
+        durable::flush_file_system(scratch.path()).map_err(failed)?;
+        Ok(scratch)
+    }
+
+    fn put_in_place(&self, name: &str, staged: &ScratchDirectory) -> Result<()> {
+        rename::to_free_name(staged.path(), &self.directory(name)).map_err(|error| {
+            if error.kind() == std::io::ErrorKind::AlreadyExists {
+                // Leave a damaged volume of this name alone, as its data may be needed.
+                Error::conflict(format!("create {name}: volume name must be unique"))
+            } else {
+                io(format!("create {name}"))(error)
+            }
+        })
     }
 
     pub(super) fn directory(&self, name: &str) -> PathBuf {

@@ -12,6 +12,7 @@ use bollard_stubs::models::{
     ImageConfig,
 };
 use swarm_base::error::{Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_image::Platform;
 
 use crate::container::settings::{names, unsupported_limits, validate};
@@ -86,7 +87,7 @@ impl Engine {
 
         let made = volumes.and_then(|()| {
             let name = self.take_name(name, &id)?;
-            let made = self.make(Record { name: name.clone(), ..record });
+            let made = aside(|| self.make(Record { name: name.clone(), ..record }));
             made.inspect_err(|_| self.inner.containers.release_name(&name))
         });
         if made.is_err() {

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use swarm_base::error::{Result, io};
 use swarm_base::file::{self, Durability};
+use swarm_blocking::aside;
 use swarm_files::record_file;
 use swarm_image::Digest;
 use tokio::sync::OwnedMutexGuard;
@@ -94,7 +95,7 @@ impl PluginVolumes {
 
     /// Stores the record of a volume.
     pub fn insert(&self, record: Record) -> Result<()> {
-        write(&self.path(&record.name), &record, Durability::Synced)?;
+        aside(|| write(&self.path(&record.name), &record, Durability::Synced))?;
         self.records.lock().insert(record.name.clone(), record);
         Ok(())
     }
