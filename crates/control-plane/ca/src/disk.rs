@@ -1,23 +1,25 @@
 //! Replaces, renames and removes files durably and atomically.
 //!
-//! Each step is one system call. Tests cut the power between any two steps.
+//! Each step is one system call. Tests cut the power between any two steps. A flush holds up no other task, such
+//! as the node's heartbeats while it saves a renewed certificate.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
 use swarm_base::file::{self, Durability};
+use swarm_blocking::aside;
 
 /// Replaces a file. After a crash, either the old or the new content is there.
 pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    file::replace_in_steps(path, content, mode, Durability::Synced, step)
+    aside(|| file::replace_in_steps(path, content, mode, Durability::Synced, step))
 }
 
 /// Renames a file within its directory. The change is durable on return.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     step()?;
     fs::rename(from, to)?;
-    file::sync_parent(to)
+    aside(|| file::sync_parent(to))
 }
 
 /// Removes a file, if it exists.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_base::file::{self, Durability};
+use swarm_blocking::aside;
 use swarm_mixed_overlay::Addresses;
 use tokio::sync::watch;
 
@@ -136,7 +137,7 @@ impl StateDirectory {
 
     /// Replaces the membership on disk. It is durable when this returns.
     pub(crate) fn save(&self, saved: &SavedMembership) -> io::Result<()> {
-        self.write(saved).map_err(|error| self.failed("writing", &error))
+        aside(|| self.write(saved)).map_err(|error| self.failed("writing", &error))
     }
 
     fn write(&self, saved: &SavedMembership) -> io::Result<()> {
@@ -172,14 +173,17 @@ impl StateDirectory {
 #[derive(Debug)]
 pub(crate) struct Record {
     directory: StateDirectory,
+    /// Never locked during a flush, since the agent and the API read it.
     saved: Mutex<SavedMembership>,
+    /// Held while the state changes, so that the file and the memory change in the same order.
+    changing: Mutex<()>,
     data_path_addr: watch::Sender<String>,
 }
 
 impl Record {
     pub(crate) fn new(directory: StateDirectory, saved: SavedMembership) -> Self {
         let data_path_addr = watch::Sender::new(saved.tunnel_address());
-        Self { directory, saved: Mutex::new(saved), data_path_addr }
+        Self { directory, saved: Mutex::new(saved), changing: Mutex::default(), data_path_addr }
     }
 
     /// The address at which other nodes reach this one's tunnels.
@@ -198,13 +202,16 @@ impl Record {
 
     /// Changes the state in memory and on disk. The change in memory stays even if the disk fails.
     pub(crate) fn change(&self, change: impl FnOnce(&mut SavedMembership)) -> io::Result<()> {
+        let _changing = self.changing.try_lock().unwrap_or_else(|| aside(|| self.changing.lock()));
         let mut saved = self.saved();
         let before = saved.clone();
         change(&mut saved);
         if saved.tunnel_address() != before.tunnel_address() {
             self.data_path_addr.send_replace(saved.tunnel_address());
         }
-        if *saved == before { Ok(()) } else { self.directory.save(&saved) }
+        let changed = saved.clone();
+        drop(saved);
+        if changed == before { Ok(()) } else { self.directory.save(&changed) }
     }
 
     // After a panic a change may be incomplete in memory, but it is not on disk.
