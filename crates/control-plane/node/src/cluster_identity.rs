@@ -23,8 +23,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-/// The machine of a reachable manager accepts a connection within this time.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The machine of a reachable manager accepts a connection within this time, even if it is distant and TCP has to repeat
+/// the first packet after a second.
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Even a slow manager then presents its certificate within this time.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A fast manager forwards a request to its leader within this time, if it has one.

@@ -20,6 +20,8 @@ use crate::remotes::Remotes;
 const LOCAL: &str = "local";
 /// How long one manager may take to accept a connection to its API, before the next one is tried.
 const API_CONNECT_MAX: Duration = Duration::from_secs(2);
+/// The same for the last manager. The request fails after that, so the time covers several lost packets on a long link.
+const API_CONNECT_LAST_MAX: Duration = Duration::from_secs(5);
 
 /// The managers that this node can connect to.
 pub(crate) struct Managers {
@@ -89,9 +91,11 @@ impl Managers {
     pub(crate) async fn connect_to_api(&self) -> Result<Box<dyn ByteStream>, NodeError> {
         let addresses = self.state().remotes.in_order(rand::random);
         let mut failures = Vec::new();
-        for address in addresses {
-            let connecting = connect_api(&address, &self.materials);
-            match tokio::time::timeout(API_CONNECT_MAX, connecting).await {
+        for address in &addresses {
+            let is_last = addresses.last() == Some(address);
+            let limit = if is_last { API_CONNECT_LAST_MAX } else { API_CONNECT_MAX };
+            let connecting = connect_api(address, &self.materials);
+            match tokio::time::timeout(limit, connecting).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => failures.push(format!("{address}: {error}")),
                 Err(_) => failures.push(format!("{address}: no answer")),

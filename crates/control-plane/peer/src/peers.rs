@@ -22,8 +22,10 @@ use tracing::info;
 use crate::Subject;
 use crate::port::Port;
 
-/// How long a reader tries to connect to the holder: four round trips to the other side of the world, and some more.
-const DIRECT_MAX: Duration = Duration::from_secs(2);
+/// How long a reader tries to connect to a holder on a local network.
+const DIRECT_LOCAL_MAX: Duration = Duration::from_secs(2);
+/// The same at any distance. It leaves half of [`SETUP_MAX`] for the tunnel.
+const DIRECT_MAX: Duration = Duration::from_secs(5);
 /// After a failed attempt, a reader uses the tunnel for this long without trying.
 const UNREACHABLE_MEMORY: Duration = Duration::from_secs(5 * 60);
 /// How long the whole setup may take. It includes the leader's wait for the holder.
@@ -121,6 +123,7 @@ impl Peers {
             PeerRequest { node_id: node_id.to_owned(), subject: Some(subject), volume_order: None };
         let (opening, outgoing) =
             Opening::new(Chunk { peer: Some(Box::new(request)), ..Chunk::default() });
+        let began = Instant::now();
         let mut incoming = TunnelsClient::new(channel).open(outgoing).await?.into_inner();
         let first = incoming.message().await?.ok_or(PeerError::Silent)?;
         let mut tunnel = opening.connect(incoming).stream;
@@ -131,7 +134,10 @@ impl Peers {
             && self.may_be_reachable(node_id)
         {
             let addr = SocketAddr::new(address, port);
-            let direct = timeout(DIRECT_MAX, connect(addr, &member.materials, node_id, ticket));
+            let direct = timeout(
+                direct_max(began.elapsed()),
+                connect(addr, &member.materials, node_id, ticket),
+            );
             match direct.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(stream) => return Ok(stream),
                 Err(error) => {
@@ -176,6 +182,12 @@ impl Peers {
     }
 }
 
+/// How long a reader tries to connect to the holder, if the holder's answer through the leader took this long. That is a
+/// round trip or more, and a connection takes three, or six if a packet is lost.
+fn direct_max(answer_time: Duration) -> Duration {
+    (DIRECT_LOCAL_MAX + answer_time * 6).min(DIRECT_MAX)
+}
+
 /// Connects to the holder, and waits until it has accepted the ticket.
 async fn connect(
     addr: SocketAddr,
@@ -188,4 +200,16 @@ async fn connect(
     stream.flush().await?;
     stream.read_u8().await?;
     Ok(stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_distant_holder_has_more_time_to_accept_a_connection() {
+        for (answer_ms, limit_ms) in [(0, 2000), (300, 3800), (4000, 5000)] {
+            assert_eq!(direct_max(Duration::from_millis(answer_ms)).as_millis(), limit_ms);
+        }
+    }
 }
