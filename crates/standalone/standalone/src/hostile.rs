@@ -34,6 +34,8 @@ pub(crate) enum Answer {
     Endless(&'static str, &'static str),
     /// Starts a stream and sends nothing more; notifies when the client has disconnected.
     UntilGone(Arc<Notify>),
+    /// Answers with `{}` after this time.
+    After(Duration),
     /// Never answers.
     Hang,
     /// Sends a byte now and then.
@@ -125,6 +127,10 @@ async fn talk(
                 while stream.read(&mut [0]).await.is_ok_and(|read| read > 0) {}
                 gone.notify_one();
                 return Ok(());
+            }
+            Answer::After(delay) => {
+                tokio::time::sleep(delay).await;
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}").await?;
             }
             Answer::Hang => return std::future::pending().await,
             Answer::Slow => loop {

@@ -378,7 +378,7 @@ impl Target {
         Ok((parts, body).into_response())
     }
 
-    fn silent(&self) -> EngineError {
+    pub(super) fn silent(&self) -> EngineError {
         EngineError::Silent { addr: self.addr().to_owned() }
     }
 

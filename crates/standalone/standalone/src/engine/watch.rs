@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rand::Rng as _;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 use super::events::EventHub;
 use super::follow::follow;
@@ -15,7 +17,10 @@ use super::{Bounds, Engine, EngineError, Health};
 /// row are noticed within five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_AGAIN: Duration = Duration::from_millis(300);
-const PING: Bounds = Bounds { time: Duration::from_secs(1), bytes: 64 << 10 };
+const PING_ANSWER_MAX: Duration = Duration::from_secs(1);
+/// A ping that has failed stays open, and a late answer still counts. A new connection to a distant engine takes longer
+/// than a ping may, so no ping would succeed again if each were given up together with its connection.
+const PING: Bounds = Bounds { time: Duration::from_secs(4), bytes: 64 << 10 };
 /// Interval between attempts to reach an engine for the first time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// If an engine does not report its clock, its events are requested from this long before it was first asked. Some of
@@ -105,14 +110,15 @@ async fn reach(engine: &Engine) -> Result<u64, EngineError> {
 /// Pings the engine every second, and reads everything again if changes may have been missed.
 async fn ping(engine: &Arc<Engine>, events: &EventHub) {
     let mut was_healthy = true;
+    let mut pings = JoinSet::new();
     loop {
-        ping_once(engine).await;
+        ping_once(engine, &mut pings).await;
         if engine.is_healthy() && engine.picture().is_stale {
             engine.change(|picture| picture.is_stale = false);
             // The pings go on, because the engine may be lost again before it has answered.
             tokio::select! {
                 looked = look(engine, Depth::Full) => if looked.is_err() { return },
-                () = async { loop { ping_once(engine).await } } => {}
+                () = async { loop { ping_once(engine, &mut pings).await } } => {}
             }
         }
         let is_healthy = engine.is_healthy();
@@ -125,10 +131,21 @@ async fn ping(engine: &Arc<Engine>, events: &EventHub) {
     }
 }
 
-async fn ping_once(engine: &Engine) {
+/// `pings` keeps the pings that are still open.
+async fn ping_once(engine: &Arc<Engine>, pings: &mut JoinSet<()>) {
     let is_suspect = engine.picture().failures > 0;
     tokio::time::sleep(if is_suspect { PING_AGAIN } else { PING_INTERVAL }).await;
-    engine.note(&engine.target().ping(PING).await);
+    while pings.try_join_next().is_some() {}
+    let (answer, answered) = oneshot::channel();
+    let pinged = engine.clone();
+    pings.spawn(async move {
+        // A ping that is late has been counted as a failure already.
+        if let Err(late @ Ok(_)) = answer.send(pinged.target().ping(PING).await) {
+            pinged.note(&late);
+        }
+    });
+    let answer = tokio::time::timeout(PING_ANSWER_MAX, answered).await.ok().and_then(Result::ok);
+    engine.note(&answer.unwrap_or_else(|| Err(engine.target().silent())));
 }
 
 /// Refreshes everything from time to time. Events cover all changes, but only if the engine sends all of its events.
@@ -227,5 +244,27 @@ mod tests {
         let warnings: Vec<&str> = log.lines().filter(|line| line.contains(" WARN ")).collect();
         assert_eq!(warnings.len(), 2, "{log}");
         assert!(warnings[0].contains("makes no sense") && warnings[1].contains("second"), "{log}");
+    }
+
+    #[tokio::test]
+    async fn an_engine_whose_pings_are_answered_late_stays_healthy() {
+        let (ping, mut pings) = tokio::sync::mpsc::unbounded_channel();
+        let (addr, _) = engine(move |path| {
+            if !path.ends_with("/_ping") {
+                return honest("n", path);
+            }
+            let _ = ping.send(());
+            Answer::After(PING_ANSWER_MAX.mul_f64(1.1))
+        })
+        .await;
+        let manager = crate::hostile::manager_refreshing(Duration::from_secs(3600));
+        let entry = crate::discovery::HostPort::parse(&addr).expect("an address");
+        manager.cluster.set_engines(&[entry]);
+        // Three failures in a row would have made the engine unhealthy before the fourth ping.
+        for _ in 0..4 {
+            pings.recv().await;
+        }
+        let engines = manager.cluster.engines();
+        assert!(engines.len() == 1 && engines[0].is_healthy());
     }
 }
