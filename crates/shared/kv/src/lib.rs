@@ -71,8 +71,9 @@ impl StoreAddress {
     }
 }
 
-/// Timeout of the TCP connection to one host, without the TLS handshake. After it, the next host is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of the TCP connection to one host, without the TLS handshake. After it, the next host is tried. TCP
+/// repeats a lost first packet after a second, and the time covers the answer to that from a distant host.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeout of all requests except watches.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of a response that is read as a whole. Ten thousand engines take two megabytes.

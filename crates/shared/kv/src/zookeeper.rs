@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::try_join_all;
 use tokio::sync::Mutex;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
@@ -23,6 +24,8 @@ use super::{
 
 /// Timeout of the session for reads and claims. ZooKeeper itself detects that an agent is gone.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// So many values are read in one round trip. ZooKeeper throttles its clients beyond 1,000 open requests.
+const READS_MAX: usize = 100;
 /// Separates a lock node's prefix from its sequence number.
 const LOCK_MARK: &str = "-lock-";
 /// Number of digits in a sequence number.
@@ -126,12 +129,19 @@ impl ZooKeeper {
         known: &mut BTreeMap<String, String>,
     ) -> Result<Vec<String>, StoreError> {
         let mut read = BTreeMap::new();
+        let mut unknown = Vec::new();
         for name in names {
-            let value = match known.remove(&name) {
-                Some(value) => Some(value),
-                None => self.data(client, &format!("{directory}/{name}")).await?,
-            };
-            read.extend(value.map(|value| (name, value)));
+            match known.remove(&name) {
+                Some(value) => drop(read.insert(name, value)),
+                None => unknown.push(name),
+            }
+        }
+        for names in unknown.chunks(READS_MAX) {
+            let paths: Vec<String> =
+                names.iter().map(|name| format!("{directory}/{name}")).collect();
+            let values = try_join_all(paths.iter().map(|path| self.data(client, path))).await?;
+            let found = names.iter().zip(values);
+            read.extend(found.filter_map(|(name, value)| Some((name.clone(), value?))));
         }
         known.clone_from(&read);
         Ok(read.into_values().collect())
