@@ -39,6 +39,7 @@ use swarm_store::{Object, Store};
 use swarm_transport::{Authorizer, local_as};
 use tonic::{Request, Status};
 
+use crate::timing::Measurements;
 pub(crate) use ca_config::check_new_roots;
 pub(crate) use ca_config::external_urls;
 pub(crate) use cluster::{check_spec, manager_key};
@@ -52,6 +53,7 @@ pub struct Control {
     membership: Option<Arc<dyn RaftMembership>>,
     /// This node's certificate for external CAs.
     materials: Option<TlsMaterials>,
+    measurements: Option<Measurements>,
 }
 
 impl Control {
@@ -64,13 +66,18 @@ impl Control {
         let tables = store.clone();
         let authorizer =
             Authorizer::new(cluster_id).judging_by(move |id| standing(&tables.view(), id));
-        Self { store, authorizer, membership, materials: None }
+        Self { store, authorizer, membership, materials: None, measurements: None }
     }
 
     /// Uses this node's certificate to check that external CAs are reachable before the cluster depends on them.
     #[must_use]
     pub fn asking_external_cas_as(self, materials: TlsMaterials) -> Self {
         Self { materials: Some(materials), ..self }
+    }
+
+    /// Adds these measurements to lists of nodes.
+    pub(crate) fn reporting(self, measurements: Measurements) -> Self {
+        Self { measurements: Some(measurements), ..self }
     }
 
     /// A channel for callers in this process, with the manager's identity.

@@ -13,6 +13,7 @@ mod chunks;
 mod connection;
 mod contact;
 mod denial;
+mod disk;
 mod early_receipts;
 mod headers;
 pub(crate) mod health;
@@ -35,9 +36,10 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use prost::Message as _;
 use swarm_ca::TlsMaterials;
+use swarm_proto::timestamp::from_duration;
 use swarm_proto::v1::raft_client::RaftClient;
 use swarm_proto::v1::raft_member_status::Reachability;
-use swarm_proto::v1::{ManagerStatus, RaftMember as Member, ResolveAddressRequest};
+use swarm_proto::v1::{ManagerStatus, ManagerTiming, RaftMember as Member, ResolveAddressRequest};
 use swarm_raft::{MemberChange, Members, Patience, RaftError, RaftNode};
 use swarm_store::Store;
 use swarm_transport::Credentials;
@@ -49,6 +51,7 @@ use crate::control::{RaftMember, RaftMembership};
 use crate::roles;
 pub(crate) use connection::member_to;
 pub(crate) use denial::is_removal;
+use disk::DiskState;
 pub use lane::Lane;
 pub(crate) use last_seen::{LastSeen, Sighting};
 pub(crate) use membership::MembershipService;
@@ -123,6 +126,28 @@ impl Group {
     /// How much longer than in a local swarm time limits must be, given the round trips and the disk.
     pub(crate) fn patience(&self) -> Patience {
         self.node().map(|node| node.watch().borrow().patience).unwrap_or_default()
+    }
+
+    /// The state of this member's disk.
+    fn disk(&self) -> DiskState {
+        self.node().map(|node| DiskState::of(&node.watch().borrow())).unwrap_or_default()
+    }
+
+    /// The round trip to each member, and the state of its disk. This member has no round trip to itself.
+    pub(crate) fn timings(&self) -> Vec<ManagerTiming> {
+        let timing = |member: Member| {
+            let is_own = self.node().is_some_and(|node| node.status().id == member.raft_id);
+            let contact = self.transport.contact(member.raft_id).unwrap_or_default();
+            let disk = if is_own { self.disk() } else { contact.disk() };
+            ManagerTiming {
+                node_id: member.node_id,
+                round_trip: Some(from_duration(contact.median_round_trip())),
+                slow_round_trip: Some(from_duration(contact.round_trip())),
+                flush_time: Some(from_duration(disk.flush_time)),
+                is_disk_stuck: disk.is_stuck,
+            }
+        };
+        self.members.list().into_iter().map(timing).collect()
     }
 
     /// Whether this member is not the leader and knows of none.

@@ -76,6 +76,7 @@ mod start;
 mod task_cursor;
 mod task_thread;
 mod term;
+pub mod timing;
 mod tunnels;
 
 pub use backup::{Backup, BackupDirectory, BackupError, BackupSource, Restore, write_file};

@@ -26,6 +26,7 @@ use crate::member_file::MemberFileError;
 use crate::metrics::MetricsView;
 use crate::services::Server;
 use crate::task_thread::TaskThread;
+use crate::timing::Measurements;
 
 /// The settings of a manager.
 pub struct ManagerConfig {
@@ -109,6 +110,7 @@ pub struct Manager {
     pub(crate) conflict: watch::Receiver<String>,
     /// None if heartbeats only arrive through gRPC.
     pub(crate) heartbeats: Option<Listener>,
+    pub(crate) measurements: Measurements,
     /// Stops after everything that runs on it.
     pub(crate) _raft_runtime: RaftRuntime,
 }
@@ -126,7 +128,11 @@ impl Manager {
 
     /// The data for the metrics.
     pub fn view(&self) -> MetricsView {
-        MetricsView { tables: self.store.view(), is_leading: self.is_leading() }
+        MetricsView {
+            tables: self.store.view(),
+            is_leading: self.is_leading(),
+            timing: self.measurements.timing(),
+        }
     }
 
     /// Whether this manager is the leader and serves requests.

@@ -3,14 +3,18 @@
 //!
 //! Objects are only counted when the metrics are read. Mirrors SwarmKit's `manager/metrics`.
 
+mod timing;
+
 use std::sync::LazyLock;
 
 use prometheus::core::Collector;
 use prometheus::{Gauge, GaugeVec, Histogram, Opts};
 use swarm_proto::timestamp::to_system_time;
 use swarm_proto::v1::node_status::State;
-use swarm_proto::v1::{Config, Network, Node, Secret, Service, Task, TaskState};
+use swarm_proto::v1::{Config, Network, Node, Secret, Service, Task, TaskState, Timing};
 use swarm_store::{Change, Delta, Kind, Store, Tables};
+
+use timing::TimingMetrics;
 
 /// The time from a task's creation until it runs, as seen by the leader (SwarmKit's `dispatcher.scheduling_delay`).
 static SCHEDULING_DELAY: LazyLock<Histogram> = LazyLock::new(|| {
@@ -25,6 +29,8 @@ pub struct MetricsView {
     pub tables: Tables,
     /// Whether it is the leader.
     pub is_leading: bool,
+    /// The delays that it has measured.
+    pub timing: Timing,
 }
 
 /// The gauges.
@@ -38,6 +44,7 @@ pub struct ManagerMetrics {
     networks: Gauge,
     secrets: Gauge,
     configs: Gauge,
+    timing: TimingMetrics,
 }
 
 impl ManagerMetrics {
@@ -66,6 +73,7 @@ impl ManagerMetrics {
             networks: count("networks")?,
             secrets: count("secrets")?,
             configs: count("configs")?,
+            timing: TimingMetrics::new()?,
         })
     }
 
@@ -81,6 +89,7 @@ impl ManagerMetrics {
             Box::new(SCHEDULING_DELAY.clone()),
         ];
         all.extend(self.nodes.clone().map(|nodes| Box::new(nodes) as Box<dyn Collector>));
+        all.extend(self.timing.collectors());
         all.extend(swarm_store::metrics::collectors());
         all.extend(swarm_raft::metrics::collectors());
         all
@@ -111,6 +120,7 @@ impl ManagerMetrics {
         self.networks.set(tables.len::<Network>() as f64);
         self.secrets.set(tables.len::<Secret>() as f64);
         self.configs.set(tables.len::<Config>() as f64);
+        self.timing.set(view.map_or(&Timing::default(), |view| &view.timing));
     }
 }
 

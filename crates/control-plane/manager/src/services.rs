@@ -42,6 +42,7 @@ use crate::images::Images;
 use crate::load::LoadService;
 use crate::log_broker::LogBroker;
 use crate::node_ca::NodeCaService;
+use crate::timing::Measurements;
 use crate::tunnels::Tunnels;
 
 /// Requests from stock clients may exceed gRPC's usual 4 MiB, for example for a service with large labels.
@@ -54,6 +55,7 @@ pub(crate) struct Services {
     pub(crate) log_broker: LogBroker,
     pub(crate) load: LoadService,
     pub(crate) images: Images,
+    pub(crate) measurements: Measurements,
     node_ca: NodeCaService,
     raft: RaftService,
     membership: MembershipService,
@@ -79,9 +81,12 @@ impl Services {
         let organization = &identity.organization;
         let dispatcher = Dispatcher::new(store.clone(), dispatcher_config, peers);
         let images = Images::new(store.clone());
+        let measurements = Measurements { group: group.clone(), dispatcher: dispatcher.clone() };
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
-                .asking_external_cas_as(group.materials.clone()),
+                .asking_external_cas_as(group.materials.clone())
+                .reporting(measurements.clone()),
+            measurements,
             load: LoadService {
                 store: store.clone(),
                 dispatcher: dispatcher.clone(),

@@ -45,14 +45,8 @@ use crate::removal;
 use crate::services::{Server, Services};
 use crate::task_thread::TaskThread;
 use crate::term::Duties;
+use crate::timing::{ELECTION_TICKS, ELECTION_TICKS_MAX, TICK};
 
-/// Raft's tick. SwarmKit uses a second, but here a lost leader must be replaced within one second.
-const TICK: Duration = Duration::from_millis(50);
-/// The minimum number of silent ticks after which a follower starts an election. The leader sends a heartbeat at every
-/// tick.
-const ELECTION_TICKS: usize = 8;
-/// The maximum number. The range keeps followers from starting elections at the same time.
-const ELECTION_TICKS_MAX: usize = 14;
 /// How long to wait for an answer from the old address, which shows whether the data is a copy of a running manager's.
 /// If the old address is dead, the start waits this long. The node is silent meanwhile, and three seconds of silence
 /// would mark it as down.
@@ -272,6 +266,7 @@ impl Admitted {
             reformed,
             conflict,
             heartbeats,
+            measurements: services.measurements,
             _raft_runtime: base.raft_runtime,
         })
     }
@@ -281,8 +276,8 @@ impl Admitted {
         raft.sealer = Arc::new(self.sealer.clone());
         raft.tick = TICK;
         raft.on_start = Some(raise_thread_priority);
-        raft.member.election_ticks = ELECTION_TICKS;
-        raft.member.election_ticks_max = ELECTION_TICKS_MAX;
+        raft.member.election_ticks = ELECTION_TICKS.into();
+        raft.member.election_ticks_max = ELECTION_TICKS_MAX.into();
         if self.file.has_log {
             raft = raft.going_on();
         }

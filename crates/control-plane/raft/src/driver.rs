@@ -130,4 +130,9 @@ pub trait Transport: Send + Sync {
     fn round_trip(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// The usual flush time of the other member with the slowest disk. The election timeout follows it too.
+    fn flush_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }

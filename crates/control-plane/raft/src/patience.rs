@@ -52,6 +52,7 @@ impl Patience {
 #[derive(Debug, Clone, Default)]
 pub struct Delays {
     samples: VecDeque<Duration>,
+    median: Duration,
     usual: Duration,
 }
 
@@ -63,8 +64,15 @@ impl Delays {
         }
         self.samples.push_back(delay);
         let mut sorted = Vec::from(self.samples.clone());
-        let rank = (sorted.len() - 1) * 9 / 10;
-        self.usual = *sorted.select_nth_unstable(rank).1;
+        sorted.sort_unstable();
+        let last = sorted.len() - 1;
+        self.median = sorted[last / 2];
+        self.usual = sorted[last * 9 / 10];
+    }
+
+    /// The median, or zero without a measurement.
+    pub fn median(&self) -> Duration {
+        self.median
     }
 
     /// The 90th percentile, or zero without a measurement. On a lossy link, it includes TCP's retransmissions.

@@ -41,6 +41,24 @@ objects! {
         "RemoteManagers" remote_managers: Vec<Peer>,
         "Cluster" cluster: Cluster,
         "User" user: Option<User>,
+        "Timing" timing: Option<Timing>,
+    }
+    struct Timing {
+        "ElectionTimeout" election_timeout: Nanoseconds,
+        "Managers" managers: Vec<ManagerTiming>,
+        "FarthestNode" farthest_node: NodeTiming,
+    }
+    struct ManagerTiming {
+        "NodeID" node_id: NodeId,
+        "RoundTrip" round_trip: Nanoseconds,
+        "SlowRoundTrip" slow_round_trip: Nanoseconds,
+        "FlushTime" flush_time: Nanoseconds,
+        "DiskStuck" is_disk_stuck: bool,
+    }
+    struct NodeTiming {
+        "NodeID" node_id: NodeId,
+        "RoundTrip" round_trip: Nanoseconds,
+        "Timeout" timeout: Nanoseconds,
     }
     struct User {
         "Name" name: String,

@@ -2,6 +2,8 @@
 
 #![expect(missing_docs, reason = "the guide describes the fields and kinds")]
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -29,6 +31,8 @@ pub enum Severity {
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     Unavailable,
+    SlowDisk,
+    SlowLink,
     Quorum,
     ManagerWarning,
     Certificate,
@@ -88,6 +92,18 @@ pub fn quoted(name: &str) -> String {
         name.to_owned()
     } else {
         format!("'{}'", name.replace('\'', r"'\''"))
+    }
+}
+
+/// A length of time with the precision that people need: `0.3 ms`, `80 ms`, `1.6 s`.
+pub(crate) fn lasting(time: Duration) -> String {
+    let milliseconds = time.as_secs_f64() * 1000.0;
+    if milliseconds < 9.95 {
+        format!("{milliseconds:.1} ms")
+    } else if milliseconds < 999.5 {
+        format!("{milliseconds:.0} ms")
+    } else {
+        format!("{:.1} s", time.as_secs_f64())
     }
 }
 

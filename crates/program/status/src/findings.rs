@@ -1,6 +1,7 @@
 //! Turns a snapshot into findings. Ages are measured by the daemon's clock, since the user's may differ.
 
 mod certificates;
+mod delays;
 mod managers;
 mod nodes;
 mod slots;
@@ -21,6 +22,9 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings = certificates::expiring(snapshot);
     findings.extend(managers::warnings(&snapshot.info));
     if let Some(lists) = &snapshot.lists {
+        if let Some(timing) = &snapshot.info.swarm.timing {
+            findings.extend(delays::excessive(timing, &lists.nodes));
+        }
         findings.extend(managers::quorum(&lists.nodes));
         findings.extend(certificates::not_renewed(&lists.nodes));
         findings.extend(nodes::troubled(&lists.nodes));

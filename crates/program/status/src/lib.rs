@@ -12,5 +12,5 @@ mod tests;
 mod text;
 
 pub use finding::{Finding, Kind, Remedy, Severity, counted, quoted};
-pub use report::{Health, Report, Summary};
+pub use report::{Delays, Health, Report, Summary};
 pub use snapshot::{Lists, ReadError, Snapshot};

@@ -1,7 +1,9 @@
 //! The findings with a summary of the swarm. Its JSON form is that of `swarm status --format json`.
 
-use serde::Serialize;
-use swarm_client::objects::NodeState;
+use std::time::Duration;
+
+use serde::{Serialize, Serializer};
+use swarm_client::objects::{NodeState, Timing};
 
 use crate::finding::{Finding, Severity};
 use crate::findings::findings;
@@ -15,6 +17,8 @@ pub struct Report {
     pub health: Health,
     /// `None` if the daemon has lost its swarm.
     pub summary: Option<Summary>,
+    /// `None` without a leader, and if the leader does not measure.
+    pub delays: Option<Delays>,
     /// The worst first.
     pub findings: Vec<Finding>,
 }
@@ -46,6 +50,27 @@ pub struct Summary {
     pub waiting_tasks: usize,
 }
 
+/// The longest delays that the leader has measured, and the time limits that follow from them. The JSON has seconds.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Delays {
+    /// The round trip to the farthest manager.
+    #[serde(serialize_with = "seconds")]
+    pub manager_round_trip: Duration,
+    /// The round trip to the farthest node.
+    #[serde(serialize_with = "seconds")]
+    pub node_round_trip: Duration,
+    /// The flush time of the manager with the slowest disk.
+    #[serde(serialize_with = "seconds")]
+    pub flush_time: Duration,
+    /// The silence of the leader after which an election may begin.
+    #[serde(serialize_with = "seconds")]
+    pub election_timeout: Duration,
+    /// The silence after which the farthest node is down.
+    #[serde(serialize_with = "seconds")]
+    pub node_timeout: Duration,
+}
+
 impl Report {
     /// Examines a snapshot.
     pub fn of(snapshot: &Snapshot) -> Self {
@@ -55,7 +80,9 @@ impl Report {
             Some(Severity::Warning) => Health::Warning,
             Some(Severity::Critical) => Health::Critical,
         };
-        Self { health, summary: snapshot.lists.as_ref().map(Summary::of), findings }
+        let summary = snapshot.lists.as_ref().map(Summary::of);
+        let delays = snapshot.info.swarm.timing.as_ref().map(Delays::of);
+        Self { health, summary, delays, findings }
     }
 }
 
@@ -77,4 +104,22 @@ impl Summary {
             waiting_tasks: wanted().filter(|task| !task.runs()).count(),
         }
     }
+}
+
+impl Delays {
+    fn of(Timing { election_timeout, managers, farthest_node }: &Timing) -> Self {
+        let round_trip = managers.iter().map(|manager| manager.round_trip).max();
+        let flush_time = managers.iter().map(|manager| manager.flush_time).max();
+        Self {
+            manager_round_trip: round_trip.unwrap_or_default().duration(),
+            node_round_trip: farthest_node.round_trip.duration(),
+            flush_time: flush_time.unwrap_or_default().duration(),
+            election_timeout: election_timeout.duration(),
+            node_timeout: farthest_node.timeout.duration(),
+        }
+    }
+}
+
+fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(time.as_secs_f64())
 }

@@ -12,6 +12,7 @@ use crate::snapshot::Lists;
 use crate::{Health, Report, Snapshot};
 
 const NOW: u64 = 1_800_000_000;
+const MILLISECOND: u64 = 1_000_000;
 
 fn ago(seconds: u64) -> String {
     rfc3339(UNIX_EPOCH + Duration::from_secs(NOW - seconds))
@@ -147,6 +148,47 @@ fn the_quorum_is_critical_when_losses_have_left_no_spare_manager() {
             "{lost} of {count}"
         );
     }
+}
+
+/// The report for manager `m` with these measurements, and a worker `w` at this distance in milliseconds.
+fn timed(mut manager: Value, worker_round_trip: u64) -> Report {
+    manager["NodeID"] = json!("m");
+    let nodes = json!([{ "ID": "m", "ManagerStatus": {} }, { "ID": "w" }]);
+    let worker = json!({ "NodeID": "w", "RoundTrip": worker_round_trip * MILLISECOND, "Timeout": 3800 * MILLISECOND });
+    let timing = json!({ "ElectionTimeout": 720 * MILLISECOND, "Managers": [manager], "FarthestNode": worker });
+    let mut snapshot = snapshot(&json!({ "nodes": nodes }));
+    snapshot.info.swarm.timing = Some(parsed(timing));
+    Report::of(&snapshot)
+}
+
+#[test]
+fn only_conditions_beyond_the_stated_ones_are_findings() {
+    for (manager, worker, expected) in [
+        (json!({ "RoundTrip": 310 * MILLISECOND, "SlowRoundTrip": 900 * MILLISECOND }), 310, None),
+        (json!({ "FlushTime": 200 * MILLISECOND }), 0, None),
+        (
+            json!({ "RoundTrip": 400 * MILLISECOND, "SlowRoundTrip": 2000 * MILLISECOND }),
+            0,
+            Some(SlowLink),
+        ),
+        (json!({ "SlowRoundTrip": 2000 * MILLISECOND }), 0, Some(SlowLink)),
+        (json!({}), 400, Some(SlowLink)),
+        (json!({ "FlushTime": 1500 * MILLISECOND }), 0, Some(SlowDisk)),
+        (json!({ "DiskStuck": true }), 0, Some(SlowDisk)),
+    ] {
+        let findings = timed(manager.clone(), worker).findings;
+        let kinds: Vec<Kind> = findings.iter().map(|finding| finding.kind).collect();
+        assert_eq!(kinds, Vec::from_iter(expected), "{manager}, worker at {worker} ms");
+    }
+}
+
+#[test]
+fn the_report_shows_the_delays_and_the_limits() {
+    let text =
+        timed(json!({ "RoundTrip": 80 * MILLISECOND, "FlushTime": 300_000 }), 81).to_string();
+    let expected = "Delays:   round trips of 80 ms to managers and 81 ms to nodes, flushes of 0.3 ms\n\
+        Limits:   a leader may be silent for 720 ms, the farthest node for 3.8 s\n";
+    assert!(text.ends_with(expected), "{text}");
 }
 
 #[test]

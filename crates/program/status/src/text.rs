@@ -4,8 +4,8 @@ use std::fmt::{Display, Formatter, Result};
 
 use swarm_base::log::shown;
 
-use crate::finding::{Finding, Severity, counted};
-use crate::report::{Report, Summary};
+use crate::finding::{Finding, Severity, counted, lasting};
+use crate::report::{Delays, Report, Summary};
 
 /// The loss of a rack must not push the other findings off the screen.
 const SHOWN_OF_A_KIND_MAX: usize = 10;
@@ -22,6 +22,9 @@ impl Display for Report {
         }
         if let Some(summary) = &self.summary {
             write_summary(out, summary)?;
+        }
+        if let Some(delays) = &self.delays {
+            write_delays(out, delays)?;
         }
         for alike in self.findings.chunk_by(|a, b| (a.severity, a.kind) == (b.severity, b.kind)) {
             for finding in alike.iter().take(SHOWN_OF_A_KIND_MAX) {
@@ -50,6 +53,22 @@ fn write_summary(out: &mut Formatter<'_>, summary: &Summary) -> Result {
         0 => writeln!(out),
         waiting => writeln!(out, " and {waiting} not started"),
     }
+}
+
+fn write_delays(out: &mut Formatter<'_>, delays: &Delays) -> Result {
+    writeln!(
+        out,
+        "Delays:   round trips of {} to managers and {} to nodes, flushes of {}",
+        lasting(delays.manager_round_trip),
+        lasting(delays.node_round_trip),
+        lasting(delays.flush_time)
+    )?;
+    writeln!(
+        out,
+        "Limits:   a leader may be silent for {}, the farthest node for {}",
+        lasting(delays.election_timeout),
+        lasting(delays.node_timeout)
+    )
 }
 
 fn write_finding(out: &mut Formatter<'_>, finding: &Finding) -> Result {

@@ -19,6 +19,7 @@ use super::membership::{RaftMember, annotate};
 use super::selection::{contains, contains_number, contains_prefix, match_labels};
 use super::{Control, at_version, invalid_argument, not_found, required};
 use crate::failure::Failure;
+use crate::timing::Measurements;
 use crate::{cluster_volumes, overlays};
 
 /// How long a removed node stays in the blacklist after its certificate has expired: the grace period in which managers
@@ -53,7 +54,8 @@ pub(super) fn list(
         annotate(&mut node, &members);
         node
     });
-    Ok(ListNodesResponse { nodes: nodes.collect() })
+    let timing = control.measurements.as_ref().map(Measurements::timing);
+    Ok(ListNodesResponse { nodes: nodes.collect(), timing })
 }
 
 /// A copy of a node without its certificate, which is larger than everything else. Only the status of an unanswered

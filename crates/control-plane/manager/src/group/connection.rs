@@ -26,6 +26,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::disk::DiskState;
 use super::headers::{ADDRESS_HEADER, PIPELINED_HEADER};
 use super::receipts::{Awaited, Receipts};
 
@@ -52,6 +53,7 @@ pub(super) struct Connection {
     answering: Answering,
     carrier: Carrier,
     receipts: Receipts,
+    disk: DiskState,
 }
 
 /// How messages are sent. This also distinguishes our managers from stock ones.
@@ -91,6 +93,7 @@ impl Connection {
             answering,
             carrier: Carrier::Unopened,
             receipts: Receipts::default(),
+            disk: DiskState::default(),
         })
     }
 
@@ -107,6 +110,11 @@ impl Connection {
     /// Whether the member's machine has accepted the connection.
     pub(super) fn is_accepted(&self) -> bool {
         self.answering.has_accepted()
+    }
+
+    /// What the last receipt said of the member's disk.
+    pub(super) fn disk(&self) -> DiskState {
+        self.disk
     }
 
     /// What is in flight.
@@ -137,9 +145,10 @@ impl Connection {
         let can_waive = match &mut self.carrier {
             Carrier::Open(call) => {
                 let receipt = call.answers.message().await?;
-                receipt
-                    .ok_or_else(|| Status::unavailable("the member ended the call"))?
-                    .can_omit_receipts
+                let receipt =
+                    receipt.ok_or_else(|| Status::unavailable("the member ended the call"))?;
+                self.disk = DiskState::in_receipt(receipt);
+                receipt.can_omit_receipts
             }
             Carrier::Calls(calls) if !calls.is_empty() => {
                 calls.next().await.transpose()?;

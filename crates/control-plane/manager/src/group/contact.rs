@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use swarm_raft::{Delays, Patience};
 
+use super::disk::DiskState;
 use super::heartbeats::HeartbeatWindow;
 
 /// A local member counts as unreachable after this much silence. Heartbeats are far more frequent.
@@ -19,6 +20,7 @@ pub(super) struct Contact {
     times: Mutex<Option<(Instant, Instant)>>,
     kind: Mutex<Kind>,
     round_trips: Mutex<RoundTrips>,
+    disk: Mutex<DiskState>,
     pub(super) heartbeats: Mutex<HeartbeatWindow>,
 }
 
@@ -70,6 +72,20 @@ impl Contact {
         self.round_trips.lock().delays.usual()
     }
 
+    /// The median round trip, which rare losses don't affect.
+    pub(super) fn median_round_trip(&self) -> Duration {
+        self.round_trips.lock().delays.median()
+    }
+
+    /// What the member last said of its disk.
+    pub(super) fn disk(&self) -> DiskState {
+        *self.disk.lock()
+    }
+
+    pub(super) fn set_disk(&self, disk: DiskState) {
+        *self.disk.lock() = disk;
+    }
+
     /// How much longer than for a local member the time limits are.
     pub(super) fn patience(&self) -> Patience {
         Patience::of(self.round_trip())
@@ -85,15 +101,16 @@ impl Contact {
 
     /// Records that a message was lost.
     pub(super) fn note_failure(&self) {
+        self.set_disk(DiskState::default());
         let mut kind = self.kind.lock();
         if *kind == Kind::Ours {
             *kind = Kind::Silent;
         }
     }
 
-    /// Since when the member has been reachable. None if it isn't.
+    /// Since when the member has been reachable. None if it isn't, or if it is of no use because its disk is stuck.
     pub(super) fn active_since(&self, now: Instant) -> Option<Instant> {
-        let times = *self.times.lock();
+        let times = self.times.lock().filter(|_| !self.disk().is_stuck);
         times
             .filter(|(_, last)| {
                 now.saturating_duration_since(*last) <= self.patience().limit(SILENCE_MAX)
@@ -129,6 +146,17 @@ mod tests {
             let answered = if (100..160).contains(&number) { 160 } else { number };
             contact.note_round_trip(heartbeat(number), heartbeat(answered));
             assert_eq!(contact.round_trip(), Duration::ZERO);
+        }
+    }
+
+    #[test]
+    fn a_member_with_a_stuck_disk_counts_as_unreachable() {
+        let contact = Contact::default();
+        let now = Instant::now();
+        contact.note(now);
+        for (is_stuck, expect) in [(true, None), (false, Some(now))] {
+            contact.set_disk(DiskState { is_stuck, ..DiskState::default() });
+            assert_eq!(contact.active_since(now), expect);
         }
     }
 

@@ -224,6 +224,9 @@ impl Sender {
     /// Processes the receipt for a request.
     fn confirmed(&self, request: Awaited) -> Result<(), Status> {
         self.check_member()?;
+        if let Some(connection) = &self.connection {
+            self.contact.set_disk(connection.disk());
+        }
         // The time of an append depends on its size.
         if self.lane == Lane::Small || (request.is_probe && request.bytes == 0) {
             self.contact.note_round_trip(request.sent_at, Instant::now());

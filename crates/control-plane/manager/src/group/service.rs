@@ -226,7 +226,7 @@ impl Raft for RaftService {
                     receipts += early_receipts.grant(service.group.transport.round_trip_to(from));
                 }
             }
-            let receipt = CarryRaftMessagesResponse { can_omit_receipts: true };
+            let receipt = service.group.disk().receipt();
             Ok::<_, Status>(stream::repeat(receipt).take(receipts).map(Ok))
         });
         Ok(Response::new(Box::pin(answers.try_flatten())))

@@ -134,9 +134,14 @@ impl PeerTransport {
         }
     }
 
+    /// What is known of another member.
+    pub(super) fn contact(&self, raft_id: u64) -> Option<Arc<Contact>> {
+        self.shared.peers().get(&raft_id).map(|peer| peer.contact.clone())
+    }
+
     /// The usual round trip to a member. Zero until it is measured.
     pub(crate) fn round_trip_to(&self, raft_id: u64) -> Duration {
-        self.shared.peers().get(&raft_id).map(|peer| peer.contact.round_trip()).unwrap_or_default()
+        self.contact(raft_id).map(|contact| contact.round_trip()).unwrap_or_default()
     }
 
     /// Closes all connections.
@@ -172,6 +177,11 @@ impl Transport for PeerTransport {
 
     fn round_trip(&self) -> Duration {
         self.shared.peers().values().map(|peer| peer.contact.round_trip()).max().unwrap_or_default()
+    }
+
+    fn flush_time(&self) -> Duration {
+        let peers = self.shared.peers();
+        peers.values().map(|peer| peer.contact.disk().flush_time).max().unwrap_or_default()
     }
 
     fn send(&self, messages: Vec<Outgoing>) {

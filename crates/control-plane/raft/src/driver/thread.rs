@@ -205,8 +205,8 @@ impl Driver {
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         self.watch_disk();
-        let delay = self.transport.round_trip() + self.writer.flush_time();
-        self.member.set_patience(Patience::of(delay));
+        let flush_time = self.writer.flush_time().max(self.transport.flush_time());
+        self.member.set_patience(Patience::of(self.transport.round_trip() + flush_time));
         match self.member.leader() {
             Some(leader) if self.transport.is_slow_leader(leader) => self.member.tick_patiently(),
             _ => self.member.tick(),

@@ -2,6 +2,7 @@
 
 use swarm_access::Caller;
 use swarm_ca::awaited_nodes;
+use swarm_proto::timestamp::to_duration;
 use swarm_proto::v1;
 
 use crate::access::Client;
@@ -80,7 +81,8 @@ async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(),
     let (cluster, nodes) = tokio::join!(control.cluster(), control.list_nodes(all));
     let cluster = cluster?;
     info.cluster = Some(cluster_info_json(&cluster));
-    let nodes = nodes?.nodes;
+    let v1::ListNodesResponse { nodes, timing } = nodes?;
+    info.timing = timing.map(timing_json);
     info.nodes = nodes.len() as u64;
     info.managers = nodes.iter().filter(|node| node.manager_status.is_some()).count() as u64;
     info.warnings.extend(even_managers(info.managers));
@@ -90,6 +92,28 @@ async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(),
     let awaited = cluster.root_ca.as_ref().map(|root| awaited_nodes(root, &nodes));
     info.warnings.extend(blocked_rotation(&awaited.unwrap_or_default()));
     Ok(())
+}
+
+fn timing_json(timing: v1::Timing) -> wire::Timing {
+    let nanos = |time: Option<_>| {
+        u64::try_from(to_duration(&time.unwrap_or_default()).as_nanos()).unwrap_or(u64::MAX)
+    };
+    let managers = timing.managers.into_iter().map(|manager| wire::ManagerTiming {
+        node_id: manager.node_id,
+        round_trip: nanos(manager.round_trip),
+        slow_round_trip: nanos(manager.slow_round_trip),
+        flush_time: nanos(manager.flush_time),
+        is_disk_stuck: manager.is_disk_stuck,
+    });
+    wire::Timing {
+        election_timeout: nanos(timing.election_timeout),
+        managers: managers.collect(),
+        farthest_node: timing.farthest_node.map(|node| wire::NodeTiming {
+            node_id: node.node_id,
+            round_trip: nanos(node.round_trip),
+            timeout: nanos(node.timeout),
+        }),
+    }
 }
 
 /// Warns of nodes that are down and therefore block a rotation of the root CA.

@@ -125,7 +125,7 @@ pub(super) fn control() -> FakeControl {
     };
     FakeControl::default()
         .answers("ListClusters", &v1::ListClustersResponse { clusters: vec![cluster()] })
-        .answers("ListNodes", &v1::ListNodesResponse { nodes: vec![node()] })
+        .answers("ListNodes", &v1::ListNodesResponse { nodes: vec![node()], timing: None })
         .answers("ListServices", &v1::ListServicesResponse { services: vec![service()] })
         .answers("ListServiceStatuses", &v1::ListServiceStatusesResponse { statuses: vec![status] })
         .answers("ListTasks", &v1::ListTasksResponse { tasks: vec![task()] })

@@ -102,6 +102,25 @@ wire! {
         "Cluster" "omit" cluster: Option<ClusterInfo>,
         "Warnings" "omit" warnings: Vec<String>,
         "User" "omit" user: Option<CurrentUser>,
+        "Timing" "omit" timing: Option<Timing>,
+    }
+    /// Our extension: the delays that the leader has measured, and its time limits, in nanoseconds.
+    struct Timing {
+        "ElectionTimeout" "keep" election_timeout: u64,
+        "Managers" "keep" managers: Vec<ManagerTiming>,
+        "FarthestNode" "omit" farthest_node: Option<NodeTiming>,
+    }
+    struct ManagerTiming {
+        "NodeID" "keep" node_id: String,
+        "RoundTrip" "keep" round_trip: u64,
+        "SlowRoundTrip" "keep" slow_round_trip: u64,
+        "FlushTime" "keep" flush_time: u64,
+        "DiskStuck" "keep" is_disk_stuck: bool,
+    }
+    struct NodeTiming {
+        "NodeID" "keep" node_id: String,
+        "RoundTrip" "keep" round_trip: u64,
+        "Timeout" "keep" timeout: u64,
     }
     /// Our extension: the user who asks.
     struct CurrentUser { "Name" "keep" name: String, "Role" "keep" role: String, }

@@ -96,6 +96,16 @@ pub enum TaskState {
     Orphaned,
 }
 
+/// A length of time as the API writes it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub struct Nanoseconds(u64);
+
+impl Nanoseconds {
+    pub fn duration(self) -> std::time::Duration {
+        std::time::Duration::from_nanos(self.0)
+    }
+}
+
 /// A missing time is earlier than all others.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(from = "String")]

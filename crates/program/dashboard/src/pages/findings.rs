@@ -77,7 +77,7 @@ pub(super) fn subject(swarm: &Swarm, finding: &Finding) -> Option<Route> {
     match finding.kind {
         Kind::Unavailable | Kind::Quorum | Kind::ManagerWarning | Kind::Certificate => None,
         Kind::NodeDown => node(true),
-        Kind::DiskFull => node(false),
+        Kind::DiskFull | Kind::SlowDisk | Kind::SlowLink => node(false),
         Kind::SubnetFull => Some(Route::Networks),
         Kind::UpdatePaused
         | Kind::UpdateStuck
