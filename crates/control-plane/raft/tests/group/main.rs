@@ -1,6 +1,8 @@
 //! Tests members that communicate over an in-memory network: a late member gets a snapshot while the group keeps
 //! working.
 
+mod slow;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::Pin;
@@ -21,6 +23,8 @@ struct Network {
     nodes: Arc<Mutex<BTreeMap<u64, RaftNode>>>,
     /// The number of messages that each member has sent.
     sent: Arc<Mutex<BTreeMap<u64, usize>>>,
+    /// What the transports claim to have measured.
+    round_trip: Duration,
 }
 
 impl Network {
@@ -48,6 +52,10 @@ struct MemberTransport {
 }
 
 impl Transport for MemberTransport {
+    fn round_trip(&self) -> Duration {
+        self.network.round_trip
+    }
+
     fn send(&self, messages: Vec<Outgoing>) {
         for message in messages {
             let arrived =
