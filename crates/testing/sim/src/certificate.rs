@@ -77,7 +77,11 @@ impl Membership {
             organization: CLUSTER.to_owned(),
         });
         let (identity, expired) = if self.is_expired { (None, identity) } else { (identity, None) };
-        request.extensions_mut().insert(PeerIdentity { identity, expired, ..PeerIdentity::default() });
+        request.extensions_mut().insert(PeerIdentity {
+            identity,
+            expired,
+            ..PeerIdentity::default()
+        });
         request
     }
 }

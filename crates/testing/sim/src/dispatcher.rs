@@ -221,7 +221,7 @@ impl Dispatcher {
             stream: conn,
             is_swift: true,
             addr: node_id.to_owned(),
-            round_trip: std::time::Duration::ZERO,
+            round_trip: env.round_trip(),
         };
         let session_id = match self.step(env, Event::Register(registration)) {
             Some(Command::Accept { session_id, .. }) => session_id,
@@ -235,7 +235,7 @@ impl Dispatcher {
             addr: None,
             description,
             is_swift: Some(true),
-            round_trip: None,
+            round_trip: Some(env.round_trip()),
         };
         self.batch.set_node(node_id.into(), ready);
         let session = Session {

@@ -12,6 +12,7 @@ use crate::checks::Checks;
 use crate::net::ConnId;
 use crate::options::Options;
 use crate::random::Random;
+use crate::rough::Roughness;
 use crate::trace::Trace;
 
 /// An agent's call to a dispatcher.
@@ -100,6 +101,8 @@ pub(crate) struct Env {
     pub(crate) trace: Trace,
     pub(crate) checks: Checks,
     pub(crate) options: Options,
+    /// The conditions of a rough run.
+    pub(crate) roughness: Option<Roughness>,
     pub(crate) effects: Vec<Effect>,
     /// Whether faults are injected now.
     pub(crate) has_faults: bool,
@@ -109,9 +112,11 @@ pub(crate) struct Env {
 
 impl Env {
     pub(crate) fn new(seed: u64, options: Options) -> Self {
+        let mut random = Random::new(seed);
         Self {
             now: Duration::ZERO,
-            random: Random::new(seed),
+            roughness: options.is_rough.then(|| Roughness::draw(&mut random)),
+            random,
             trace: Trace::new(options.is_verbose),
             checks: Checks::default(),
             options,
@@ -119,6 +124,11 @@ impl Env {
             has_faults: false,
             start: Instant::now(),
         }
+    }
+
+    /// The round trip between any two machines, without the noise of the network.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.roughness.map_or(Duration::ZERO, |roughness| roughness.round_trip)
     }
 
     pub(crate) fn instant(&self) -> Instant {

@@ -33,6 +33,9 @@ impl World {
         if self.env.options.expires_certificates && self.env.random.chance(150) {
             return self.expire_certificates(manager, &managers);
         }
+        if self.env.options.is_rough && self.env.random.chance(100) {
+            return self.stall_disk(manager);
+        }
         match self.env.random.below(17) {
             0 => self.crash_manager(manager, true),
             1 => self.crash_manager(manager, false),
@@ -240,6 +243,7 @@ impl World {
         self.net.restore();
         for machine in self.managers.values_mut() {
             machine.ahead_ms = 0;
+            machine.next_flush_stuck_for = Duration::ZERO;
             machine.disk.set_fault(None);
         }
     }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prost::Message as _;
-use swarm_manager::roles;
+use swarm_manager::{roles, timing};
 use swarm_proto::v1::RaftMember;
 use swarm_raft::{Members, RaftConfig, RaftNode};
 
+use crate::env::Env;
 use crate::membership::{machine_of, node_id};
 
 /// A member that was not heard for this long counts as unreachable, as in the managers' transport.
@@ -50,10 +51,33 @@ impl Peers<'_> {
 pub(crate) struct GroupOptions {
     pub(crate) snapshot_entries: u64,
     pub(crate) keep_entries: u64,
+    pub(crate) tick: Duration,
+    pub(crate) election_ticks: usize,
     pub(crate) election_ticks_spread: usize,
 }
 
 impl GroupOptions {
+    /// Draws the options of a group. A rough run has the timing of real managers, since that is what it checks.
+    pub(crate) fn draw(env: &mut Env) -> Self {
+        let usual = Self {
+            snapshot_entries: 20 + env.random.below(200) as u64,
+            keep_entries: env.random.below(30) as u64,
+            tick: Duration::from_millis(100),
+            election_ticks: 10,
+            // In some groups, timeouts are so similar that elections often have several candidates.
+            election_ticks_spread: if env.random.chance(400) { 2 } else { 10 },
+        };
+        if !env.options.is_rough {
+            return usual;
+        }
+        Self {
+            tick: timing::TICK,
+            election_ticks: timing::ELECTION_TICKS.into(),
+            election_ticks_spread: (timing::ELECTION_TICKS_MAX - timing::ELECTION_TICKS).into(),
+            ..usual
+        }
+    }
+
     /// Whether elections often have several candidates.
     pub(crate) fn has_split_votes(self) -> bool {
         self.election_ticks_spread < 5
@@ -63,12 +87,10 @@ impl GroupOptions {
 /// A member's configuration.
 pub(crate) fn config(id: u64, group: GroupOptions) -> RaftConfig {
     let mut config = RaftConfig::new(id, "");
-    config.tick = TICK;
+    config.tick = group.tick;
+    config.member.election_ticks = group.election_ticks;
     config.member.election_ticks_max = config.member.election_ticks + group.election_ticks_spread;
     config.snapshot_entries = group.snapshot_entries;
     config.keep_entries = group.keep_entries;
     config
 }
-
-/// The length of a tick.
-pub(crate) const TICK: Duration = Duration::from_millis(100);

@@ -13,6 +13,7 @@
 
 mod agent;
 mod authority;
+mod calm;
 mod certificate;
 mod checks;
 mod client;
@@ -25,6 +26,7 @@ mod faults;
 mod follower;
 mod group;
 mod injected_bugs;
+mod link;
 mod load;
 mod machines;
 mod maintenance;
@@ -36,10 +38,12 @@ mod night;
 mod operator;
 mod operator_plan;
 mod options;
+mod outbox;
 mod publishing;
 mod random;
 mod reports;
 mod requests;
+mod rough;
 mod run;
 mod term;
 mod torn_write;

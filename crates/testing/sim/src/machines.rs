@@ -36,7 +36,34 @@ impl World {
         let Some(machine) = self.managers.get_mut(&id) else { return };
         let Some(process) = &mut machine.process else { return };
         if let Err(error) = process.work(&mut self.env, machine.ahead_ms, ticked) {
-            self.failed(id, &error);
+            return self.failed(id, &error);
+        }
+        if let Some(roughness) = self.env.roughness
+            && process.begins_flush()
+        {
+            let stuck_for = std::mem::take(&mut machine.next_flush_stuck_for);
+            let time = roughness.flush_time(&mut self.env.random).max(stuck_for);
+            let boot = machine.boot;
+            self.after(time, Event::Flushed { manager: id, boot });
+        }
+    }
+
+    /// Ends a slow flush, unless its process has ended first.
+    pub(crate) fn flushed(&mut self, id: u64, boot: u64) {
+        let machine = self.managers.get_mut(&id).filter(|machine| machine.boot == boot);
+        let Some(process) = machine.and_then(|machine| machine.process.as_mut()) else { return };
+        match process.end_flush() {
+            Ok(()) => self.run_manager(id, false),
+            Err(error) => self.failed(id, &error),
+        }
+    }
+
+    /// Makes a manager's next flush take many seconds.
+    pub(crate) fn stall_disk(&mut self, id: u64) {
+        let time = self.env.random.millis(2000, 15_000);
+        self.env.note(format_args!("the next flush of manager {id} takes {time:?}"));
+        if let Some(machine) = self.managers.get_mut(&id) {
+            machine.next_flush_stuck_for = time;
         }
     }
 

@@ -21,6 +21,7 @@ Usage: swarm-sim [--seeds FROM..[TO] | --seed N] [--seconds N] [--bug NAME] [--l
   --lose-admissions Lose the answers to new managers that join
   --expire          Let certificates expire, and restore old backups
   --night           Continue with a half-open session, a stopped daemon, a restore and a rejoin
+  --rough           Put the machines far apart, with lossy links and slow disks
   --keep-going      Continue after a failure
   --quiet           Don't print events in a replay";
 
@@ -84,6 +85,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
             "--labels" => parsed.options.has_labels = true,
             "--lose-admissions" => parsed.options.loses_admissions = true,
             "--night" => parsed.options.has_night = true,
+            "--rough" => parsed.options.is_rough = true,
             "--expire" => parsed.options.expires_certificates = true,
             "--keep-going" => parsed.continues = true,
             "--quiet" => parsed.options.is_verbose = false,

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use parking_lot::Mutex;
 use swarm_raft::{
     ManualNode, MemberChange, Members, Outgoing, RaftConfig, RaftError, RaftNode, RaftProposer,
-    StateMachine, Status, StoreMachine, Transport,
+    StateMachine, Status, StoreMachine,
 };
 use swarm_store::{Error, Kind, Store, Tables, Transaction, Watch};
 use tokio::sync::oneshot;
@@ -23,6 +22,7 @@ use crate::group::Peers;
 use crate::membership::Membership;
 use crate::net::ConnId;
 use crate::options::Bug;
+use crate::outbox::Outbox;
 use crate::term::Term;
 use crate::violation::violation;
 
@@ -35,6 +35,7 @@ pub(crate) struct Manager {
     pub(crate) disk: Disk,
     /// How far its clock is ahead, in milliseconds.
     pub(crate) ahead_ms: i64,
+    pub(crate) next_flush_stuck_for: Duration,
     pub(crate) boot: u64,
     /// Whether the machine is running, with or without a manager.
     pub(crate) is_up: bool,
@@ -53,6 +54,8 @@ pub(crate) struct Process {
     /// When each other member was last heard.
     heard: BTreeMap<u64, Duration>,
     outbox: Outbox,
+    /// Whether the end of the running flush is scheduled.
+    is_flushing: bool,
     term: Option<Term>,
     requests: Vec<Request>,
     reads: Vec<Read>,
@@ -71,26 +74,19 @@ struct Request {
     committed: oneshot::Receiver<Result<(), Error>>,
 }
 
-/// Collects the member's outgoing messages.
-#[derive(Clone, Default)]
-struct Outbox(Arc<Mutex<Vec<Outgoing>>>);
-
-impl Transport for Outbox {
-    fn send(&self, messages: Vec<Outgoing>) {
-        self.0.lock().extend(messages);
-    }
-}
-
-impl Outbox {
-    fn take(&self) -> Vec<Outgoing> {
-        std::mem::take(&mut *self.0.lock())
-    }
-}
-
 impl Manager {
     pub(crate) fn new(id: u64, env: &Env, membership: Membership) -> Self {
         let disk = Disk::new(env.options.bug);
-        Self { id, disk, ahead_ms: 0, boot: 0, is_up: true, membership, process: None }
+        Self {
+            id,
+            disk,
+            ahead_ms: 0,
+            next_flush_stuck_for: Duration::ZERO,
+            boot: 0,
+            is_up: true,
+            membership,
+            process: None,
+        }
     }
 
     /// Starts the process with the disk's contents.
@@ -116,6 +112,7 @@ impl Manager {
         let (node, mut raft) = RaftNode::manual(config, log, machine, Arc::new(outbox.clone()))?;
         proposer.attach(node.clone());
         raft.begin()?;
+        raft.set_slow_disk(env.options.is_rough);
         self.process = Some(Process {
             id,
             node,
@@ -125,6 +122,7 @@ impl Manager {
             members,
             heard: BTreeMap::new(),
             outbox,
+            is_flushing: false,
             term: None,
             requests: Vec::new(),
             reads: Vec::new(),
@@ -166,6 +164,25 @@ impl Process {
         }
         env.checks.expect(Err(violation!("managers become idle: manager {} never does", self.id)));
         Ok(())
+    }
+
+    /// Whether a flush is running whose end is not scheduled yet. It then counts as scheduled.
+    pub(crate) fn begins_flush(&mut self) -> bool {
+        self.raft.is_writing() && !std::mem::replace(&mut self.is_flushing, true)
+    }
+
+    pub(crate) fn end_flush(&mut self) -> Result<(), RaftError> {
+        self.is_flushing = false;
+        self.raft.finish_write()
+    }
+
+    /// Proposes an entry that changes nothing.
+    pub(crate) fn propose_empty_entry(&self) -> oneshot::Receiver<Result<u64, RaftError>> {
+        self.node.propose(Vec::new())
+    }
+
+    pub(crate) fn outbox(&self) -> &Outbox {
+        &self.outbox
     }
 
     fn send(&mut self, env: &mut Env) {

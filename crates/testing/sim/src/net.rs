@@ -121,13 +121,15 @@ impl Net {
         self.conns.get(&id)
     }
 
-    /// When a message on a connection arrives; `None` if the connection is or becomes broken.
+    /// When a message on a connection arrives; `None` if the connection is or becomes broken. `transit` is the time
+    /// that a rough network adds.
     pub(crate) fn stream(
         &mut self,
         now: Duration,
         random: &mut Random,
         id: ConnId,
         to_manager: bool,
+        transit: Duration,
     ) -> Option<Duration> {
         let conn = self.conns.get(&id)?;
         let worker = Host::Worker(conn.worker);
@@ -138,7 +140,7 @@ impl Net {
             return None;
         }
         let lost = if random.chance(self.conditions.loss_per_mille) { 200 } else { 0 };
-        let at = now + self.delay(random) + Duration::from_millis(lost);
+        let at = now + transit + self.delay(random) + Duration::from_millis(lost);
         let last = &mut self.conns.get_mut(&id)?.last[usize::from(to_manager)];
         *last = (*last + Duration::from_micros(1)).max(at);
         Some(*last)

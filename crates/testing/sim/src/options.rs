@@ -43,11 +43,15 @@ pub enum Bug {
     TrustDatagrams,
     /// Agents don't repeat the statuses that the managers have forgotten. Needs [`Options::has_night`].
     KeepStatuses,
+    /// A Raft message waits for the receipt of the one before it. Needs [`Options::is_rough`].
+    AwaitEachReceipt,
+    /// The transport measures no round trips. Needs [`Options::is_rough`].
+    AssumeLocalNetwork,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::AcknowledgeBeforeFlush,
         Self::ForgetVote,
         Self::DropStatus,
@@ -66,6 +70,8 @@ impl Bug {
         Self::IgnoreRecipients,
         Self::TrustDatagrams,
         Self::KeepStatuses,
+        Self::AwaitEachReceipt,
+        Self::AssumeLocalNetwork,
     ];
 }
 
@@ -97,6 +103,8 @@ pub struct Options {
     pub expires_certificates: bool,
     /// Whether a bad night follows: a half-open session, a stopped daemon, a restore, and a node that joins again.
     pub has_night: bool,
+    /// Whether the machines are far apart, links lose packets and disks are slow, also after the faults.
+    pub is_rough: bool,
     /// Whether to print the trace while running.
     pub is_verbose: bool,
 }
@@ -111,6 +119,7 @@ impl Default for Options {
             loses_admissions: false,
             expires_certificates: false,
             has_night: false,
+            is_rough: false,
             is_verbose: false,
         }
     }
@@ -133,6 +142,9 @@ impl fmt::Display for Options {
         }
         if self.has_night {
             write!(f, " --night")?;
+        }
+        if self.is_rough {
+            write!(f, " --rough")?;
         }
         match self.bug {
             Some(bug) => write!(f, " --bug {bug:?}"),

@@ -8,6 +8,7 @@ use swarm_ca::Role;
 use swarm_proto::v1::Node;
 use swarm_store::Tables;
 
+use crate::calm;
 use crate::checks::{difference, outdated_view, unconverged};
 use crate::client::Client;
 use crate::clock;
@@ -127,6 +128,9 @@ fn play(world: &mut World) -> Result<(), Violation> {
     converge(world, deadline)?;
     agree(world, deadline)?;
     follow(world, deadline)?;
+    if let Some(roughness) = world.env.roughness {
+        calm::watch(world, roughness)?;
+    }
     if world.env.options.has_night { night(world) } else { Ok(()) }
 }
 

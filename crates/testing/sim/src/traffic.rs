@@ -105,7 +105,23 @@ impl World {
     }
 
     fn stream(&mut self, conn: ConnId, to_manager: bool) -> Option<Duration> {
-        self.net.stream(self.env.now, &mut self.env.random, conn, to_manager)
+        let random = &mut self.env.random;
+        let transit = self.env.roughness.map(|roughness| roughness.transit(random));
+        self.net.stream(self.env.now, random, conn, to_manager, transit.unwrap_or_default())
+    }
+
+    /// When the copies of a Raft message arrive; empty if it is lost.
+    fn arrivals(&mut self, from: u64, to: u64, body: &[u8]) -> Vec<Duration> {
+        let a = Host::Manager(machine_of(from));
+        let b = Host::Manager(machine_of(to));
+        let arrivals = self.net.datagram(self.env.now, &mut self.env.random, a, b);
+        let Some(roughness) = self.env.roughness.filter(|_| !arrivals.is_empty()) else {
+            return arrivals;
+        };
+        // The lane decides when the message arrives. The network's faults only lose or repeat it.
+        let outbox = self.member(from).map(|process| process.outbox().clone());
+        let time = outbox.and_then(|outbox| outbox.carry(&mut self.env, roughness, to, body));
+        time.map_or_else(Vec::new, |time| vec![self.env.now + time; arrivals.len()])
     }
 
     fn send(&mut self, from: u64, to: u64, body: &[u8], is_snapshot: bool) {
@@ -113,13 +129,12 @@ impl World {
             let checked = self.env.checks.leaders.see_message(&message);
             self.env.checks.expect(checked);
         }
-        let a = Host::Manager(machine_of(from));
-        let b = Host::Manager(machine_of(to));
-        let arrivals = self.net.datagram(self.env.now, &mut self.env.random, a, b);
+        let arrivals = self.arrivals(from, to, body);
         if is_snapshot {
             let sent = !arrivals.is_empty();
             self.env.note(format_args!("manager {from} sends {to} a snapshot (arrives: {sent})"));
-            self.after(Duration::from_millis(20), Event::SnapshotSent { from, to, sent });
+            let time = Duration::from_millis(20) + self.env.round_trip();
+            self.after(time, Event::SnapshotSent { from, to, sent });
         }
         self.maybe_restart_voter(machine_of(from), body);
         for at in arrivals {

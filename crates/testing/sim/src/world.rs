@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::checks::deliveries;
 use crate::client::Client;
 use crate::env::{Answer, Call, Env, Timer};
-use crate::group::{GroupOptions, TICK};
+use crate::group::GroupOptions;
 use crate::manager::Manager;
 use crate::membership::{Membership, machine_of};
 use crate::net::{ConnId, Net};
@@ -20,6 +20,7 @@ use crate::worker::Worker;
 pub(crate) enum Event {
     Tick { manager: u64, boot: u64 },
     Raft { to: u64, body: Vec<u8> },
+    Flushed { manager: u64, boot: u64 },
     SnapshotSent { from: u64, to: u64, sent: bool },
     Call { conn: ConnId, call: Call },
     Answer { conn: ConnId, answer: Answer },
@@ -63,12 +64,7 @@ impl World {
         let mut env = Env::new(seed, options);
         let managers = if env.random.chance(250) { 5 } else { 3 };
         let workers = 2 + env.random.below(3) as u64;
-        let group = GroupOptions {
-            snapshot_entries: 20 + env.random.below(200) as u64,
-            keep_entries: env.random.below(30) as u64,
-            // In some groups, timeouts are so similar that elections often have several candidates.
-            election_ticks_spread: if env.random.chance(400) { 2 } else { 10 },
-        };
+        let group = GroupOptions::draw(&mut env);
         let nodes: Vec<String> = (1..=workers).map(|id| format!("w{id}")).collect();
         let mut world = Self {
             clients: vec![
@@ -145,11 +141,12 @@ impl World {
                     .get(&manager)
                     .is_some_and(|m| m.boot == boot && m.process.is_some())
                 {
-                    self.after(TICK, Event::Tick { manager, boot });
+                    self.after(self.group.tick, Event::Tick { manager, boot });
                     self.run_manager(manager, true);
                 }
             }
             Event::Raft { to, body } => self.deliver(to, &body),
+            Event::Flushed { manager, boot } => self.flushed(manager, boot),
             Event::SnapshotSent { from, to, sent } => {
                 if let Some(process) = self.member(from) {
                     process.snapshot_sent(to, sent);

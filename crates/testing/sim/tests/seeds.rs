@@ -19,6 +19,7 @@ fn every_check_holds_for_a_few_seeds() {
         (3000..3001, Options { loses_admissions: true, ..usual }),
         (4000..4001, Options { expires_certificates: true, ..usual }),
         (5000..5002, Options { has_night: true, ..usual }),
+        (6000..6002, Options { is_rough: true, ..usual }),
     ] {
         for seed in seeds {
             assert!(expect(seed, options).terms > 0, "seed {seed} elected no leader");
@@ -103,6 +104,24 @@ fn every_check_holds_through_a_bad_night() {
 
 #[test]
 #[ignore = "long: many seeds"]
+fn every_check_holds_far_apart_and_on_slow_disks() {
+    let options = Options { is_rough: true, ..Options::default() };
+    for seed in 6000..6025 {
+        expect(seed, options);
+    }
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn detects_injected_bugs_of_the_transport() {
+    // With such a bug, a distant cluster may not even recover from its faults.
+    let symptoms = ["a calm cluster", "after the faults"];
+    find(Bug::AwaitEachReceipt, &symptoms);
+    find(Bug::AssumeLocalNetwork, &symptoms);
+}
+
+#[test]
+#[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_bad_nights() {
     find(Bug::IgnoreRecipients, &["no packet reaches another service"]);
     find(Bug::TrustDatagrams, &["a node without a connection is down"]);
@@ -124,7 +143,8 @@ fn runs_are_reproducible() {
 fn find(bug: Bug, checks: &[&str]) {
     let has_labels = [Bug::ForgetTick, Bug::BlindToPrevious, Bug::ReportServiceLoad].contains(&bug);
     let has_night = [Bug::TrustDatagrams, Bug::KeepStatuses].contains(&bug);
-    let options = Options { bug: Some(bug), has_labels, has_night, ..Options::default() };
+    let is_rough = [Bug::AwaitEachReceipt, Bug::AssumeLocalNetwork].contains(&bug);
+    let options = Options { bug: Some(bug), has_labels, has_night, is_rough, ..Options::default() };
     // Any change in the product changes the runs, and the rarest bug shows in only a few of a hundred.
     let failure = (0..250).find_map(|seed| run(seed, options).err());
     let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
@@ -132,7 +152,8 @@ fn find(bug: Bug, checks: &[&str]) {
     assert!(checks.iter().any(is_by), "{bug:?} is detected by another check: {failure}");
     let labels = if has_labels { " --labels" } else { "" };
     let night = if has_night { " --night" } else { "" };
-    let replay = format!("--seed {}{labels}{night} --bug {bug:?}", failure.seed);
+    let rough = if is_rough { " --rough" } else { "" };
+    let replay = format!("--seed {}{labels}{night}{rough} --bug {bug:?}", failure.seed);
     assert!(failure.to_string().ends_with(&replay), "a failure includes the command to replay it");
     assert_eq!(run(failure.seed, options).err(), Some(failure), "the run is reproducible");
 }
