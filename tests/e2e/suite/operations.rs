@@ -18,6 +18,7 @@ pub(crate) mod recovery;
 mod rejected_nodes;
 mod released_data;
 pub(crate) mod remote_access;
+mod rough_conditions;
 mod shutdown;
 mod slow_machines;
 mod split_swarms;

@@ -1,5 +1,6 @@
 //! Helpers for the tests of several groups.
 
+pub(crate) mod calm;
 pub(crate) mod cli_plugins;
 pub(crate) mod differences;
 pub(crate) mod load;
