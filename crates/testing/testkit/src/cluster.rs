@@ -40,12 +40,7 @@ impl Cluster {
 
     /// Like [`Cluster::swarm_of`], with these flags for each daemon.
     pub fn swarm_with(managers: usize, workers: usize, flags: &[&str]) -> Self {
-        Self::swarm_from(&swarm_binary(), managers, workers, flags)
-    }
-
-    /// Like [`Cluster::swarm_with`], with another executable than the one under test.
-    pub fn swarm_from(executable: &Path, managers: usize, workers: usize, flags: &[&str]) -> Self {
-        Self::swarm_in(Lab::new(), executable, managers, workers, flags)
+        Self::swarm_in(Lab::new(), &swarm_binary(), managers, workers, flags)
     }
 
     /// Like [`Cluster::swarm_of`], in a [rough](Lab::rough) lab.
@@ -53,7 +48,8 @@ impl Cluster {
         Self::swarm_in(Lab::rough(conditions), &swarm_binary(), managers, workers, &[])
     }
 
-    fn swarm_in(
+    /// Like [`Cluster::swarm_with`], in this lab and with this executable.
+    pub fn swarm_in(
         lab: Lab,
         executable: &Path,
         managers: usize,

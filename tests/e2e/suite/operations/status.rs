@@ -40,7 +40,10 @@ fn break_and_repair_services(manager: &impl Engine) {
     };
     create("--name web", "sleep 600");
     await_running(manager, "web", 1);
-    assert_eq!(status(manager, &[]).ok().lines().count(), 3);
+    // Only our managers report their delays and limits.
+    let text = status(manager, &[]).ok();
+    let is_timing = |line: &str| line.starts_with("Delays:") || line.starts_with("Limits:");
+    assert_eq!(text.lines().filter(|line| !is_timing(line)).count(), 3, "{text}");
 
     create("--name picky --constraint node.labels.gpu==yes", "sleep 600");
     create("--name crash", "false");

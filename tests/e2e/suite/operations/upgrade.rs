@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use swarm_e2e::{PATIENCE, assert_networks_agree, await_output, await_running, can_run, processes};
-use swarm_testkit::{Cluster, Daemon, Engine, optional, swarm_binary, wait_until};
+use swarm_testkit::{Cluster, Conditions, Daemon, Engine, Lab, optional, swarm_binary, wait_until};
 
 use super::managers::leader;
 use crate::support::probe::{IMAGE, Place, image_tar};
@@ -74,8 +74,11 @@ fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
     if !(can_run() && optional(released.is_some(), "needs RELEASED_BIN; use ./dev upgrade")) {
         return;
     }
+    // Releases can't form a swarm over a distance, so the conditions of `./dev rough` begin with the upgrade.
+    let rough = Conditions::from_environment();
+    let lab = if rough.is_some() { Lab::rough(Conditions::default()) } else { Lab::new() };
     let mut cluster =
-        Cluster::swarm_from(&released.expect("a path"), MANAGERS, NODES - MANAGERS, &[]);
+        Cluster::swarm_in(lab, &released.expect("a path"), MANAGERS, NODES - MANAGERS, &[]);
     cluster.load(&image_tar());
     create_services(&cluster);
     let outside = cluster.lab().host("outside");
@@ -90,6 +93,9 @@ fn an_upgrade_node_by_node_loses_no_request_and_replaces_no_container() {
     let leader = leader(&cluster, 0);
     let mut order: Vec<usize> = (0..NODES).collect();
     order.sort_by_key(|node| (*node >= MANAGERS, *node == leader));
+    if let Some(conditions) = rough {
+        cluster.lab().set_conditions(conditions);
+    }
     for node in order {
         assert_eq!(cluster[node].stop(), 0);
         cluster[node].restart_from(swarm_binary());

@@ -124,16 +124,19 @@ fn an_idle_connection_is_kept_for_days() {
         let read = "cat /proc/net/nf_conntrack";
         let is_vip = route.to.ip() == web.vip;
         let network = if is_vip { "net" } else { "ingress" };
-        let routers = site.cluster.daemons().iter().map(|node| in_router(node, network, read));
-        for flows in
-            routers.chain((!is_vip).then(|| site.cluster[0].host().strict_shell(read).ok()))
-        {
-            let is_own = |line: &&str| {
-                line.contains(&address) && line.contains(&port) && line.contains(" ESTABLISHED ")
-            };
-            let flow = flows.lines().find(is_own).unwrap_or_else(|| panic!("{client}: {flows}"));
-            let seconds = flow.split_whitespace().nth(4).and_then(|text| text.parse::<u32>().ok());
-            assert!(seconds > Some(DAY_SECONDS), "{}: {flow}", route.name);
-        }
+        let is_own = |line: &&str| {
+            line.contains(&address) && line.contains(&port) && line.contains(" ESTABLISHED ")
+        };
+        // Until the acknowledgement of the answer has passed, the kernel keeps a flow for only five minutes.
+        eventually(|| {
+            let routers = site.cluster.daemons().iter().map(|node| in_router(node, network, read));
+            let host = (!is_vip).then(|| site.cluster[0].host().strict_shell(read).ok());
+            for flows in routers.chain(host) {
+                let flow = flows.lines().find(is_own).ok_or(format!("{client}: {flows}"))?;
+                let seconds = flow.split_whitespace().nth(4).and_then(|text| text.parse().ok());
+                ensure(seconds > Some(DAY_SECONDS), || format!("{}: {flow}", route.name))?;
+            }
+            Ok(())
+        });
     }
 }
