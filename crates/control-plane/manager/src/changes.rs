@@ -17,9 +17,7 @@ use tokio::task::JoinSet;
 /// Tasks change too often to report, and Docker has no events for them.
 const REPORTED: &[Kind] =
     &[Kind::Node, Kind::Service, Kind::Network, Kind::Secret, Kind::Config, Kind::Resource];
-/// The delay before the leader is asked again for its commit index. Changes in the meantime are missed. The delay
-/// grows because a stock leader sends its messages one at a time: if requests come faster than that, every answer
-/// comes too late, and the leader's entries wait behind them.
+/// The delay before the leader is asked again for its commit index. Changes in the meantime are missed.
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(250);
 /// Enough for an election timeout. More would only pile up while the member is busy.

@@ -126,6 +126,11 @@ pub trait Transport: Send + Sync {
         false
     }
 
+    /// Whether this member sends only one message for each round trip, as SwarmKit does.
+    fn is_serial(&self, _member: u64) -> bool {
+        false
+    }
+
     /// The usual round trip to the farthest member. The election timeout follows it.
     fn round_trip(&self) -> Duration {
         Duration::ZERO

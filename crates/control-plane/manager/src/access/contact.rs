@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use swarm_raft::RaftNode;
 use tokio::sync::watch;
-
-use crate::forward::Leaders;
 
 /// The pause between two attempts to catch up with a leader.
 const RETRY: Duration = Duration::from_millis(100);
@@ -29,14 +28,11 @@ impl Contact {
 }
 
 /// Runs until the Raft member stops.
-pub(super) async fn follow(
-    mut status: watch::Receiver<swarm_raft::Status>,
-    leaders: &Leaders,
-    contact: &watch::Sender<Contact>,
-) {
+pub(super) async fn follow(raft: &RaftNode, contact: &watch::Sender<Contact>) {
+    let mut status = raft.watch();
     while status.wait_for(|now| now.leader.is_some()).await.is_ok() {
         // A manager that returns knows its leader before it knows which users were removed.
-        if !leaders.caught_up().await {
+        if !matches!(raft.read_index().await, Ok(Ok(_))) {
             tokio::time::sleep(RETRY).await;
             continue;
         }

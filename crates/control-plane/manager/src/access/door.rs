@@ -60,7 +60,7 @@ pub(crate) struct Keeper {
 impl Keeper {
     pub(crate) async fn run(self, raft: RaftNode) {
         self.door.reception.set_store(Some(self.door.store.clone()));
-        contact::follow(raft.watch(), &self.door.leaders, &self.contact).await;
+        contact::follow(&raft, &self.contact).await;
     }
 }
 

@@ -99,6 +99,16 @@ impl Contact {
         *self.kind.lock() = kind;
     }
 
+    /// Records whether the member is a stock manager, which says nothing of whether it takes messages.
+    pub(super) fn set_stock(&self, is_stock: bool) {
+        let mut kind = self.kind.lock();
+        if is_stock {
+            *kind = Kind::Stock;
+        } else if *kind == Kind::Stock {
+            *kind = Kind::Ours;
+        }
+    }
+
     /// Records that a message was lost.
     pub(super) fn note_failure(&self) {
         self.set_disk(DiskState::default());

@@ -111,8 +111,11 @@ impl HeartbeatWindow {
         let interval = round_trip * HEARTBEAT_ROUND_TRIPS;
         let has_passed =
             |since: Option<Instant>, time| since.is_none_or(|since| now >= since + time);
-        (self.sent.0 - self.answered.0 < UNANSWERED_MAX && has_passed(self.sent_at, interval))
-            || has_passed(self.sent_at.max(self.answered_at), SILENCE_MAX + interval)
+        let is_answered = self.sent.0 - self.answered.0 < UNANSWERED_MAX;
+        let is_silent = has_passed(self.sent_at.max(self.answered_at), SILENCE_MAX + interval);
+        // The answer to an append shows as well that the member is alive.
+        let asked_at = self.sent_at.max(self.last_append.map(|(sent_at, _)| sent_at));
+        ((is_answered || is_silent) && has_passed(asked_at, interval))
             || has_passed(self.sent_at, PAUSE_MAX)
     }
 

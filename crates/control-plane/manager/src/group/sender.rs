@@ -226,6 +226,7 @@ impl Sender {
         self.check_member()?;
         if let Some(connection) = &self.connection {
             self.contact.set_disk(connection.disk());
+            self.contact.set_stock(connection.is_stock() == Some(true));
         }
         // The time of an append depends on its size.
         if self.lane == Lane::Small || (request.is_probe && request.bytes == 0) {

@@ -175,6 +175,10 @@ impl Transport for PeerTransport {
         kind(leader) == Kind::Stock && !contact::are_ours_a_majority(members())
     }
 
+    fn is_serial(&self, member: u64) -> bool {
+        self.contact(member).is_some_and(|contact| contact.kind() == Kind::Stock)
+    }
+
     fn round_trip(&self) -> Duration {
         self.shared.peers().values().map(|peer| peer.contact.round_trip()).max().unwrap_or_default()
     }

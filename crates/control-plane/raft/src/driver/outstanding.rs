@@ -6,6 +6,9 @@ use super::inbox::Done;
 use crate::error::RaftError;
 use crate::log::Position;
 
+/// How often the pause between requests to a serial leader doubles.
+const DOUBLINGS_MAX: u32 = 3;
+
 /// Who gets the result of a committed entry.
 pub(super) enum Waiter {
     /// The caller of `RaftNode::propose`.
@@ -56,11 +59,15 @@ pub(super) enum Deadline {
 ///
 /// Leaders distinguish reads only by their contexts, so contexts must be unique. If a read shared its context with one
 /// of another member, or with one from before a restart, a late answer to that one could return an index that is too
-/// old.
+/// old. The answer to a request also serves all earlier reads of this member.
 pub(super) struct Reads {
     /// The member's ID and a random number for this start. The random number does not affect any decision.
     origin: [u8; 16],
     next: u64,
+    /// The last read that a request was sent for.
+    requested: u64,
+    /// The requests since the last answer, and the tick of the latest one.
+    unanswered: Option<(u32, u64)>,
     pending: BTreeMap<u64, (Deadline, Done)>,
     confirmed: Vec<(u64, Done)>,
 }
@@ -70,23 +77,58 @@ impl Reads {
     pub(super) fn new(raft_id: u64) -> Self {
         let start = u128::from(rand::random::<u64>());
         let origin = (u128::from(raft_id) << 64 | start).to_be_bytes();
-        Self { origin, next: 0, pending: BTreeMap::new(), confirmed: Vec::new() }
+        Self {
+            origin,
+            next: 0,
+            requested: 0,
+            unanswered: None,
+            pending: BTreeMap::new(),
+            confirmed: Vec::new(),
+        }
     }
 
-    /// Adds a read and returns its context.
-    pub(super) fn ask(&mut self, deadline: Deadline, done: Done) -> Vec<u8> {
+    /// Adds a read.
+    pub(super) fn ask(&mut self, deadline: Deadline, done: Done) {
         self.next += 1;
         self.pending.insert(self.next, (deadline, done));
+    }
+
+    /// Whether reads wait for a confirmation.
+    pub(super) fn are_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// The context of the request to send now, if there are reads without one.
+    pub(super) fn request(&mut self) -> Option<Vec<u8>> {
+        (self.are_pending() && self.requested < self.next).then(|| self.context())
+    }
+
+    /// Like [`Reads::request`], for a leader that sends one message for each round trip. Each request costs it several
+    /// messages, and a queue of them would delay every answer and every write. So a request waits for the answer to the
+    /// previous one, or for `pause` ticks, which double with each unanswered one.
+    pub(super) fn paced_request(&mut self, tick: u64, pause: u64) -> Option<Vec<u8>> {
+        let (count, sent_at) = self.unanswered.unwrap_or_default();
+        let is_due = count == 0 || tick >= sent_at + (pause << (count - 1).min(DOUBLINGS_MAX));
+        if !self.are_pending() || !is_due {
+            return None;
+        }
+        self.unanswered = Some((count.saturating_add(1), tick));
+        Some(self.context())
+    }
+
+    /// The context for all reads so far.
+    fn context(&mut self) -> Vec<u8> {
+        self.requested = self.next;
         [&self.origin[..], &self.next.to_be_bytes()].concat()
     }
 
-    /// Records a majority's confirmation of a read, which then waits for `index`.
+    /// Records a majority's confirmation of a request. Its reads then wait for `index`.
     pub(super) fn confirm(&mut self, context: &[u8], index: u64) {
         let number = context.strip_prefix(&self.origin).map(TryInto::try_into);
         let Some(Ok(key)) = number.map(|number| number.map(u64::from_be_bytes)) else { return };
-        if let Some((_, done)) = self.pending.remove(&key) {
-            self.confirmed.push((index, done));
-        }
+        self.unanswered = None;
+        let served = self.pending.extract_if(..=key, |_, _| true);
+        self.confirmed.extend(served.map(|(_, (_, done))| (index, done)));
     }
 
     /// Answers the reads whose index is applied, and fails those past their deadline.
@@ -129,13 +171,34 @@ mod tests {
         ] {
             let (sender, answer) = std::sync::mpsc::channel();
             let mut reads = Reads::new(1);
-            let context =
-                reads.ask(deadline, Box::new(move |index| sender.send(index.ok()).expect("sent")));
+            reads.ask(deadline, Box::new(move |index| sender.send(index.ok()).expect("sent")));
+            let context = reads.request().expect("a request");
             reads.settle(100, 1000, serving_term);
             reads.confirm(&context, 7);
             reads.settle(100, 1000, serving_term);
             assert_eq!(answer.try_recv(), Ok(expected));
         }
+    }
+
+    #[test]
+    fn a_serial_leader_gets_few_requests_and_its_late_answer_serves_only_earlier_reads() {
+        let answered = Arc::new(AtomicU64::new(0));
+        let mut reads = Reads::new(1);
+        let mut requests = Vec::new();
+        for tick in 0..100 {
+            let answered = answered.clone();
+            let count = move |_| {
+                answered.fetch_add(1, Ordering::Relaxed);
+            };
+            reads.ask(Deadline::Tick(1000), Box::new(count));
+            requests.extend(reads.paced_request(tick, 10).map(|context| (tick, context)));
+        }
+        assert_eq!(requests.iter().map(|(tick, _)| *tick).collect::<Vec<_>>(), [0, 10, 30, 70]);
+
+        reads.confirm(&requests[2].1, 7);
+        reads.settle(7, 100, None);
+        assert_eq!(answered.load(Ordering::Relaxed), 31);
+        assert!(reads.paced_request(100, 10).is_some(), "the other reads need no pause");
     }
 
     #[test]
@@ -146,7 +209,8 @@ mod tests {
             reads.ask(
                 Deadline::Tick(10),
                 Box::new(move |index| answered.store(index.unwrap_or(99), Ordering::Relaxed)),
-            )
+            );
+            reads.request().expect("a request")
         };
         let mut before = Reads::new(1);
         let mut other = Reads::new(2);

@@ -41,6 +41,9 @@ const GATHER_MAX: Duration = Duration::from_micros(800);
 /// distance the wait would cost a write a second round trip.
 const HOLD_MAX: Duration = Duration::from_millis(5);
 
+/// For how many election timeouts a read waits for a serial leader, whose answer may stand in a long queue.
+const SERIAL_READ_TIMEOUTS: u64 = 20;
+
 /// A submitted entry that the leader has not appended yet.
 type Submission = (Vec<u8>, u64, u64);
 
@@ -213,6 +216,27 @@ impl Driver {
         }
     }
 
+    fn has_serial_leader(&self) -> bool {
+        self.member.leader().is_some_and(|leader| self.transport.is_serial(leader))
+    }
+
+    /// The shortest election timeout under the present conditions.
+    fn election_ticks(&self) -> u64 {
+        self.member.patience().ticks(self.config.member.election_ticks)
+    }
+
+    /// Asks for the index of the waiting reads.
+    fn request_reads(&mut self) {
+        let context = if self.reads.are_pending() && self.has_serial_leader() {
+            self.reads.paced_request(self.ticks, self.election_ticks())
+        } else {
+            self.reads.request()
+        };
+        if let Some(context) = context {
+            self.member.read_index(context);
+        }
+    }
+
     /// Counts a tick of the running write. A leader whose disk is stuck hands over.
     fn watch_disk(&mut self) {
         let was_stuck = self.writer.is_stuck();
@@ -234,6 +258,7 @@ impl Driver {
         {
             self.append_waiting();
         }
+        self.request_reads();
         self.pump()
     }
 
@@ -296,14 +321,12 @@ impl Driver {
                 done(Err(RaftError::NotLeader { leader: self.member.leader() }));
             }
             Input::Read { done } => {
-                let timeout = self.member.patience().ticks(self.config.member.election_ticks);
-                let tick_max = self.ticks + timeout;
+                let timeouts = if self.has_serial_leader() { SERIAL_READ_TIMEOUTS } else { 1 };
                 let deadline = match self.serving_term() {
                     Some(term) => Deadline::EndOfTerm(term),
-                    None => Deadline::Tick(tick_max),
+                    None => Deadline::Tick(self.ticks + self.election_ticks() * timeouts),
                 };
-                let context = self.reads.ask(deadline, done);
-                self.member.read_index(context);
+                self.reads.ask(deadline, done);
             }
             Input::Transfer { to } => self.member.transfer_leader(to),
             Input::Campaign => self.member.campaign(),
