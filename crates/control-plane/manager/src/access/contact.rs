@@ -37,7 +37,7 @@ pub(super) async fn follow(raft: &RaftNode, contact: &watch::Sender<Contact>) {
             continue;
         }
         contact.send_replace(Contact::Present);
-        let _ = status.wait_for(|now| now.leader.is_none()).await;
+        let _ = status.wait_for(|now| now.leader.is_none() || now.is_stuck).await;
         contact.send_replace(Contact::LostAt(Instant::now()));
     }
 }

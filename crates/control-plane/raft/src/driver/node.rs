@@ -237,8 +237,9 @@ impl RaftNode {
         self.shared.status.borrow().clone()
     }
 
-    /// The member's view of the group. Marked as changed when the leader, the term, the role, the members or the
-    /// running state change, but not for progress alone.
+    /// The member's view of the group. Marked as changed when the leader, the term, the role, the members, the
+    /// running state or the disk's state change, and when the first entry of a term is applied. Other progress does not
+    /// count.
     pub fn watch(&self) -> watch::Receiver<Status> {
         self.shared.status.clone()
     }

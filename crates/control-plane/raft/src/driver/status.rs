@@ -137,6 +137,7 @@ impl Status {
                 status.role,
                 status.serving,
                 status.stopped,
+                status.is_stuck,
                 status.boundary.term(),
                 status.voters.clone(),
             )
