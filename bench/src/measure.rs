@@ -4,6 +4,7 @@ pub(crate) mod builds;
 pub(crate) mod containers;
 mod create;
 mod dashboard;
+pub(crate) mod distance;
 mod dns;
 pub(crate) mod executable;
 pub(crate) mod failover;
@@ -114,7 +115,7 @@ pub(crate) const OURS_ONLY: [(&str, Measure); 5] = [
 /// The machines for [`OURS_ONLY`].
 pub(crate) const THREE_HOSTS: Layout = Layout { managers: 1, workers: 2, spares: 0 };
 
-/// All suites.
+/// The suites whose hosts are close together.
 pub(crate) const SUITES: [Suite; 15] = [
     Suite {
         layout: Layout { managers: 1, workers: 0, spares: 0 },

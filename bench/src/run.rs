@@ -1,11 +1,12 @@
 //! Runs the selected measurements, one after the other.
 
 use anyhow::{Result, anyhow, bail};
+use swarm_testkit::Lab;
 
 use crate::journal::Journal;
 use crate::measure::network::{changes, tcp};
 use crate::measure::{
-    OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, executable, sharing, throughput,
+    OURS_ONLY, Peer, SUITES, Samples, Suite, THREE_HOSTS, distance, executable, sharing, throughput,
 };
 use crate::side::Side;
 use crate::table::{Row, Table, progress};
@@ -47,8 +48,9 @@ fn all_steps(run: &mut Run<'_>) -> Result<()> {
     let arguments = run.arguments;
     run.alone(executable::NAME, executable::measure)?;
     for suite in &SUITES {
-        run.suite(suite)?;
+        run.suite(suite, Lab::new)?;
     }
+    run.suite(&distance::SUITE, distance::lab)?;
     for case in &throughput::CASES {
         run.step(case.name, || case.measure(!arguments.ours_only))?;
     }
@@ -65,7 +67,7 @@ fn all_steps(run: &mut Run<'_>) -> Result<()> {
 
 impl Run<'_> {
     /// Runs the measurements of a suite, on one swarm per side.
-    fn suite(&mut self, suite: &Suite) -> Result<()> {
+    fn suite(&mut self, suite: &Suite, new_lab: fn() -> Lab) -> Result<()> {
         let has_peer = match suite.peer {
             Peer::Always => true,
             Peer::OnRequest => !self.arguments.only.is_empty(),
@@ -73,8 +75,8 @@ impl Run<'_> {
         };
         let with_docker = has_peer && !self.arguments.ours_only;
         let start = || {
-            let ours = catch_panic(|| Side::ours(suite.layout));
-            (ours, with_docker.then(|| catch_panic(|| Side::stock(suite.layout))))
+            let ours = catch_panic(|| Side::ours_in(new_lab(), suite.layout));
+            (ours, with_docker.then(|| catch_panic(|| Side::stock_in(new_lab(), suite.layout))))
         };
         let mut sides = None;
         for (name, measure) in suite.measures {

@@ -35,17 +35,27 @@ pub(crate) struct Side {
 impl Side {
     /// Starts a swarm of our daemons.
     pub(crate) fn ours(layout: Layout) -> Result<Self> {
-        Self::start("node", layout, Machine::ours)
+        Self::ours_in(Lab::new(), layout)
+    }
+
+    /// Like [`Side::ours`], in this lab.
+    pub(crate) fn ours_in(lab: Lab, layout: Layout) -> Result<Self> {
+        Self::start(lab, "node", layout, Machine::ours)
     }
 
     /// Starts a swarm of Docker's engines.
     pub(crate) fn stock(layout: Layout) -> Result<Self> {
-        Self::start("stock", layout, Machine::stock)
+        Self::stock_in(Lab::new(), layout)
+    }
+
+    /// Like [`Side::stock`], in this lab.
+    pub(crate) fn stock_in(lab: Lab, layout: Layout) -> Result<Self> {
+        Self::start(lab, "stock", layout, Machine::stock)
     }
 
     /// Starts a swarm whose first machine is ours, and whose others are Docker's with their default settings.
     pub(crate) fn mixed(layout: Layout) -> Result<Self> {
-        Self::start("mixed", layout, |host| {
+        Self::start(Lab::new(), "mixed", layout, |host| {
             if host.name() == "mixed1" {
                 Machine::ours(host)
             } else {
@@ -54,8 +64,12 @@ impl Side {
         })
     }
 
-    fn start(name: &str, layout: Layout, start: impl Fn(Host) -> Machine) -> Result<Self> {
-        let lab = Lab::new();
+    fn start(
+        lab: Lab,
+        name: &str,
+        layout: Layout,
+        start: impl Fn(Host) -> Machine,
+    ) -> Result<Self> {
         let host = |number| with_runtime_directory(lab.host(&format!("{name}{number}")));
         let members = layout.managers + layout.workers;
         let count = members + layout.spares;

@@ -22,7 +22,7 @@ const ROUNDS_STOCK: usize = 5;
 pub(super) fn handover(side: &mut Side) -> Result<Vec<Samples>> {
     let figure = "leader SIGTERMed: gap in accepted writes";
     let name = |round| format!("stop{round}");
-    let values = rounds(side, ROUNDS_STOCK, 1, name, Machine::stop, |attempts, event| {
+    let values = rounds(side, ROUNDS_STOCK, 1, CLIENTS, name, Machine::stop, |attempts, event| {
         let around = attempts.iter().filter(|one| one.is_accepted() && one.ended + CALM > event);
         let mut accepted: Vec<Instant> = around.map(|one| one.ended).collect();
         accepted.sort();
@@ -33,16 +33,19 @@ pub(super) fn handover(side: &mut Side) -> Result<Vec<Samples>> {
 
 /// Kills the leader: measures the time until the first accepted write that started afterwards.
 pub(super) fn lost(side: &mut Side) -> Result<Vec<Samples>> {
-    let name = |round| format!("kill{round}");
-    let values = rounds(side, count(side), 1, name, Machine::kill, to_first)?;
-    Ok(vec![Samples::new(LOST, Goal::Seconds(1.0), values)])
+    Ok(vec![Samples::new(LOST, Goal::Seconds(1.0), time_failovers(side, CLIENTS)?)])
+}
+
+/// Returns the seconds of each round of [`lost`], with this many clients.
+pub(super) fn time_failovers(side: &mut Side, clients: usize) -> Result<Vec<f64>> {
+    rounds(side, count(side), 1, clients, |round| format!("kill{round}"), Machine::kill, to_first)
 }
 
 /// Kills the leader and another manager at once.
 pub(super) fn two_lost(side: &mut Side) -> Result<Vec<Samples>> {
     let figure = "leader and another of five SIGKILLed to first accepted write";
     let name = |round| format!("two{round}");
-    let values = rounds(side, count(side), 2, name, Machine::kill, to_first)?;
+    let values = rounds(side, count(side), 2, CLIENTS, name, Machine::kill, to_first)?;
     Ok(vec![Samples::new(figure, Goal::Seconds(1.0), values)])
 }
 
@@ -60,6 +63,7 @@ fn rounds(
     side: &mut Side,
     count: usize,
     group_size: usize,
+    clients: usize,
     name: impl Fn(usize) -> String,
     take_down: impl Fn(&mut Machine) + Sync,
     figure: impl Fn(&[Attempt], Instant) -> Option<Duration>,
@@ -69,11 +73,12 @@ fn rounds(
     for round in 0..count {
         let leader = await_healthy(side)?;
         let (lost, others) = side.split(leader, group_size, round);
-        let load = Load::start(side, &others, CLIENTS, &name(round));
+        let load = Load::start(side, &others, clients, &name(round));
         std::thread::sleep(CALM);
         let event = Instant::now();
         side.at_once(|index, machine| lost.contains(&index).then(|| take_down(machine)));
         await_successor(side, others[0], &lost)?;
+        load.await_write_after(event)?;
         std::thread::sleep(CALM);
         let attempts = load.end()?;
         let value = figure(&attempts, event).context("no write was accepted")?;

@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use hyper::Method;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Connection;
+use crate::interrupt::wait;
 use crate::service::spec;
 use crate::side::Side;
 
@@ -25,6 +27,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 /// The pause after a refusal, so that requests don't keep a manager without a leader busy.
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
+
+/// The time that a swarm with a leader has to accept a write.
+const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A single attempt to write.
 pub(super) struct Attempt {
@@ -56,6 +61,8 @@ pub(super) fn first_after(attempts: &[Attempt], event: Instant) -> Option<Instan
 /// Clients that create services one after the other, and continue after errors.
 pub(super) struct Load {
     stop: Arc<AtomicBool>,
+    /// When the newest accepted write started.
+    newest: Arc<Mutex<Option<Instant>>>,
     clients: Vec<JoinHandle<Result<Vec<Attempt>>>>,
 }
 
@@ -63,18 +70,27 @@ impl Load {
     /// Starts clients that are distributed over these managers. The prefix of their services' names must be unique.
     pub(super) fn start(side: &Side, managers: &[usize], clients: usize, prefix: &str) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
+        let newest = Arc::new(Mutex::new(None));
         let start = |(client, manager): (usize, &usize)| {
             let socket = side.engine(*manager).socket();
             let image = side.image.clone();
             let prefix = format!("{prefix}-{manager}-{client}");
             let stop = stop.clone();
+            let newest = newest.clone();
             std::thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-                runtime.block_on(write(socket, image, prefix, &stop))
+                runtime.block_on(write(socket, image, prefix, &stop, &newest))
             })
         };
         let clients = managers.iter().cycle().take(clients).enumerate().map(start).collect();
-        Self { stop, clients }
+        Self { stop, newest, clients }
+    }
+
+    /// Waits until a write is accepted that started after an event.
+    pub(super) fn await_write_after(&self, event: Instant) -> Result<()> {
+        wait("an accepted write", ACCEPTANCE_TIMEOUT, PAUSE, || {
+            Ok((*self.newest.lock() > Some(event)).then_some(()))
+        })
     }
 
     /// Stops the clients and returns all their attempts.
@@ -99,6 +115,7 @@ async fn write(
     image: String,
     prefix: String,
     stop: &AtomicBool,
+    newest: &Mutex<Option<Instant>>,
 ) -> Result<Vec<Attempt>> {
     let mut connection = Connection::open(&socket).await?;
     let mut attempts = Vec::new();
@@ -121,6 +138,10 @@ async fn write(
                 Some("no answer".into())
             }
         };
+        if refusal.is_none() {
+            let mut newest = newest.lock();
+            *newest = newest.max(Some(started));
+        }
         sleep(if refusal.is_none() { PAUSE } else { REFUSED_PAUSE }).await;
         attempts.push(Attempt { name, started, ended, refusal });
     }
