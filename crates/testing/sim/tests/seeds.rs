@@ -114,10 +114,17 @@ fn every_check_holds_far_apart_and_on_slow_disks() {
 #[test]
 #[ignore = "long: many seeds"]
 fn detects_injected_bugs_of_the_transport() {
-    // With such a bug, a distant cluster may not even recover from its faults.
-    let symptoms = ["a calm cluster", "after the faults"];
-    find(Bug::AwaitEachReceipt, &symptoms);
-    find(Bug::AssumeLocalNetwork, &symptoms);
+    for (bug, check) in [
+        (Bug::AwaitEachReceipt, "a calm cluster writes quickly"),
+        (Bug::AssumeLocalNetwork, "a calm cluster keeps its leader"),
+    ] {
+        let options = Options { bug: Some(bug), is_rough: true, ..Options::default() };
+        // In other runs, the cluster does not even recover from its faults.
+        let mut failures = (0..100).filter_map(|seed| run(seed, options).err());
+        let failure = failures.find(|failure| failure.violation.contains(check));
+        let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
+        assert!(failure.to_string().ends_with(&format!("--rough --bug {bug:?}")), "{failure}");
+    }
 }
 
 #[test]
@@ -143,8 +150,7 @@ fn runs_are_reproducible() {
 fn find(bug: Bug, checks: &[&str]) {
     let has_labels = [Bug::ForgetTick, Bug::BlindToPrevious, Bug::ReportServiceLoad].contains(&bug);
     let has_night = [Bug::TrustDatagrams, Bug::KeepStatuses].contains(&bug);
-    let is_rough = [Bug::AwaitEachReceipt, Bug::AssumeLocalNetwork].contains(&bug);
-    let options = Options { bug: Some(bug), has_labels, has_night, is_rough, ..Options::default() };
+    let options = Options { bug: Some(bug), has_labels, has_night, ..Options::default() };
     // Any change in the product changes the runs, and the rarest bug shows in only a few of a hundred.
     let failure = (0..250).find_map(|seed| run(seed, options).err());
     let failure = failure.unwrap_or_else(|| panic!("{bug:?} is not detected"));
@@ -152,8 +158,7 @@ fn find(bug: Bug, checks: &[&str]) {
     assert!(checks.iter().any(is_by), "{bug:?} is detected by another check: {failure}");
     let labels = if has_labels { " --labels" } else { "" };
     let night = if has_night { " --night" } else { "" };
-    let rough = if is_rough { " --rough" } else { "" };
-    let replay = format!("--seed {}{labels}{night}{rough} --bug {bug:?}", failure.seed);
+    let replay = format!("--seed {}{labels}{night} --bug {bug:?}", failure.seed);
     assert!(failure.to_string().ends_with(&replay), "a failure includes the command to replay it");
     assert_eq!(run(failure.seed, options).err(), Some(failure), "the run is reproducible");
 }
