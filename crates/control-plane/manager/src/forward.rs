@@ -292,14 +292,7 @@ async fn call(
         Ok(Err(error)) => {
             leaders.disconnect(&other.addr);
             let is_unsent = leader::is_unsent(&error);
-            Err(Failure {
-                status: Status::unavailable(format!(
-                    "the leader at {} cannot be reached: {}",
-                    other.addr,
-                    leader::root_cause(&error)
-                )),
-                is_unsent,
-            })
+            Err(Failure { status: leader::disconnected(&other.addr, &error), is_unsent })
         }
         Err(status) => {
             leaders.disconnect(&other.addr);

@@ -133,12 +133,24 @@ impl Group {
         self.node().map(|node| DiskState::of(&node.watch().borrow())).unwrap_or_default()
     }
 
+    /// The state of any member's disk, as far as this one knows.
+    fn disk_of(&self, raft_id: u64) -> DiskState {
+        if self.node().is_some_and(|node| node.status().id == raft_id) {
+            return self.disk();
+        }
+        self.transport.contact(raft_id).map(|contact| contact.disk()).unwrap_or_default()
+    }
+
+    /// Whether a member can't vote or store entries, because its disk is stuck.
+    pub(crate) fn is_stuck(&self, raft_id: u64) -> bool {
+        self.disk_of(raft_id).is_stuck
+    }
+
     /// The round trip to each member, and the state of its disk. This member has no round trip to itself.
     pub(crate) fn timings(&self) -> Vec<ManagerTiming> {
         let timing = |member: Member| {
-            let is_own = self.node().is_some_and(|node| node.status().id == member.raft_id);
             let contact = self.transport.contact(member.raft_id).unwrap_or_default();
-            let disk = if is_own { self.disk() } else { contact.disk() };
+            let disk = self.disk_of(member.raft_id);
             ManagerTiming {
                 node_id: member.node_id,
                 round_trip: Some(from_duration(contact.median_round_trip())),

@@ -55,7 +55,9 @@ pub enum Error {
     #[error("node is not the leader")]
     NotLeader,
     /// Leadership was lost before the write was known to be committed; it may still be committed.
-    #[error("leadership was lost before the write was committed")]
+    #[error(
+        "leadership was lost while the write was under way: it may have been carried out, or not"
+    )]
     LeadershipLost,
     /// The write could not be logged.
     #[error("the write could not be logged: {0}")]

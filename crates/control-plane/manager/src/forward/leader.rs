@@ -221,19 +221,22 @@ impl Leaders {
         }
     }
 
-    /// The managers that do not answer, by the names that users know.
+    /// The managers that do not answer or whose disks are stuck, by the names that users know.
     async fn silent(&self, probe_max: Duration) -> Vec<String> {
         let own = self.group.node().map_or(0, |node| node.status().id);
         let tables = self.group.store.view();
-        let others = self.group.members.list().into_iter().filter(|member| member.raft_id != own);
-        let asked = others.map(|member| {
+        let asked = self.group.members.list().into_iter().map(|member| {
             let node = tables.get::<Node>(&member.node_id).cloned();
             async move {
                 let addr = self.group.transport.address(member.raft_id).unwrap_or(member.addr);
-                let answered = health::check(&self.group.materials, &addr, probe_max).await;
                 let description = node.as_ref().and_then(|node| node.description.as_ref());
                 let name = description.map_or(member.node_id.as_str(), |d| d.hostname.as_str());
-                answered.is_err().then(|| format!("{name} ({addr})"))
+                if self.group.is_stuck(member.raft_id) {
+                    return Some(format!("{name} ({addr}, its disk is stuck)"));
+                }
+                let answers = member.raft_id == own
+                    || health::check(&self.group.materials, &addr, probe_max).await.is_ok();
+                (!answers).then(|| format!("{name} ({addr})"))
             }
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -325,6 +328,16 @@ fn lost(silent: &[String]) -> Status {
     Status::new(status.code(), said)
 }
 
+/// The error for a call whose connection to the leader at `addr` has failed.
+pub(super) fn disconnected(addr: &str, error: &(dyn Error + 'static)) -> Status {
+    let said = format!("the leader at {addr} cannot be reached: {}", root_cause(error));
+    if is_unsent(error) {
+        Status::unavailable(said)
+    } else {
+        Status::unavailable(format!("{said} while {UNKNOWN_OUTCOME}"))
+    }
+}
+
 /// Whether the error means that no connection was established, so that nothing was sent.
 pub(super) fn is_unsent(error: &(dyn Error + 'static)) -> bool {
     causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>()).any(|cause| {
@@ -339,7 +352,7 @@ pub(super) fn is_unsent(error: &(dyn Error + 'static)) -> bool {
 }
 
 /// The message of the root cause.
-pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
+fn root_cause(error: &(dyn Error + 'static)) -> String {
     let first = causes(error).last().unwrap_or(error);
     match first.downcast_ref::<io::Error>() {
         // The library's message is meant for programmers.
@@ -370,6 +383,8 @@ mod tests {
         ] {
             let error = ChannelError::new(io::Error::from(kind));
             assert_eq!(is_unsent(&error), expect, "{kind}");
+            let status = disconnected("10.0.0.2:2377", &error);
+            assert_eq!(status.message().ends_with(UNKNOWN_OUTCOME), !expect, "{status}");
         }
     }
 

@@ -500,10 +500,19 @@ impl Driver {
         }
     }
 
-    /// Waits for the write that is under way.
+    /// Waits for the write that is under way. The member does nothing else meanwhile, but reports a stuck disk.
     pub(super) fn finish_write(&mut self) -> Result<(), RaftError> {
-        let ended = self.writer.wait()?;
-        self.written(ended);
+        while !self.writer.is_idle() {
+            if let ended @ Some(_) = self.writer.wait_at_most(self.config.tick)? {
+                self.written(ended);
+                break;
+            }
+            self.watch_disk();
+            let is_stuck = self.writer.is_stuck();
+            self.status.send_if_modified(|status| {
+                std::mem::replace(&mut status.is_stuck, is_stuck) != is_stuck
+            });
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -111,15 +111,22 @@ impl Writer {
         }
     }
 
-    /// Waits for the running write, if there is one, and returns its purpose.
-    pub(super) fn wait(&mut self) -> Result<Option<Purpose>, RaftError> {
+    /// Waits at most `limit` for the running write. Returns its purpose if it has ended.
+    pub(super) fn wait_at_most(&mut self, limit: Duration) -> Result<Option<Purpose>, RaftError> {
+        let Some(thread) = &self.thread else { return self.write_here() };
+        match thread.outcomes.recv_timeout(limit) {
+            Ok(outcome) => self.end(outcome),
+            Err(RecvTimeoutError::Timeout) => Ok(None),
+            Err(RecvTimeoutError::Disconnected) => Err(RaftError::Stopped),
+        }
+    }
+
+    /// Executes the running write in place of a thread, and returns its purpose.
+    fn write_here(&mut self) -> Result<Option<Purpose>, RaftError> {
         let Some(running) = &self.running else { return Ok(None) };
-        let outcome = match (&self.thread, &running.write) {
-            (Some(thread), _) => thread.outcomes.recv().unwrap_or(Err(RaftError::Stopped)),
-            // A simulation must not depend on the real clock.
-            (None, Some(write)) => execute(&self.log, write).map(|_| running.elapsed),
-            (None, None) => Err(RaftError::Stopped),
-        };
+        let Some(write) = &running.write else { return Ok(None) };
+        // A simulation must not depend on the real clock.
+        let outcome = execute(&self.log, write).map(|_| running.elapsed);
         self.end(outcome)
     }
 

@@ -1,5 +1,8 @@
 //! Tests groups with slow disks and long round trips. A tick is 100 ms, and an election timeout 10 to 20 ticks.
 
+use swarm_raft::log::{LogBatch, Recovered};
+use swarm_raft::{LogError, LogStore};
+
 use super::*;
 
 /// Runs all members for this many ticks, with time for a round of messages in each.
@@ -78,6 +81,48 @@ fn the_only_member_stays_in_office_however_long_its_disk_is_stuck() {
     group[0].1.set_slow_disk(false);
     tick(&mut group, 1);
     written.try_recv().expect("answered").expect("committed");
+}
+
+/// A log that writes a snapshot only while its lock is free.
+struct GatedLog(MemoryLog, Arc<Mutex<()>>);
+
+impl LogStore for GatedLog {
+    fn recover(&mut self) -> Result<Recovered, LogError> {
+        self.0.recover()
+    }
+
+    fn write(&mut self, batch: LogBatch<'_>) -> Result<(), LogError> {
+        let _open = batch.snapshot.map(|_| self.1.lock());
+        self.0.write(batch)
+    }
+}
+
+#[test]
+fn a_disk_that_sticks_during_the_installation_of_a_snapshot_is_reported() {
+    let network = Network::default();
+    let mut group = manual_group(&network, [1]);
+    write(&mut group, 60);
+    let gate = Arc::new(Mutex::new(()));
+    let closed = gate.lock();
+    let log = Box::new(GatedLog(MemoryLog::default(), gate.clone()));
+    let follower =
+        RaftNode::start_on(RaftConfig::new(2, ""), log, Box::new(Bytes::default()), network.of(2));
+    let follower = follower.expect("starts");
+    network.put(2, &follower);
+    drop(group[0].0.propose_change(MemberChange::Added { id: 2, context: Vec::new() }));
+
+    let mut wait_for = |is_stuck: bool| {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while follower.status().is_stuck != is_stuck {
+            assert!(Instant::now() < deadline, "is_stuck does not become {is_stuck}");
+            tick(&mut group, 1);
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    };
+    wait_for(true);
+    drop(closed);
+    wait_for(false);
+    follower.shutdown();
 }
 
 #[test]
