@@ -18,6 +18,8 @@ pub(crate) struct Caller {
     /// The round trip to it in whole milliseconds, so that it is zero on a local network. For a forwarded call, the
     /// sum of both connections.
     pub(crate) round_trip: Duration,
+    /// For a forwarded call, the round trip of the slower of both connections, in whole milliseconds.
+    pub(crate) longer_hop: Option<Duration>,
 }
 
 impl Caller {
@@ -27,8 +29,10 @@ impl Caller {
             authorizer(tables)?.require_caller(request, &[Role::Worker, Role::Manager])?;
         let peer = request.extensions().get::<PeerIdentity>();
         let mut round_trip = peer.map(|peer| peer.round_trip).unwrap_or_default();
+        let mut longer_hop = None;
         let addr = match ForwardedCaller::of(request.metadata()) {
             Some(forwarded) => {
+                longer_hop = Some(whole_milliseconds(round_trip.max(forwarded.round_trip)));
                 round_trip += forwarded.round_trip;
                 forwarded.remote_addr.and_then(|addr| host(&addr))
             }
@@ -36,9 +40,8 @@ impl Caller {
                 .and_then(|peer| peer.remote_addr)
                 .map(|addr| addr.ip().to_canonical().to_string()),
         };
-        let round_trip =
-            Duration::new(round_trip.as_secs(), round_trip.subsec_millis() * 1_000_000);
-        Ok(Self { node_id: identity.node_id.into(), addr, round_trip })
+        let round_trip = whole_milliseconds(round_trip);
+        Ok(Self { node_id: identity.node_id.into(), addr, round_trip, longer_hop })
     }
 }
 
@@ -71,6 +74,10 @@ pub fn standing(tables: &Tables, node_id: &str) -> Admission {
     } else {
         Admission::NoManager
     }
+}
+
+fn whole_milliseconds(time: Duration) -> Duration {
+    Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000)
 }
 
 /// The host of `host:port`.

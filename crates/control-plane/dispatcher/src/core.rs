@@ -79,6 +79,24 @@ pub enum Event {
         /// Its session.
         session_id: SessionId,
     },
+    /// A node has measured its round trip to this manager with its datagrams, which no other manager forwards.
+    Measured {
+        /// The node.
+        node_id: NodeId,
+        /// Its session.
+        session_id: SessionId,
+        /// The round trip, which replaces that of the registration.
+        round_trip: Duration,
+    },
+    /// The registration that was just accepted came through another manager, so its round trip spans two links.
+    Forwarded {
+        /// The node.
+        node_id: NodeId,
+        /// Its session.
+        session_id: SessionId,
+        /// The round trip of the slower link.
+        longer_hop: Duration,
+    },
     /// A node is alive, but has no session in this term, or has not learned of its session yet.
     SignOfLife(NodeId),
     /// A session stream broke, or the peer closed it.
@@ -197,6 +215,8 @@ struct Session {
     call_due_at: Instant,
     /// Whether only its datagrams arrive, and no longer count.
     is_cut_off: bool,
+    /// The round trip of the slower link, while the node's round trip is the sum of two.
+    longer_hop: Option<Duration>,
     attempts: u32,
     holder: Holder,
 }
@@ -268,6 +288,14 @@ impl Core {
             }
             Event::Datagram { node_id, session_id } => {
                 vec![self.datagram(now, &node_id, &session_id)]
+            }
+            Event::Measured { node_id, session_id, round_trip } => {
+                self.record_round_trip(&node_id, &session_id, round_trip);
+                Vec::new()
+            }
+            Event::Forwarded { node_id, session_id, longer_hop } => {
+                self.record_longer_hop(&node_id, &session_id, longer_hop);
+                Vec::new()
             }
             Event::SignOfLife(node_id) => {
                 self.uninvited_datagram(now, &node_id);
@@ -400,6 +428,7 @@ impl Core {
                 session.stream = stream;
                 session.call_due_at = call_due_at;
                 session.is_cut_off = false;
+                session.longer_hop = None;
                 session.is_suspect = false;
                 session.is_restarting = false;
                 session.is_swift = is_swift;
@@ -432,6 +461,7 @@ impl Core {
             registered_at: now,
             call_due_at,
             is_cut_off: false,
+            longer_hop: None,
             attempts,
             holder,
         };

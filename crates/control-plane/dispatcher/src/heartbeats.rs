@@ -73,6 +73,10 @@ impl HeartbeatHandler for Dispatcher {
         self.heard(Event::Datagram { node_id: node_id.into(), session_id: session_id.into() }).ok()
     }
 
+    fn measured(&self, node_id: &str, session_id: &str, round_trip: Duration) {
+        self.record_round_trip(node_id.into(), session_id.into(), round_trip);
+    }
+
     fn unregistered(&self, node_id: &str) {
         self.record_sign_of_life(node_id.into());
     }

@@ -21,8 +21,9 @@
 //!   If three of the cluster's periods are shorter than 3 s, the timeout is shorter too. Stock engines use the
 //!   cluster's period, spread by half a second, and are dead after three of them.
 //! - These times are for a local network. A node's timeout is longer by ten of its round trips
-//!   ([`allowance`](swarm_heartbeat::allowance)), which the kernel measures when the node connects. The store keeps them
-//!   for the next leader, which takes every node for as distant as the farthest until that node has registered.
+//!   ([`allowance`](swarm_heartbeat::allowance)), which the kernel measures when the node connects, and the node from
+//!   then on with its datagrams. The store keeps the first value for the next leader, which takes every node for as
+//!   distant as the farthest until that node has registered.
 //! - The time in which a node waits for the answer to its registration does not count.
 //! - Datagrams alone keep a node alive for 15 s. Without a connection it would be ready, but get no tasks. Each
 //!   further node in that state adds 0.1 s for all of them, since the leader itself may be too busy to read their calls.

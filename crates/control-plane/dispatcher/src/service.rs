@@ -138,6 +138,18 @@ impl Dispatcher {
         }
     }
 
+    /// Records the round trip that a node has measured with its datagrams.
+    pub(crate) fn record_round_trip(
+        &self,
+        node_id: NodeId,
+        session_id: SessionId,
+        round_trip: Duration,
+    ) {
+        if let Ok(leadership) = self.leadership() {
+            leadership.step(Event::Measured { node_id, session_id, round_trip });
+        }
+    }
+
     /// Records that a node is alive, although it has no session or has not learned of it yet.
     pub(crate) fn record_sign_of_life(&self, node_id: NodeId) {
         if let Ok(leadership) = self.leadership() {
@@ -278,7 +290,8 @@ impl dispatcher_server::Dispatcher for Dispatcher {
         &self,
         request: Request<SessionRequest>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let Caller { node_id, addr, round_trip } = Caller::of(&request, &self.shared.store.view())?;
+        let Caller { node_id, addr, round_trip, longer_hop } =
+            Caller::of(&request, &self.shared.store.view())?;
         let leadership = self.leadership()?;
         if self.shared.store.view().get::<Node>(&node_id).is_none() {
             return Err(SessionError::NodeNotFound.into());
@@ -301,6 +314,10 @@ impl dispatcher_server::Dispatcher for Dispatcher {
             Some(Command::Refuse(error)) => return Err(error.into()),
             _ => return Err(SessionError::Stopped.into()),
         };
+        if let Some(longer_hop) = longer_hop {
+            let (node_id, session_id) = (node_id.clone(), session_id.clone());
+            leadership.step(Event::Forwarded { node_id, session_id, longer_hop });
+        }
         let guard =
             StreamGuard { leadership: leadership.clone(), node_id: node_id.clone(), stream };
         tracing::info!(

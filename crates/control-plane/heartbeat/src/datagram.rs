@@ -6,6 +6,9 @@
 //!
 //! Numbers are big-endian, and the node's ID is padded with zeros. The tag covers everything before it, including the
 //! kind, so one kind cannot pass for another.
+//!
+//! In a heartbeat, the field of the period holds the node's round trip in whole milliseconds, plus one. Zero means that
+//! the node has not measured it. Older versions send zero there, and ignore what they receive.
 
 use std::time::Duration;
 
@@ -17,6 +20,9 @@ const NAME_BYTES: usize = 32;
 const BODY_BYTES: usize = 25 + NAME_BYTES;
 /// The size of every datagram.
 pub(crate) const DATAGRAM_BYTES: usize = BODY_BYTES + TAG_BYTES;
+
+/// Is added to a round trip, so that the zero of a local network differs from a missing measurement.
+const ROUND_TRIP_OFFSET: Duration = Duration::from_millis(1);
 
 /// The kind of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +62,7 @@ pub(crate) struct Datagram {
     /// The ID of its invitation.
     pub(crate) invitation: u64,
     pub(crate) number: u64,
-    /// Zero if unused.
+    /// The period in an answer, and the encoded [round trip](Self::round_trip) in a heartbeat. Zero if unused.
     pub(crate) period: Duration,
     /// The node that sends heartbeats, also in datagrams from the manager.
     pub(crate) node: Name,
@@ -65,6 +71,16 @@ pub(crate) struct Datagram {
 impl Datagram {
     pub(crate) fn new(kind: Kind, node: Name, invitation: u64, number: u64) -> Self {
         Self { kind, invitation, number, period: Duration::ZERO, node }
+    }
+
+    /// This heartbeat with the round trip that its node has measured.
+    pub(crate) fn with_round_trip(self, round_trip: Option<Duration>) -> Self {
+        Self { period: round_trip.map_or(Duration::ZERO, |time| time + ROUND_TRIP_OFFSET), ..self }
+    }
+
+    /// The round trip that this heartbeat reports, if any.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        self.period.checked_sub(ROUND_TRIP_OFFSET)
     }
 
     /// Encodes the datagram. Without a key, the tag is zero.

@@ -14,6 +14,8 @@
 //! a firewall that opens the managers' port for TCP only, the gRPC heartbeats continue alone. Stock engines, which do
 //! not support this protocol, use only those.
 //!
+//! A node also measures its round trip to the leader from the answers, and reports it in its next heartbeats.
+//!
 //! SwarmKit has nothing like it. The crate `dispatcher` decides which nodes are dead, and the crate `agent` decides
 //! what a node does about a silent manager.
 
@@ -22,6 +24,7 @@ mod distance;
 mod key;
 mod listener;
 mod priority;
+mod round_trips;
 mod schedule;
 mod sender;
 mod sessions;

@@ -25,6 +25,10 @@ pub trait HeartbeatHandler: Send + Sync {
     /// A node in this session is alive. Returns the time until its next heartbeat; `None` if the session has ended.
     fn heartbeat(&self, node_id: &str, session_id: &str) -> Option<Duration>;
 
+    /// A node in this session has measured its round trip to this manager, in whole milliseconds. The heartbeat that
+    /// reports it follows.
+    fn measured(&self, _node_id: &str, _session_id: &str, _round_trip: Duration) {}
+
     /// A node is alive, but has no valid invitation, or has not received it yet.
     fn unregistered(&self, node_id: &str);
 }

@@ -6,6 +6,7 @@ use swarm_base::Backoff;
 
 use crate::Invitation;
 use crate::datagram::{DATAGRAM_BYTES, Datagram, Kind, Name, is_signed};
+use crate::round_trips::RoundTrips;
 
 /// The period until a manager sets one.
 const PERIOD_FIRST: Duration = Duration::from_millis(500);
@@ -48,6 +49,7 @@ pub(crate) struct Schedule {
     answered_at: Instant,
     asked: u64,
     due: Instant,
+    round_trips: RoundTrips,
 }
 
 impl Schedule {
@@ -62,6 +64,7 @@ impl Schedule {
             answered_at: now,
             asked: 0,
             due: now,
+            round_trips: RoundTrips::default(),
         }
     }
 
@@ -79,9 +82,11 @@ impl Schedule {
     pub(crate) fn next_heartbeat(&mut self, now: Instant) -> [u8; DATAGRAM_BYTES] {
         self.sent += 1;
         self.sent_at = Some(now);
+        self.round_trips.record_heartbeat(now, self.sent);
         let retries_fast = now.saturating_duration_since(self.answered_at) < FAST_RETRIES_MAX;
         self.due = now + if retries_fast { self.retry_delay() } else { RETRY_SLOW };
         Datagram::new(Kind::Heartbeat, self.node, self.invitation.id, self.sent)
+            .with_round_trip(self.round_trips.present())
             .encode(Some(&self.invitation.key))
     }
 
@@ -107,6 +112,7 @@ impl Schedule {
             Kind::Answer if (self.answered + 1..=self.sent).contains(&datagram.number) => {
                 self.answered = datagram.number;
                 self.answered_at = now;
+                self.round_trips.record_answer(now, datagram.number);
                 self.period = datagram.period.clamp(PERIOD_MIN, PERIOD_MAX);
                 self.due = self.sent_at.unwrap_or(now) + self.period;
                 Heard::Answer
@@ -164,6 +170,39 @@ mod tests {
         let late = start + FAST_RETRIES_MAX * 2;
         schedule.next_heartbeat(late);
         assert_eq!(schedule.due(), late + RETRY_SLOW);
+    }
+
+    #[test]
+    fn heartbeats_report_the_shortest_of_the_latest_round_trips() {
+        for (round_trips, expect) in [
+            (&[80, 80][..], None),
+            (&[0, 0, 0], Some(0)),
+            (&[900, 80, 80], Some(80)),
+            (&[80, 800, 800, 800, 800], Some(80)),
+            (&[80, 800, 800, 800, 800, 800], Some(800)),
+            (&[800, 800, 800, 80], Some(80)),
+        ] {
+            let invitation = self::invitation("secret");
+            let mut now = Instant::now();
+            let mut schedule = Schedule::new(invitation.clone(), node(), now);
+            for round_trip in round_trips {
+                schedule.next_heartbeat(now);
+                let answer = from_manager(&invitation, Kind::Answer, schedule.sent);
+                let answered_at = now + Duration::from_millis(*round_trip);
+                // Retries go out while the answer is under way.
+                while schedule.due() < answered_at {
+                    schedule.next_heartbeat(schedule.due());
+                }
+                assert_eq!(schedule.take(answered_at, &answer), Heard::Answer);
+                now = answered_at + PERIOD_FIRST;
+            }
+            let heartbeat = Datagram::read(&schedule.next_heartbeat(now)).expect("a heartbeat");
+            assert_eq!(
+                heartbeat.round_trip(),
+                expect.map(Duration::from_millis),
+                "{round_trips:?}"
+            );
+        }
     }
 
     #[test]

@@ -163,6 +163,9 @@ impl Sessions {
             session.from = Some(from);
             (session.node_id.clone(), session.session_id.clone(), session.key.clone())
         };
+        if let Some(round_trip) = heartbeat.round_trip() {
+            handler.measured(&node_id, &session_id, round_trip);
+        }
         match handler.heartbeat(&node_id, &session_id) {
             Some(period) => {
                 let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
@@ -311,6 +314,36 @@ mod tests {
             let answer = sessions.take(now, &heartbeat, here(), &OneSession).expect("an answer");
             assert_eq!(schedule.take(now, &answer), Heard::Unknown);
         }
+    }
+
+    #[test]
+    fn the_handler_learns_the_round_trip_that_a_node_has_measured() {
+        #[derive(Default)]
+        struct Measurements(Mutex<Vec<Duration>>);
+
+        impl HeartbeatHandler for Measurements {
+            fn heartbeat(&self, _: &str, _: &str) -> Option<Duration> {
+                Some(Duration::from_millis(500))
+            }
+
+            fn measured(&self, _: &str, _: &str, round_trip: Duration) {
+                self.0.lock().push(round_trip);
+            }
+
+            fn unregistered(&self, _: &str) {}
+        }
+
+        let sessions = new_term();
+        let mut now = Instant::now();
+        let mut schedule = invited(&sessions, "s1", now);
+        let handler = Measurements::default();
+        for _ in 0..4 {
+            let heartbeat = schedule.next_heartbeat(now);
+            let answer = sessions.take(now, &heartbeat, here(), &handler).expect("an answer");
+            now += Duration::from_micros(80_400);
+            schedule.take(now, &answer);
+        }
+        assert_eq!(*handler.0.lock(), [Duration::from_millis(80)]);
     }
 
     #[test]

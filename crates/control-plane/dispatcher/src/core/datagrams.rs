@@ -52,7 +52,11 @@ impl Core {
         }
     }
 
-    fn session_mut(&mut self, node_id: &NodeId, session_id: &SessionId) -> Option<&mut Session> {
+    pub(super) fn session_mut(
+        &mut self,
+        node_id: &NodeId,
+        session_id: &SessionId,
+    ) -> Option<&mut Session> {
         self.alive.get_mut(node_id)?.session.as_mut().filter(|session| session.id == *session_id)
     }
 }

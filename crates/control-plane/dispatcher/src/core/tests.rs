@@ -60,6 +60,7 @@ fn trace(script: &str) -> Vec<String> {
             }
             "heartbeat" => Event::Heartbeat { node_id, session_id: session(3) },
             "datagram" => Event::Datagram { node_id, session_id: session(3) },
+            "measured" => Event::Measured { node_id, session_id: session(3), round_trip },
             "sign" => Event::SignOfLife(node_id),
             "broken" => Event::StreamEnded { node_id, stream: words[3].parse().expect("a stream") },
             "restarting" => Event::Restarting(node_id),
@@ -762,6 +763,17 @@ fn every_timeout_is_longer_by_ten_round_trips() {
         ("0 lead n(swift) ~300", 6.0),
         ("0 lead n(swift) ~300\n5 sign n", 11.0),
         ("0 lead n(swift) ~300\n1 swift n", 4.0),
+    ] {
+        check_down_at(script, second);
+    }
+}
+
+#[test]
+fn the_timeout_follows_the_round_trip_that_the_node_measures() {
+    for (script, second) in [
+        ("0 swift n ~80\n1 measured n s1 ~800\n1 datagram n s1", 12.0),
+        ("0 swift n ~800\n1 measured n s1 ~0\n1 datagram n s1", 4.0),
+        ("0 swift n\n1 measured n s0 ~800\n1 datagram n s1", 4.0),
     ] {
         check_down_at(script, second);
     }

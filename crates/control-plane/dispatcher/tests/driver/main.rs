@@ -328,7 +328,7 @@ async fn silence_makes_the_node_down_and_ends_its_streams() {
 }
 
 #[tokio::test]
-async fn the_round_trip_of_a_forwarded_session_is_that_of_both_connections() {
+async fn a_forwarded_session_has_the_time_of_both_links_until_its_node_measures_the_direct_one() {
     let fixture = Fixture::start(Timing::default()).await;
     let peer = |node_id: &str, role, micros| PeerIdentity {
         identity: Some(Identity { node_id: node_id.into(), role, organization: "org".into() }),
@@ -348,12 +348,25 @@ async fn the_round_trip_of_a_forwarded_session_is_that_of_both_connections() {
         .write(request.metadata_mut());
     let session =
         swarm_proto::v1::dispatcher_server::Dispatcher::session(&fixture.dispatcher, request).await;
-    let _session = session.expect("a session");
-    let round_trip = Duration::from_millis(300);
-    let silence_max = Duration::from_secs(6);
-    let distance = swarm_dispatcher::NodeDistance { node_id: "n1".into(), round_trip, silence_max };
-    assert_eq!(fixture.dispatcher.distances(), [distance]);
-    assert_eq!(fixture.store.view().get::<Node>("n1").expect("a node").round_trip(), round_trip);
+    let mut session = session.expect("a session").into_inner();
+    let distance = |round_trip, silence_max| swarm_dispatcher::NodeDistance {
+        node_id: "n1".into(),
+        round_trip: Duration::from_millis(round_trip),
+        silence_max: Duration::from_millis(silence_max),
+    };
+    assert_eq!(fixture.dispatcher.distances(), [distance(200, 6000)]);
+    let stored = fixture.store.view().get::<Node>("n1").expect("a node").round_trip();
+    assert_eq!(stored, Duration::from_millis(300));
+
+    let first = futures::StreamExt::next(&mut session).await.expect("a message").expect("no error");
+    let direct = Duration::from_millis(80);
+    swarm_heartbeat::HeartbeatHandler::measured(
+        &fixture.dispatcher,
+        "n1",
+        &first.session_id,
+        direct,
+    );
+    assert_eq!(fixture.dispatcher.distances(), [distance(80, 3800)]);
 }
 
 #[tokio::test]
