@@ -42,6 +42,8 @@ pub enum Health {
 pub struct Summary {
     pub nodes: usize,
     pub ready_nodes: usize,
+    /// The nodes that have not yet registered with the leader, and are not yet down.
+    pub unknown_nodes: usize,
     pub managers: usize,
     pub reachable_managers: usize,
     pub leader: Option<String>,
@@ -66,7 +68,7 @@ pub struct Delays {
     /// The silence of the leader after which an election may begin.
     #[serde(serialize_with = "seconds")]
     pub election_timeout: Duration,
-    /// The silence after which the farthest node is down.
+    /// The silence after which the farthest node is down. Zero until a node has registered with the leader.
     #[serde(serialize_with = "seconds")]
     pub node_timeout: Duration,
 }
@@ -96,6 +98,10 @@ impl Summary {
         Self {
             nodes: nodes.len(),
             ready_nodes: nodes.iter().filter(|node| node.status.state == NodeState::Ready).count(),
+            unknown_nodes: nodes
+                .iter()
+                .filter(|node| node.status.state != NodeState::Ready && !node.is_down())
+                .count(),
             managers: managers().count(),
             reachable_managers: managers().filter(|node| !node.is_unreachable_manager()).count(),
             leader: leader.map(|node| node.name().to_owned()),

@@ -186,9 +186,45 @@ fn only_conditions_beyond_the_stated_ones_are_findings() {
 fn the_report_shows_the_delays_and_the_limits() {
     let text =
         timed(json!({ "RoundTrip": 80 * MILLISECOND, "FlushTime": 300_000 }), 81).to_string();
-    let expected = "Delays:   round trips of 80 ms to managers and 81 ms to nodes, flushes of 0.3 ms\n\
-        Limits:   a leader may be silent for 720 ms, the farthest node for 3.8 s\n";
+    let expected = "Delays:   the longest are 80 ms to a manager and back, 81 ms to a node and back, and 0.3 ms for a disk flush\n\
+        Limits:   a silent leader is replaced after 720 ms, and the farthest node is down after 3.8 s of silence\n";
     assert!(text.ends_with(expected), "{text}");
+}
+
+#[test]
+fn the_report_has_no_values_for_nodes_until_one_has_registered() {
+    let mut snapshot = snapshot(&json!({}));
+    snapshot.info.swarm.timing = Some(parsed(json!({ "ElectionTimeout": 400 * MILLISECOND })));
+    let text = Report::of(&snapshot).to_string();
+    let expected = "Delays:   the longest are 0.0 ms to a manager and back and 0.0 ms for a disk flush\n\
+        Limits:   a silent leader is replaced after 400 ms\n";
+    assert!(text.ends_with(expected), "{text}");
+}
+
+#[test]
+fn a_swarm_is_only_healthy_so_far_while_a_node_is_unknown() {
+    for (state, expected) in [
+        ("ready", "The swarm is healthy."),
+        ("down", "The swarm is healthy."),
+        ("unknown", "The swarm is healthy so far, but not all nodes have reported to the leader."),
+    ] {
+        let node = json!({ "Spec": { "Availability": "drain" }, "Status": { "State": state } });
+        let text = Report::of(&snapshot(&json!({ "nodes": [node] }))).to_string();
+        assert_eq!(text.lines().next(), Some(expected), "{state}");
+    }
+}
+
+#[test]
+fn the_only_manager_is_not_advised_to_replace_itself() {
+    for (ids, is_advised) in [(&["m"][..], false), (&["m", "n", "o"], true)] {
+        let nodes: Value = ids.iter().map(|id| json!({ "ID": id, "ManagerStatus": {} })).collect();
+        let mut snapshot = snapshot(&json!({ "nodes": nodes }));
+        let timing = json!({ "Managers": [{ "NodeID": "m", "DiskStuck": true }] });
+        snapshot.info.swarm.timing = Some(parsed(timing));
+        let text = Report::of(&snapshot).to_string();
+        assert!(text.contains("journalctl -k"), "{text}");
+        assert_eq!(text.contains("docker node promote"), is_advised, "{text}");
+    }
 }
 
 #[test]

@@ -14,6 +14,10 @@ const LINE_CHARS_MAX: usize = 1000;
 impl Display for Report {
     fn fmt(&self, out: &mut Formatter<'_>) -> Result {
         match self.findings.len() {
+            0 if self.summary.as_ref().is_some_and(|it| it.unknown_nodes > 0) => writeln!(
+                out,
+                "The swarm is healthy so far, but not all nodes have reported to the leader."
+            )?,
             0 if self.summary.as_ref().is_some_and(|it| it.waiting_tasks > 0) => {
                 writeln!(out, "The swarm is healthy so far, but not all tasks have started.")?
             }
@@ -56,19 +60,30 @@ fn write_summary(out: &mut Formatter<'_>, summary: &Summary) -> Result {
 }
 
 fn write_delays(out: &mut Formatter<'_>, delays: &Delays) -> Result {
-    writeln!(
+    // A new leader knows nothing of the nodes until one has registered.
+    let knows_nodes = !delays.node_timeout.is_zero();
+    write!(
         out,
-        "Delays:   round trips of {} to managers and {} to nodes, flushes of {}",
-        lasting(delays.manager_round_trip),
-        lasting(delays.node_round_trip),
-        lasting(delays.flush_time)
+        "Delays:   the longest are {} to a manager and back",
+        lasting(delays.manager_round_trip)
     )?;
-    writeln!(
+    if knows_nodes {
+        write!(out, ", {} to a node and back,", lasting(delays.node_round_trip))?;
+    }
+    writeln!(out, " and {} for a disk flush", lasting(delays.flush_time))?;
+    write!(
         out,
-        "Limits:   a leader may be silent for {}, the farthest node for {}",
-        lasting(delays.election_timeout),
-        lasting(delays.node_timeout)
-    )
+        "Limits:   a silent leader is replaced after {}",
+        lasting(delays.election_timeout)
+    )?;
+    if knows_nodes {
+        write!(
+            out,
+            ", and the farthest node is down after {} of silence",
+            lasting(delays.node_timeout)
+        )?;
+    }
+    writeln!(out)
 }
 
 fn write_finding(out: &mut Formatter<'_>, finding: &Finding) -> Result {

@@ -19,10 +19,11 @@ const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) fn excessive(timing: &Timing, nodes: &[Node]) -> Vec<Finding> {
     // The measurements of a node that is down are outdated, and another finding names that node.
     let live = |id: &NodeId| nodes.iter().find(|node| node.id == *id && !node.is_down());
+    let has_others = nodes.iter().filter(|node| node.manager_status.is_some()).count() > 1;
     let mut findings = Vec::new();
     for manager in &timing.managers {
         let Some(node) = live(&manager.node_id) else { continue };
-        findings.extend(slow_disk(node, manager));
+        findings.extend(slow_disk(node, manager, has_others));
         findings
             .extend(distant(node, manager.round_trip.duration()).or_else(|| lossy(node, manager)));
     }
@@ -33,7 +34,7 @@ pub(super) fn excessive(timing: &Timing, nodes: &[Node]) -> Vec<Finding> {
     findings
 }
 
-fn slow_disk(node: &Node, manager: &ManagerTiming) -> Option<Finding> {
+fn slow_disk(node: &Node, manager: &ManagerTiming, has_others: bool) -> Option<Finding> {
     let name = node.name();
     let flush_time = manager.flush_time.duration();
     let finding = if manager.is_disk_stuck {
@@ -46,7 +47,12 @@ fn slow_disk(node: &Node, manager: &ManagerTiming) -> Option<Finding> {
     } else {
         return None;
     };
-    Some(finding.remedy(format!("on {name}, to see the kernel's errors"), "journalctl -k").remedy(
+    let finding = finding.remedy(format!("on {name}, to see the kernel's errors"), "journalctl -k");
+    // To promote a node, the only manager would have to write to this disk.
+    if !has_others {
+        return Some(finding);
+    }
+    Some(finding.remedy(
         "to replace the manager",
         format!("docker node promote NODE && docker node demote {}", quoted(&node.id.0)),
     ))
