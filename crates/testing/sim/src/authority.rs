@@ -83,7 +83,10 @@ impl Authority {
         let tables = store.view();
         if let Some(member) = roles::leaving(&tables, peers.members.list()).first() {
             self.retry_at = env.now + RETRY_INTERVAL;
-            return self.remove(env, peers, member.raft_id);
+            // The last member can leave only after others were promoted.
+            if self.remove(env, peers, member.raft_id) {
+                return true;
+            }
         }
         let wrong = roles::wrong(&tables, &peers.members.list());
         if wrong.is_empty() {

@@ -1,12 +1,15 @@
-//! Checks that a rough cluster without faults is calm: it keeps its leader and its nodes, and a write takes about one
-//! round trip.
+//! Checks that a rough cluster without faults is calm: it keeps its leader and its nodes, and a write takes less than
+//! two round trips.
 
 use std::time::Duration;
 
 use swarm_proto::v1::Node;
+use swarm_proto::v1::node_status::State;
 
+use crate::membership::machine_of;
 use crate::rough::Roughness;
 use crate::violation::{Violation, violation};
+use crate::worker::Worker;
 use crate::world::World;
 
 /// How long the cluster is watched.
@@ -18,7 +21,18 @@ const WRITE_MAX: Duration = Duration::from_secs(10);
 
 /// Writes one entry after another, and watches the cluster meanwhile.
 pub(crate) fn watch(world: &mut World, roughness: Roughness) -> Result<(), Violation> {
+    // A worker without tasks may still be looking for the leader when all services have converged.
+    let deadline = world.env.now + world.env.options.convergence_max;
+    while let Some(id) = unready_worker(world) {
+        if world.env.now >= deadline {
+            return Err(violation!("workers return after the faults: {id} does not"));
+        }
+        world.run(world.env.now + Duration::from_secs(1))?;
+    }
     let leader = world.leader().ok_or("the leader stays after the faults")?;
+    if world.env.random.chance(500) {
+        leave_bare_majority(world, leader);
+    }
     let terms = world.env.checks.leaders.terms();
     let end = world.env.now + CALM_TIME;
     let mut times = Vec::new();
@@ -28,18 +42,34 @@ pub(crate) fn watch(world: &mut World, roughness: Roughness) -> Result<(), Viola
             return Err(violation!("a calm cluster keeps its leader: {leader} lost office"));
         }
         times.push(time.ok_or("a calm cluster writes quickly: a write has not succeeded")?);
-        let tables = world.process(leader).ok_or("the leader runs")?.tables();
-        let is_down = |id: &String| tables.get::<Node>(id).is_some_and(|node| node.is_down());
-        if let Some(id) = world.workers.values().map(|worker| worker.node_id()).find(is_down) {
-            return Err(violation!("a calm cluster keeps its nodes: {id} is down"));
+        if let Some(id) = unready_worker(world) {
+            return Err(violation!("a calm cluster keeps its nodes: {id} is not ready"));
         }
     }
     times.sort_unstable();
     let median = times[times.len() / 2];
-    if median > roughness.round_trip * 3 / 2 + roughness.flush + STEP * 3 {
+    // With a bare majority, most writes wait behind some lost packet on the only link.
+    if median > roughness.round_trip * 2 + roughness.flush + STEP * 3 {
         return Err(violation!("a calm cluster writes quickly: {median:?} with {roughness:?}"));
     }
     Ok(())
+}
+
+/// Stops as many followers as the group can spare, so that the leader depends on every remaining link.
+fn leave_bare_majority(world: &mut World, leader: u64) {
+    let voters = world.process(leader).map(|process| process.status().voters).unwrap_or_default();
+    let spare = voters.len().saturating_sub(1) / 2;
+    for follower in voters.into_iter().map(machine_of).filter(|id| *id != leader).take(spare) {
+        world.restart_manager(follower, true, CALM_TIME);
+    }
+}
+
+/// A worker that is not ready, according to the leader.
+fn unready_worker(world: &mut World) -> Option<String> {
+    let tables = world.leader().and_then(|id| world.process(id))?.tables();
+    let is_unready =
+        |id: &String| tables.get::<Node>(id).is_some_and(|node| node.state() != State::Ready);
+    world.workers.values().map(Worker::node_id).find(is_unready)
 }
 
 /// How long the commit of an entry takes. `None` if it fails.
