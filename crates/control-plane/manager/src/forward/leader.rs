@@ -235,7 +235,7 @@ impl Leaders {
                     return Some(format!("{name} ({addr}, its disk is stuck)"));
                 }
                 let answers = member.raft_id == own
-                    || health::check(&self.group.materials, &addr, probe_max).await.is_ok();
+                    || health::answers(&self.group.materials, &addr, probe_max).await;
                 (!answers).then(|| format!("{name} ({addr})"))
             }
         });

@@ -1,17 +1,46 @@
 //! Checks through the Health service whether another manager is serving.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use swarm_ca::TlsMaterials;
+use swarm_proto::Channel;
 use swarm_proto::v1::HealthCheckRequest;
 use swarm_proto::v1::health_check_response::ServingStatus;
 use swarm_proto::v1::health_client::HealthClient;
-use swarm_transport::Credentials;
+use swarm_transport::{Answering, Credentials};
+use tokio::time::{sleep, sleep_until};
 use tonic::Status;
 
 /// The start of SwarmKit's error for a new member that does not answer.
 pub(super) const UNREACHED: &str =
     "could not connect to prospective new cluster member using its advertised address";
+
+/// A check on a new connection takes three round trips. The others allow for a lost packet.
+const CHECK_ROUND_TRIPS: u32 = 6;
+/// How precisely the time for TCP's handshake is measured.
+const ACCEPT_POLL: Duration = Duration::from_millis(10);
+
+/// Whether the manager at `addr` answers within `limit`. A manager that turns out to be distant gets more time, since the
+/// caller may not have measured the link yet.
+pub(crate) async fn answers(materials: &TlsMaterials, addr: &str, limit: Duration) -> bool {
+    let credentials = Credentials::Member(materials.clone());
+    let Ok((channel, answering)) = swarm_transport::connect_raft(addr, credentials) else {
+        return false;
+    };
+    ask(channel, expiry(&answering, limit)).await.is_ok()
+}
+
+/// Completes after `limit`, or after several times as long as the other machine took to accept the connection.
+async fn expiry(answering: &Answering, limit: Duration) {
+    let began = Instant::now();
+    while !answering.has_accepted() {
+        if began.elapsed() >= limit {
+            return;
+        }
+        sleep(ACCEPT_POLL).await;
+    }
+    sleep_until((began + limit.max(began.elapsed() * CHECK_ROUND_TRIPS)).into()).await;
+}
 
 /// Checks whether the Raft service at `addr` is serving.
 ///
@@ -24,10 +53,17 @@ pub(crate) async fn check(
 ) -> Result<(), Status> {
     let channel = swarm_transport::connect(addr, Credentials::Member(materials.clone()))
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    ask(channel, sleep(limit)).await
+}
+
+async fn ask(channel: Channel, expiry: impl Future<Output = ()>) -> Result<(), Status> {
     let mut client = HealthClient::new(channel);
     let request = HealthCheckRequest { service: "Raft".to_owned() };
-    let answer = tokio::time::timeout(limit, client.check(request)).await;
-    let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+    let answer = tokio::select! {
+        biased;
+        answer = client.check(request) => answer,
+        () = expiry => Err(Status::deadline_exceeded("no answer in time")),
+    };
     let answer = answer.map_err(|status| {
         Status::new(status.code(), format!("{UNREACHED}: {}", swarm_ca::rpc_error_text(&status)))
     })?;
