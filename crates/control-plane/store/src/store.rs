@@ -67,6 +67,8 @@ struct Pending {
     tables: Tables,
     changes: Arc<[Change]>,
     answer: oneshot::Sender<Result<(), Error>>,
+    /// Refusals that rest on this transaction, and so wait for its commit.
+    dependents: Vec<oneshot::Sender<()>>,
     /// Used only for metrics.
     proposed: Instant,
 }
@@ -142,7 +144,7 @@ impl Store {
     }
 
     /// Like [`Store::update`], but limits the size of the change: for client requests, which have no limit of their
-    /// own.
+    /// own. A refusal waits until the state that it rests on is committed, since that state may never come to be.
     ///
     /// # Errors
     /// Those of [`Store::update`], and [`Error::TooLarge`].
@@ -150,12 +152,25 @@ impl Store {
         &self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
     ) -> Result<R, E> {
+        let mut grounds = None;
         let bounded = |transaction: &mut Transaction<'_>| {
-            let result = transact(transaction)?;
+            let result =
+                transact(transaction).inspect_err(|_| grounds = self.commit_of_pending())?;
             transaction.check_client_limit()?;
             Ok(result)
         };
-        self.update(bounded).await
+        let outcome = self.update(bounded).await;
+        if let Some(grounds) = grounds {
+            grounds.await.map_err(|_| Error::NotLeader)?;
+        }
+        outcome
+    }
+
+    /// Reports when everything proposed so far is committed, and fails if it is dropped. `None` if nothing is pending.
+    fn commit_of_pending(&self) -> Option<oneshot::Receiver<()>> {
+        let (sender, committed) = oneshot::channel();
+        self.pending().back_mut()?.dependents.push(sender);
+        Some(committed)
     }
 
     /// Like [`Store::propose`], but queues async callers in order, so that they don't block a thread while they wait
@@ -208,6 +223,7 @@ impl Store {
             tables: tables.clone(),
             changes: changes.clone(),
             answer,
+            dependents: Vec::new(),
             proposed,
         });
         if let Err(error) = self.shared.proposer.propose(Proposal { ticket, body }) {
@@ -237,6 +253,9 @@ impl Store {
         drop(pending);
         // The caller may be gone; its write is committed regardless.
         let _ = first.answer.send(Ok(()));
+        for dependent in first.dependents {
+            let _ = dependent.send(());
+        }
     }
 
     /// The log has committed an entry that this store did not propose: another leader's, or one from before a restart.

@@ -158,6 +158,25 @@ async fn lost_leadership_drops_uncommitted_writes() {
 }
 
 #[tokio::test]
+async fn a_client_is_refused_only_because_of_a_committed_write() {
+    for (is_committed, expect) in
+        [(true, "name conflicts with an existing object"), (false, "node is not the leader")]
+    {
+        let store = Store::new(Arc::new(Recorder::default()));
+        store.became_leader(1);
+        store.propose(|tx| tx.create(service("1", "a"))).expect("proposed");
+        let mut second = std::pin::pin!(store.update_for_client(|tx| tx.create(service("2", "a"))));
+        assert_eq!((&mut second).now_or_never(), None);
+        if is_committed {
+            store.committed(1);
+        } else {
+            store.lost_leadership();
+        }
+        assert_eq!(second.await.expect_err("refused").to_string(), expect);
+    }
+}
+
+#[tokio::test]
 async fn the_feed_returns_the_changes_of_others_once() {
     let store = ImmediateProposer::store();
     store.attach_feed();
