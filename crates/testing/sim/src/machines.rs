@@ -116,7 +116,7 @@ impl World {
             if matches!(error, RaftError::Log(_)) {
                 machine.disk.crash(&mut self.env.random);
                 machine.is_up = false;
-                self.env.note(format_args!("manager {id} cannot start: {error}"));
+                self.env.note(format_args!("manager {id} cannot start: {error:?}"));
                 return self.after(Duration::from_secs(1), Event::StartMachine { machine: id });
             }
             let what = violation!("members can restart: {id} cannot: {error:?}");

@@ -18,9 +18,10 @@ const HEADER_BYTES: usize = 64;
 /// The suffix of unfinished files.
 const UNFINISHED: &str = ".tmp";
 
-/// Copies a directory's files. Files that disappear meanwhile were no longer needed.
+/// Copies a directory's files. Files that disappear meanwhile were no longer needed. The log removes its oldest
+/// segments first, on another thread, so the copy begins with the newest and has no gap.
 pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    names(from)?.iter().try_for_each(|name| match fs::copy(from.join(name), to.join(name)) {
+    names(from)?.iter().rev().try_for_each(|name| match fs::copy(from.join(name), to.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     })
