@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use swarm_proto::Channel;
-use swarm_store::Store;
+use swarm_store::{Store, Tables};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
@@ -53,6 +53,11 @@ impl Reception {
 
     /// Whether this node is a manager of a swarm that has, or has had, users.
     pub fn has_users(&self) -> bool {
-        self.store.lock().as_ref().is_some_and(|store| users::are_in_use(&store.view()))
+        self.tables().is_some_and(|tables| users::are_in_use(&tables))
+    }
+
+    /// The committed state of the manager that runs, if any.
+    pub fn tables(&self) -> Option<Tables> {
+        self.store.lock().as_ref().map(Store::view)
     }
 }

@@ -39,6 +39,7 @@ use swarm_store::{Object, Store};
 use swarm_transport::{Authorizer, local_as};
 use tonic::{Request, Status};
 
+use crate::images::Images;
 use crate::timing::Measurements;
 pub(crate) use ca_config::check_new_roots;
 pub(crate) use ca_config::external_urls;
@@ -54,6 +55,7 @@ pub struct Control {
     /// This node's certificate for external CAs.
     materials: Option<TlsMaterials>,
     measurements: Option<Measurements>,
+    images: Option<Images>,
 }
 
 impl Control {
@@ -66,7 +68,7 @@ impl Control {
         let tables = store.clone();
         let authorizer =
             Authorizer::new(cluster_id).judging_by(move |id| standing(&tables.view(), id));
-        Self { store, authorizer, membership, materials: None, measurements: None }
+        Self { store, authorizer, membership, materials: None, measurements: None, images: None }
     }
 
     /// Uses this node's certificate to check that external CAs are reachable before the cluster depends on them.
@@ -78,6 +80,11 @@ impl Control {
     /// Adds these measurements to lists of nodes.
     pub(crate) fn reporting(self, measurements: Measurements) -> Self {
         Self { measurements: Some(measurements), ..self }
+    }
+
+    /// Looks for the images of services among the builds that the managers have reported.
+    pub(crate) fn finding_builds_in(self, images: Images) -> Self {
+        Self { images: Some(images), ..self }
     }
 
     /// A channel for callers in this process, with the manager's identity.

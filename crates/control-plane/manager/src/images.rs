@@ -84,6 +84,15 @@ impl Images {
         self.shared.state.lock().tracker.may_read(reader_id, holder_id, image_id)
     }
 
+    /// The managers' newest build of this name, or their image with this ID.
+    pub(crate) async fn find(&self, reference: &str) -> Build {
+        let deadline = Instant::now() + MANAGERS_WAIT_MAX;
+        while Instant::now() < deadline && self.awaits_managers() {
+            tokio::time::sleep(MANAGERS_RECHECK).await;
+        }
+        self.shared.state.lock().tracker.find_build(&self.store.view(), reference)
+    }
+
     async fn answer(&self) {
         loop {
             let began = Instant::now();
@@ -208,13 +217,7 @@ impl images_server::Images for Images {
         request: Request<FindBuildRequest>,
     ) -> Result<Response<Build>, Status> {
         authorizer(&self.store.view())?.require_caller(&request, &[Role::Manager])?;
-        let deadline = Instant::now() + MANAGERS_WAIT_MAX;
-        while Instant::now() < deadline && self.awaits_managers() {
-            tokio::time::sleep(MANAGERS_RECHECK).await;
-        }
-        let reference = &request.get_ref().reference;
-        let found = self.shared.state.lock().tracker.find_build(&self.store.view(), reference);
-        Ok(Response::new(found))
+        Ok(Response::new(self.find(&request.get_ref().reference).await))
     }
 
     async fn locate(

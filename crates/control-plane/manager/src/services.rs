@@ -85,7 +85,8 @@ impl Services {
         Self {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())
-                .reporting(measurements.clone()),
+                .finding_builds_in(images.clone())
+.reporting(measurements.clone()),
             measurements,
             load: LoadService {
                 store: store.clone(),

@@ -179,6 +179,11 @@ pub trait Cluster: Send + Sync {
         false
     }
 
+    /// Whether a service can be sent to any leader without asking that leader for the managers' builds first.
+    fn accepts_partial_lookups(&self) -> bool {
+        false
+    }
+
     /// Connects to the API of a manager, for a task on this worker that has the read-only socket.
     async fn connect_to_manager(&self) -> Result<Box<dyn swarm_http_client::Stream>, ClusterError> {
         Err(refusal::worker())

@@ -11,13 +11,14 @@ use bollard_stubs::models::{DistributionInspect, ImageInspect, OciDescriptor};
 use http::HeaderMap;
 use swarm_docker_values::reference::Reference;
 use swarm_docker_values::timestamp;
+use swarm_proto::builds::Found;
 use swarm_proto::images::{Build, FindBuildRequest};
 use swarm_proto::v1::image_lookup::Registry;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{ContainerSpec, ImageLookup, ListServicesRequest, LocalImage, Platform};
 use tonic::Code;
 
-use crate::distribution::lookup::{Failure, ask, verdict};
+use crate::distribution::lookup::{Resolved, ask, verdict};
 use crate::engine_backend::lookup::LookupFault;
 use crate::error::ApiError;
 use crate::http::client::is_docker;
@@ -30,26 +31,16 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// lookup, or a distant registry could never deploy.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the managers have under a name.
-#[derive(Default)]
-struct Found {
-    /// Its ID is empty if it has come from a registry.
-    image: Option<LocalImage>,
-    /// See `ImageLookup`.
-    is_incomplete: bool,
-    is_pulled: bool,
-    /// The hostnames of the managers that could not be asked.
-    silent_managers: Vec<String>,
-}
-
 /// What a client means by an image that has no registry's digest.
 struct Meaning {
     /// The image without an ID.
     name: String,
     found: Found,
-    /// The client's lookup of the name, if it has made one.
-    failure: Option<Failure>,
+    /// Why the client's lookup of the name has failed, if it has made one.
+    failure: Option<LookupFault>,
     is_by_id: bool,
+    /// `found` has only this manager's image, and the leader adds those of the others.
+    is_partial: bool,
 }
 
 /// What the client should know about the image that it has named.
@@ -75,7 +66,12 @@ pub(crate) async fn describe(
     }
     let image = match name.split_once('@') {
         Some((_, id)) => with_id(state, id).await?,
-        None => find(state, name).await.image.filter(|image| !image.id.is_empty())?,
+        None => {
+let found = find(state, name).await;
+let image = found.image.clone().filter(|image| !image.id.is_empty())?;
+state.resolved_lookups.note(name, Resolved::Build(found), Instant::now());
+image
+}
     };
     let descriptor = OciDescriptor {
         media_type: Some(CONFIG_TYPE.to_owned()),
@@ -94,7 +90,7 @@ pub(crate) async fn offer(
     current: Option<&ContainerSpec>,
     headers: &HeaderMap,
 ) -> Caveats {
-    let Some(Meaning { name, found, failure, is_by_id }) =
+    let Some(Meaning { name, found, failure, is_by_id, is_partial }) =
         interpret(state, &container.image, current).await
     else {
         return Caveats::default();
@@ -105,9 +101,10 @@ pub(crate) async fn offer(
         is_by_id,
         is_incomplete: found.is_incomplete,
         is_pulled: found.is_pulled,
+is_partial,
         ..ImageLookup::default()
     };
-    let mut fault = failure.map(|failure| failure.fault);
+    let mut fault = failure;
     lookup.set_registry(fault.map_or(Registry::NotAsked, verdict));
     // The `docker` command sends a bare tag without a lookup only if the user has said not to ask the registry.
     let may_ask = !is_by_id && (lookup.wants_digest || !is_docker(headers));
@@ -172,8 +169,13 @@ async fn interpret(
 ) -> Option<Meaning> {
     let Some((name, id)) = sent.split_once('@') else {
         let failure = state.failed_lookups.take(sent, Instant::now());
-        let found = find(state, sent).await;
-        return Some(Meaning { name: sent.to_owned(), found, failure, is_by_id: false });
+        let is_partial = state.cluster.accepts_partial_lookups();
+        let found = if is_partial {
+            Found { image: own_image(state, sent).await, ..Found::default() }
+        } else {
+            find(state, sent).await
+        };
+        return Some(Meaning { name: sent.to_owned(), found, failure, is_by_id: false, is_partial });
     };
     // The user has typed the digest if the client has looked it up, and not the bare name.
     let is_typed = state.failed_lookups.take(sent, Instant::now()).is_some();
@@ -182,18 +184,20 @@ async fn interpret(
         return None;
     }
     let failure = if is_typed { None } else { state.failed_lookups.take(name, Instant::now()) };
-    let mut found = find(state, name).await;
-    let named = found.image.take().filter(|image| image.id == id);
+    let has_id = |image: &LocalImage| image.id == id;
+    let (mut found, by_id) = match state.resolved_lookups.take(name, Instant::now()) {
+        Some(Resolved::Registry(digest)) if digest == id => return None,
+        Some(Resolved::Build(found)) if failure.is_some() && found.image.iter().any(has_id) => (found, None),
+        _ => tokio::join!(find(state, name), with_id(state, id)),
+    };
+    let named = found.image.take().filter(has_id);
     let is_by_id = is_typed || (failure.is_none() && named.is_none());
     // The name may have moved to another build since the client has asked.
-    let image = match named {
-        Some(image) => Some(image),
-        None => with_id(state, id).await,
-    };
+    let image = named.or(by_id);
     // After a failed lookup, the digest is an ID even if the leader has fallen silent since it named it.
     let is_id = image.is_some() || (failure.is_some() && found.is_incomplete);
     found.image = image.map(|image| LocalImage { is_requested: true, ..image });
-    is_id.then(|| Meaning { name: name.to_owned(), found, failure, is_by_id })
+    is_id.then(|| Meaning { name: name.to_owned(), found, failure, is_by_id, is_partial: false })
 }
 
 /// Whether a service gets a name whose registry may have an image, although its lookup has failed. If the service has
@@ -240,22 +244,9 @@ async fn ask_registry(
 /// The image that got the name last, on this manager or on another one.
 async fn find(state: &ApiState, name: &str) -> Found {
     let own = own_image(state, name).await;
-    let Ok(mut build) = ask_leader(state, name).await else {
-        return Found { image: own, is_incomplete: true, ..Found::default() };
-    };
-    // The leader hears of this manager's changes a moment later, so a tie goes to the image here.
-    let others_nanos = build.tagged_at_nanos.max(build.lost_at_nanos);
-    let is_newest = |own: &LocalImage| {
-        own.tagged_at_nanos >= others_nanos || (own.id == build.id && build.lost_at_nanos == 0)
-    };
-    let own = own
-        .filter(is_newest)
-        .map(|own| LocalImage { tagged_at_nanos: own.tagged_at_nanos.max(others_nanos), ..own });
-    Found {
-        is_incomplete: own.is_none() && build.lost_at_nanos > 0,
-        is_pulled: build.is_pulled,
-        silent_managers: std::mem::take(&mut build.silent_managers),
-        image: own.or_else(|| of_other_manager(build)),
+    match ask_leader(state, name).await {
+        Ok(build) => Found::new(own, build),
+        Err(LeaderSilent) => Found { image: own, is_incomplete: true, ..Found::default() },
     }
 }
 
@@ -268,7 +259,7 @@ pub(crate) async fn build_id(state: &ApiState, name: &str) -> Option<String> {
 async fn with_id(state: &ApiState, id: &str) -> Option<LocalImage> {
     let image = match own_image(state, id).await {
         Some(image) => Some(image),
-        None => of_other_manager(ask_leader(state, id).await.ok()?),
+        None => ask_leader(state, id).await.ok()?.into_image(),
     };
     image.filter(|image| image.id == id)
 }
@@ -305,15 +296,6 @@ async fn ask_leader(state: &ApiState, reference: &str) -> Result<Build, LeaderSi
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Build::default()),
         Ok(Err(_)) | Err(_) => Err(LeaderSilent),
     }
-}
-
-fn of_other_manager(build: Build) -> Option<LocalImage> {
-    (!build.id.is_empty()).then(|| LocalImage {
-        id: build.id,
-        platform: Some(Platform { architecture: build.architecture, os: "linux".to_owned() }),
-        is_requested: false,
-        tagged_at_nanos: build.tagged_at_nanos,
-    })
 }
 
 /// Whether the image was pulled from the repository of this name, or pushed to it.

@@ -8,7 +8,8 @@ use swarm_proto::v1::GenericResource;
 
 use crate::build::backend::BuildBackend;
 use crate::cluster::Cluster;
-use crate::distribution::lookup::FailedLookups;
+use crate::distribution::lookup::{RecentLookups, Resolved};
+use crate::engine_backend::lookup::LookupFault;
 use crate::engine_backend::EngineBackend;
 use crate::networks::global::GlobalNetworks;
 use crate::plugins::backend::PluginBackend;
@@ -62,7 +63,8 @@ pub struct ApiState {
     /// The networks in the cluster store, if the daemon has one.
     pub global: Option<Arc<dyn GlobalNetworks>>,
     pub(crate) lost_execs: LostExecs,
-    pub(crate) failed_lookups: FailedLookups,
+    pub(crate) failed_lookups: RecentLookups<LookupFault>,
+    pub(crate) resolved_lookups: RecentLookups<Resolved>,
     /// This node's managed plugins, if its engine has them.
     pub plugins: Option<Arc<dyn PluginBackend>>,
     /// This node's builder, if its engine has one.
@@ -90,7 +92,8 @@ impl ApiState {
             audit_log: None,
             last_state: None,
             lost_execs: LostExecs::default(),
-            failed_lookups: FailedLookups::default(),
+            failed_lookups: RecentLookups::default(),
+ resolved_lookups: RecentLookups::default(),
         }
     }
 }

@@ -101,6 +101,12 @@ impl Cluster for NodeCluster {
         self.reception.has_users()
     }
 
+    fn accepts_partial_lookups(&self) -> bool {
+        self.reception.tables().is_some_and(|tables| {
+            !tables.iter::<swarm_proto::v1::Node>().any(|node| node.may_ignore_partial_lookups())
+        })
+    }
+
     async fn connect_to_manager(&self) -> Result<Box<dyn Stream>, ClusterError> {
         let stream = self.node.connect_to_api().await.map_err(|error| to_api_error(&error))?;
         Ok(Box::new(stream))

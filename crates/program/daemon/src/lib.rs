@@ -353,6 +353,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             allows_privileged: flags.allow_service_privileged,
             allowed_devices: flags.allow_service_devices.clone(),
             shares_images: true,
+            completes_lookups: true,
             delays_stops: true,
             ..TaskPolicy::default()
         },

@@ -6,6 +6,7 @@
 //! `network` give those objects their accessors. Field numbers are SwarmKit's; our own fields start at 15001, and
 //! SwarmKit's decoders skip them. Mirrors SwarmKit's package `api`.
 
+pub mod builds;
 pub mod channel;
 pub mod codec;
 pub mod id;

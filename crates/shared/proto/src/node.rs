@@ -99,6 +99,12 @@ impl Node {
             || self.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager)
     }
 
+    /// Whether the node may become a leader that knows the managers' builds, but does not complete a partial lookup.
+    pub fn may_ignore_partial_lookups(&self) -> bool {
+        let is_older = |policy: &TaskPolicy| policy.shares_images && !policy.completes_lookups;
+        self.may_lead() && (self.description.is_none() || self.task_policy().is_some_and(is_older))
+    }
+
     /// Whether the node is a stock engine that may lead.
     pub fn is_stock_manager(&self) -> bool {
         self.may_lead() && self.is_stock_engine()

@@ -9,16 +9,32 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use swarm_image_tracker::{named_images, tag_of};
 use swarm_orchestrator::replaces_tasks;
+use swarm_proto::builds::Found;
 use swarm_proto::v1::task_spec::Runtime;
 use swarm_proto::v1::{
     ContainerSpec, ImageLookup, LocalImage, NamedImage, Service, ServiceSpec, image_lookup,
 };
 use swarm_store::Tables;
 
+use super::Control;
 use choice::{Dated, Image, Occasion, Question, Registry, Warning, choose};
 
 /// How many names of its image a service remembers. A rollback needs two, and pipelines may use a new one each time.
 const NAMES_MAX: usize = 4;
+
+/// Adds the other managers' builds to the findings in `spec`, if the client's manager has left that to the leader to save
+/// a round trip.
+pub(super) async fn complete_lookup(control: &Control, spec: &mut ServiceSpec) {
+    if let Some(images) = &control.images
+        && let Some(sent) = container_mut(spec)
+        && let Some(lookup) = sent.image_lookup.as_mut().filter(|lookup| lookup.is_partial)
+    {
+        let found = Found::new(sent.local_image.take(), images.find(&sent.image).await);
+        sent.local_image = found.image;
+        lookup.is_incomplete = found.is_incomplete;
+        lookup.is_pulled = found.is_pulled;
+    }
+}
 
 /// Replaces the findings in `spec` with the decision, and returns a warning for the client. `service` still has the
 /// specification that `spec` replaces, if any.

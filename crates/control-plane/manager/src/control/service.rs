@@ -53,7 +53,8 @@ pub(super) async fn create(
     control: &Control,
     request: CreateServiceRequest,
 ) -> Result<CreateServiceResponse, Failure> {
-    let spec = request.spec.ok_or_else(invalid_argument)?;
+    let mut spec = request.spec.ok_or_else(invalid_argument)?;
+    local_image::complete_lookup(control, &mut spec).await;
     check_service_spec(&spec, None)?;
     check_own_ports(control, &spec)?;
     let id = new_id();
@@ -103,6 +104,7 @@ pub(super) async fn update(
     let version = request.service_version.ok_or_else(invalid_argument)?;
     let rollback = request.rollback() == Rollback::Previous;
     let mut spec = request.spec.clone().ok_or_else(invalid_argument)?;
+    local_image::complete_lookup(control, &mut spec).await;
     let before = control.store.view().get::<Service>(id).cloned();
     let present = before.as_ref().and_then(|service| service.spec.as_ref());
     if let Some(present) = present {

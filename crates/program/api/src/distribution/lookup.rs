@@ -1,7 +1,8 @@
-//! Asks a registry what a name stands for, and remembers for a moment that a client has got no answer.
+//! Asks a registry what a name stands for, and remembers for a moment what a client was told.
 //!
 //! A client whose lookup has failed sends the bare name next, and so does one that wants no digest. Only the failed
-//! lookup tells them apart.
+//! lookup tells them apart. A client that has got a digest sends that digest next, and the leader need not be asked what
+//! it stands for.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use bollard_stubs::models::DistributionInspect;
 use parking_lot::Mutex;
 use swarm_docker_values::reference::Reference;
+use swarm_proto::builds::Found;
 use swarm_proto::v1::image_lookup::Registry;
 
 use crate::engine_backend::lookup::{LookupError, LookupFault};
@@ -21,17 +23,25 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients send their service right after the lookup. This leaves room for a slow connection.
 const MEMORY: Duration = Duration::from_secs(15);
 /// Far more than the clients that deploy at the same moment.
-const FAILURES_MAX: usize = 256;
+const LOOKUPS_MAX: usize = 256;
 
-/// The lookups that have just failed, and that no request for a service has followed yet. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct FailedLookups(Arc<Mutex<VecDeque<Failure>>>);
+/// The results of recent lookups that no request for a service has followed yet. Clones share them.
+#[derive(Clone)]
+pub(crate) struct RecentLookups<T>(Arc<Mutex<VecDeque<Lookup<T>>>>);
 
-/// A lookup that has given its client no digest.
-pub(crate) struct Failure {
-    pub(crate) fault: LookupFault,
+struct Lookup<T> {
+    result: T,
     key: String,
     at: Instant,
+}
+
+/// The digest that a client has got for a name.
+#[derive(Clone)]
+pub(crate) enum Resolved {
+    /// The digest is a registry's.
+    Registry(String),
+    /// The digest is the ID of a build.
+    Build(Found),
 }
 
 /// Asks the registry on behalf of a client, which waits.
@@ -40,10 +50,15 @@ pub(crate) async fn look_up(
     name: &str,
     auth: &str,
 ) -> Result<DistributionInspect, ApiError> {
-    ask(state, name, auth, LOOKUP_TIMEOUT).await.map_err(|failed| {
+    let found = ask(state, name, auth, LOOKUP_TIMEOUT).await.map_err(|failed| {
         state.failed_lookups.note(name, failed.fault, Instant::now());
         failed.error
-    })
+    })?;
+    if let Some(digest) = found.descriptor.digest.clone() {
+        let tag = name.split_once('@').map_or(name, |(tag, _)| tag);
+        state.resolved_lookups.note(tag, Resolved::Registry(digest), Instant::now());
+    }
+    Ok(found)
 }
 
 /// Asks the registry, and waits for at most `patience`.
@@ -65,22 +80,28 @@ pub(crate) fn verdict(fault: LookupFault) -> Registry {
     if fault == LookupFault::Missing { Registry::LacksTag } else { Registry::Failed }
 }
 
-impl FailedLookups {
-    /// Removes one recent failure for the name, and returns it.
-    pub(crate) fn take(&self, name: &str, now: Instant) -> Option<Failure> {
+impl<T> Default for RecentLookups<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T> RecentLookups<T> {
+    /// Removes the latest result for the name, and returns it.
+    pub(crate) fn take(&self, name: &str, now: Instant) -> Option<T> {
         let key = key(name);
         let mut all = self.0.lock();
-        all.retain(|failure| now < failure.at + MEMORY);
-        let position = all.iter().rposition(|failure| failure.key == key)?;
-        all.remove(position)
+        all.retain(|lookup| now < lookup.at + MEMORY);
+        let position = all.iter().rposition(|lookup| lookup.key == key)?;
+        all.remove(position).map(|lookup| lookup.result)
     }
 
-    fn note(&self, name: &str, fault: LookupFault, at: Instant) {
+    pub(crate) fn note(&self, name: &str, result: T, at: Instant) {
         let mut all = self.0.lock();
-        if all.len() >= FAILURES_MAX {
+        if all.len() >= LOOKUPS_MAX {
             all.pop_front();
         }
-        all.push_back(Failure { fault, key: key(name), at });
+        all.push_back(Lookup { result, key: key(name), at });
     }
 }
 
@@ -94,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_failure_counts_for_one_request_that_follows_soon() {
-        let failures = FailedLookups::default();
+        let failures = RecentLookups::default();
         let now = Instant::now();
         failures.note("shop", LookupFault::Silent, now);
         assert!(failures.take("shop:1", now).is_none());
