@@ -1,5 +1,6 @@
 //! Sends and receives the content of a regular file: its data without the holes, or only the blocks that differ.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt as _;
@@ -17,29 +18,39 @@ use crate::wire::Wire;
 /// The unit in which files are compared and sent.
 const BLOCK_BYTES: u64 = 256 << 10;
 /// How much is compared for each round trip.
-const WINDOW_BYTES: u64 = 256 * BLOCK_BYTES;
+pub(crate) const WINDOW_BYTES: u64 = 256 * BLOCK_BYTES;
 /// Smaller files are sent whole, which is quicker than a round trip.
 pub(crate) const COMPARED_BYTES_MIN: u64 = 4 * BLOCK_BYTES;
 /// A copy fails rather than take the last of a disk, which the node and its other containers need. On a small disk,
 /// a twentieth stays free.
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
-/// Sends the first `entry.size` bytes of a file. If the file has shrunk, the rest is left out.
+/// For the windows of a file that have been compared already, the blocks that the receiver lacks.
+pub(crate) type Compared = HashMap<Range, Vec<Range>>;
+
+/// Sends the first `entry.size` bytes of a file. If the file has shrunk, the rest is left out. `base` is set if
+/// the receiver has an earlier version.
 pub(crate) fn send(
     wire: &mut Wire<impl Read + Write>,
     entry: &Entry,
     file: &File,
-    has_base: bool,
+    mut base: Option<Compared>,
 ) -> Result<()> {
     let mut position = 0;
     while position < entry.size {
         let data = next_data(file, position, entry.size).map_err(at(&entry.path))?;
-        if has_base && data.start > position {
+        if base.is_some() && data.start > position {
             wire.send(Frame::Hole(Range { start: position, end: data.start }))?;
         }
-        if has_base {
+        if let Some(compared) = &mut base {
             for window in parts(data, WINDOW_BYTES) {
-                send_differences(wire, entry, file, window)?;
+                let blocks = match compared.remove(&window) {
+                    Some(blocks) => blocks,
+                    None => compare(wire, entry, file, window)?,
+                };
+                for block in blocks {
+                    send_block(wire, entry, file, block)?;
+                }
             }
         } else {
             for block in parts(data, BLOCK_BYTES) {
@@ -80,9 +91,7 @@ pub(crate) fn receive(
                 )
                 .map_err(at(&entry.path))?;
             }
-            Frame::Compare(range)
-                if is_inside(range) && range.end - range.start <= WINDOW_BYTES =>
-            {
+            Frame::Compare(range) if is_window(range, entry) => {
                 wire.send(Frame::Digests(digests(file, range).map_err(at(&entry.path))?))?;
             }
             Frame::End(()) => return Ok(()),
@@ -91,27 +100,38 @@ pub(crate) fn receive(
     }
 }
 
-fn send_differences(
+/// Whether a sender may ask for the digests of this range.
+pub(crate) fn is_window(range: Range, entry: &Entry) -> bool {
+    range.start < range.end && range.end <= entry.size && range.end - range.start <= WINDOW_BYTES
+}
+
+/// Returns the blocks of a window that the receiver lacks.
+fn compare(
     wire: &mut Wire<impl Read + Write>,
     entry: &Entry,
     file: &File,
     window: Range,
-) -> Result<()> {
+) -> Result<Vec<Range>> {
     // Both sides compute their digests at the same time.
     wire.send(Frame::Compare(window))?;
     wire.flush()?;
     let own = digests(file, window).map_err(at(&entry.path))?;
+    differences(wire, window, &own)
+}
+
+/// Waits for the receiver's digests of a window, and returns the blocks whose `own` digests differ.
+pub(crate) fn differences(
+    wire: &mut Wire<impl Read + Write>,
+    window: Range,
+    own: &[u8],
+) -> Result<Vec<Range>> {
     let theirs = match wire.receive()? {
         Frame::Digests(theirs) if theirs.len() == own.len() => theirs,
         _ => return Err(CopyError::Protocol("no digests")),
     };
     let pairs = own.chunks(Sha256::output_size()).zip(theirs.chunks(Sha256::output_size()));
-    for (block, (own, theirs)) in parts(window, BLOCK_BYTES).zip(pairs) {
-        if own != theirs {
-            send_block(wire, entry, file, block)?;
-        }
-    }
-    Ok(())
+    let blocks = parts(window, BLOCK_BYTES).zip(pairs);
+    Ok(blocks.filter_map(|(block, (own, theirs))| (own != theirs).then_some(block)).collect())
 }
 
 fn send_block(
@@ -128,7 +148,7 @@ fn send_block(
 }
 
 /// The next range with data, from `position` up to `size` at most. If there is none, an empty range at `size`.
-fn next_data(file: &File, position: u64, size: u64) -> io::Result<Range> {
+pub(crate) fn next_data(file: &File, position: u64, size: u64) -> io::Result<Range> {
     let seek = |from: u64, whence| lseek(file, from.cast_signed(), whence).map(i64::cast_unsigned);
     let found = seek(position, Whence::SeekData)
         .and_then(|start| Ok((start, seek(start, Whence::SeekHole)?)));
@@ -145,7 +165,7 @@ fn parts(range: Range, part_bytes: u64) -> impl Iterator<Item = Range> {
     starts.map(move |start| Range { start, end: range.end.min(start + part_bytes) })
 }
 
-fn digests(file: &File, range: Range) -> io::Result<Vec<u8>> {
+pub(crate) fn digests(file: &File, range: Range) -> io::Result<Vec<u8>> {
     let mut digests = Vec::new();
     for block in parts(range, BLOCK_BYTES) {
         digests.extend_from_slice(&Sha256::digest(read(file, block)?));

@@ -36,11 +36,14 @@ pub(crate) enum Frame {
     /// Why the sender gives up.
     #[prost(string, tag = "11")]
     Refusal(String),
+    /// Comes before the answer to a want, and asks for the digests of several wanted files at once.
+    #[prost(message, tag = "12")]
+    Survey(Survey),
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Envelope {
-    #[prost(oneof = "Frame", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Frame", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(crate) frame: Option<Frame>,
 }
 
@@ -126,6 +129,25 @@ pub(crate) struct Time {
 pub(crate) struct Wants {
     #[prost(message, repeated, tag = "1")]
     pub(crate) wants: Vec<Want>,
+    /// Older receivers don't know [`Frame::Survey`].
+    #[prost(bool, tag = "2")]
+    pub(crate) answers_surveys: bool,
+}
+
+/// The receiver answers with one [`Frame::Digests`] for each part.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Survey {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) parts: Vec<Part>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Part {
+    /// The file's position in the listing.
+    #[prost(uint64, tag = "1")]
+    pub(crate) index: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) range: Range,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -163,7 +185,7 @@ pub(crate) struct Data {
     pub(crate) bytes: Vec<u8>,
 }
 
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Message)]
 pub(crate) struct Range {
     #[prost(uint64, tag = "1")]
     pub(crate) start: u64,

@@ -1,14 +1,15 @@
 //! Copies the directory of a volume over a byte stream, in passes that each send only what has changed.
 //!
 //! ```text
-//!  sender ── Listing: the next 1,024 entries, in sorted order ─────────► receiver
+//!  sender ── Listing: the next entries, in sorted order ───────────────► receiver
 //!         ◄─ Wants: those that differ from the previous pass ──────────
 //!         ── for each: Attributes, then Data, Hole or Compare, and End ►
 //! ```
 //!
 //! A pass over a directory that is being written yields no consistent copy, but prepares the final one. An entry is
 //! sent again unless its inode and its time of last change (ctime) are the same as before, which no program can fake.
-//! Of a large file, only the blocks with another SHA-256 are sent again. Each frame has a checksum.
+//! Of a large file, only the blocks with another SHA-256 are sent again, and a survey finds those blocks for many
+//! files in one round trip. Each frame has a checksum.
 //!
 //! Neither side trusts the other or the files: no path or link leads out of the directory. What a side must remember
 //! about each file is on disk, so its memory does not grow with the data. Everything here blocks, and needs root.
@@ -23,6 +24,7 @@ mod merge;
 mod portable;
 mod receive;
 mod send;
+mod survey;
 mod tree;
 mod walk;
 mod wire;

@@ -1,6 +1,6 @@
 //! The receiver's side of a pass. Nobody else writes to its directory.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -16,10 +16,11 @@ use swarm_files::root::through_proc;
 use crate::attributes;
 use crate::content::{self, COMPARED_BYTES_MIN};
 use crate::error::{CopyError, Result, at};
-use crate::frame::{Attributes, Entry, Frame, Want, Wants};
+use crate::frame::{Attributes, Entry, Frame, Survey, Want, Wants};
 use crate::links::Links;
 use crate::manifest::Manifest;
 use crate::merge::Merge;
+use crate::survey::PARTS_MAX;
 use crate::tree::Tree;
 use crate::wire::Wire;
 
@@ -49,6 +50,8 @@ struct Receiver<'a, S> {
     merge: Merge<'a>,
     manifest: Manifest,
     links: Links,
+    /// The regular files that are to be updated, by their positions in the current listing.
+    bases: HashMap<u64, Entry>,
     progress: &'a mut dyn FnMut(u64),
 }
 
@@ -75,7 +78,16 @@ impl Replica {
         let tree = Tree::new(&self.data()).map_err(at(b""))?;
         let manifest = Manifest::open(work).map_err(at(b""))?;
         let links = Links::open(work).map_err(at(b""))?;
-        Receiver { wire, tree: &tree, merge: Merge::new(&tree), manifest, links, progress }.run()
+        Receiver {
+            wire,
+            tree: &tree,
+            merge: Merge::new(&tree),
+            manifest,
+            links,
+            bases: HashMap::new(),
+            progress,
+        }
+        .run()
     }
 }
 
@@ -109,6 +121,7 @@ impl<S: Read + Write> Receiver<'_, S> {
         let mut actions = Vec::new();
         let mut wants = Vec::new();
         let mut linked = HashSet::new();
+        self.bases.clear();
         for (index, entry) in (0..).zip(entries) {
             let own = self.merge.advance(entry)?;
             let is_known = self.manifest.has(entry)?;
@@ -118,9 +131,12 @@ impl<S: Read + Write> Receiver<'_, S> {
             if matches!(action, Action::Replace | Action::Update) {
                 wants.push(Want { index, has_base: action == Action::Update });
             }
+            if action == Action::Update && entry.is_file() {
+                self.bases.insert(index, entry.clone());
+            }
             actions.push(action);
         }
-        self.wire.send(Frame::Wants(Wants { wants }))?;
+        self.wire.send(Frame::Wants(Wants { wants, answers_surveys: true }))?;
         self.wire.flush()?;
         Ok(actions)
     }
@@ -143,7 +159,12 @@ impl<S: Read + Write> Receiver<'_, S> {
     /// Returns false if the sender no longer has the file.
     fn fetch(&mut self, entry: &Entry, action: Action) -> Result<bool> {
         let path = &entry.path;
-        let attributes = match self.wire.receive()? {
+        let mut frame = self.wire.receive()?;
+        if let Frame::Survey(survey) = &frame {
+            self.answer(survey)?;
+            frame = self.wire.receive()?;
+        }
+        let attributes = match frame {
             Frame::Attributes(attributes) => attributes,
             Frame::Gone(()) => return Ok(false),
             _ => return Err(CopyError::Protocol("no attributes")),
@@ -159,6 +180,23 @@ impl<S: Read + Write> Receiver<'_, S> {
         }
         attributes::apply(&handle, entry, &attributes).map_err(at(path))?;
         Ok(true)
+    }
+
+    fn answer(&mut self, survey: &Survey) -> Result<()> {
+        if survey.parts.len() > PARTS_MAX {
+            return Err(CopyError::Protocol("a survey that is too long"));
+        }
+        for part in &survey.parts {
+            let entry =
+                self.bases.get(&part.index).filter(|entry| content::is_window(part.range, entry));
+            let path = &entry
+                .ok_or(CopyError::Protocol("a survey of something else than a wanted file"))?
+                .path;
+            let handle = self.tree.handle(path).map_err(at(path))?;
+            let digests = open(&handle).and_then(|file| content::digests(&file, part.range));
+            self.wire.send(Frame::Digests(digests.map_err(at(path))?))?;
+        }
+        Ok(())
     }
 
     /// Sets the times of the directories that are complete, since each new entry has changed them.

@@ -1,8 +1,9 @@
 //! The sender's side of a pass.
 //!
-//! Each file is opened once, without following a link. Everything else goes through that descriptor, so a container
+//! Each file is opened without following a link. Everything else goes through that descriptor, so a container
 //! can't swap the file for a link or a device between the check and the read.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -16,15 +17,19 @@ use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::unistd::syncfs;
 use swarm_files::root::through_proc;
 
+use crate::content::Compared;
 use crate::error::{CopyError, Result, at, shown};
-use crate::frame::{Entry, Frame, Listing, Time};
+use crate::frame::{Entry, Frame, Listing, Time, Want, Wants};
+use crate::survey::{Candidate, survey};
 use crate::tree::{Tree, is_gone};
 use crate::walk::Walk;
 use crate::wire::Wire;
 use crate::{attributes, content};
 
-/// How many entries are listed for each round trip.
-const LISTING_ENTRIES_MAX: usize = 1024;
+/// The first listing is short, since the receiver is idle until it arrives.
+const FIRST_LISTING_ENTRIES: usize = 1024;
+/// How many entries are listed for each further round trip. Both sides keep them in memory.
+const LISTING_ENTRIES_MAX: usize = 8192;
 /// Keeps a listing of long paths within a frame.
 const LISTING_PATH_BYTES_MAX: usize = 512 << 10;
 /// Two writes within this time may give a file the same ctime, since some file systems store whole seconds.
@@ -44,7 +49,7 @@ pub fn send(wire: &mut Wire<impl Read + Write>, directory: &Path, pass: Pass) ->
     let tree = Tree::new(directory).map_err(at(b""))?;
     let settled_before = settle(&tree, pass).map_err(at(b""))?;
     let mut walk = Walk::new(&tree);
-    let mut entries = list(&mut walk, settled_before)?;
+    let mut entries = list(&mut walk, FIRST_LISTING_ENTRIES, settled_before)?;
     loop {
         wire.send(Frame::Listing(Listing { entries: entries.clone() }))?;
         wire.flush()?;
@@ -52,17 +57,39 @@ pub fn send(wire: &mut Wire<impl Read + Write>, directory: &Path, pass: Pass) ->
             return Ok(());
         }
         // Meanwhile the receiver looks at its own files.
-        let next = list(&mut walk, settled_before)?;
+        let next = list(&mut walk, LISTING_ENTRIES_MAX, settled_before)?;
         let Frame::Wants(wanted) = wire.receive()? else {
             return Err(CopyError::Protocol("no answer to a listing"));
         };
-        for want in wanted.wants {
-            let entry = usize::try_from(want.index).ok().and_then(|index| entries.get(index));
-            let entry = entry.ok_or(CopyError::Protocol("a request for an unlisted file"))?;
-            send_entry(wire, &tree, entry, want.has_base, pass)?;
-        }
+        send_wanted(wire, &tree, &entries, &wanted, pass)?;
         entries = next;
     }
+}
+
+fn send_wanted(
+    wire: &mut Wire<impl Read + Write>,
+    tree: &Tree,
+    entries: &[Entry],
+    wanted: &Wants,
+    pass: Pass,
+) -> Result<()> {
+    let listed = |want: &Want| entries.get(usize::try_from(want.index).ok()?);
+    // A file that can't be opened gets its error when its turn comes.
+    let candidate = |want: &Want| {
+        let entry = listed(want).filter(|entry| want.has_base && entry.is_file())?;
+        let file = open(&reopen(tree, entry).ok()??).ok()?;
+        Some(Candidate { index: want.index, entry, file })
+    };
+    let mut surveyed = HashMap::new();
+    for (position, want) in wanted.wants.iter().enumerate() {
+        let entry = listed(want).ok_or(CopyError::Protocol("a request for an unlisted file"))?;
+        if wanted.answers_surveys && surveyed.is_empty() && want.has_base && entry.is_file() {
+            surveyed = survey(wire, wanted.wants[position..].iter().filter_map(candidate))?;
+        }
+        let base = want.has_base.then(|| surveyed.remove(&want.index).unwrap_or_default());
+        send_entry(wire, tree, entry, base, pass)?;
+    }
+    Ok(())
 }
 
 /// Returns a time such that a file with an earlier ctime gets a new one with its next write.
@@ -79,10 +106,10 @@ fn settle(tree: &Tree, pass: Pass) -> io::Result<Time> {
     Ok(Time { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos() })
 }
 
-fn list(walk: &mut Walk<'_>, settled_before: Time) -> Result<Vec<Entry>> {
+fn list(walk: &mut Walk<'_>, entries_max: usize, settled_before: Time) -> Result<Vec<Entry>> {
     let mut entries = Vec::new();
     let mut path_bytes = 0;
-    while entries.len() < LISTING_ENTRIES_MAX
+    while entries.len() < entries_max
         && path_bytes < LISTING_PATH_BYTES_MAX
         && let Some(entry) = walk.next()?
     {
@@ -96,7 +123,7 @@ fn send_entry(
     wire: &mut Wire<impl Read + Write>,
     tree: &Tree,
     entry: &Entry,
-    has_base: bool,
+    base: Option<Compared>,
     pass: Pass,
 ) -> Result<()> {
     let path = &entry.path;
@@ -108,10 +135,7 @@ fn send_entry(
     };
     wire.send(Frame::Attributes(attributes::read(&handle, entry).map_err(at(path))?))?;
     if entry.is_file() {
-        let mut options = File::options();
-        options.read(true).custom_flags(OFlag::O_NOATIME.bits());
-        let file = options.open(through_proc(&handle)).map_err(at(path))?;
-        content::send(wire, entry, &file, has_base)?;
+        content::send(wire, entry, &open(&handle).map_err(at(path))?, base)?;
     }
     if pass == Pass::Final && status(&handle).map_err(at(path))?.version != entry.version {
         return Err(CopyError::Changed(shown(path)));
@@ -126,6 +150,10 @@ fn reopen(tree: &Tree, entry: &Entry) -> io::Result<Option<OwnedFd>> {
         handle => handle?,
     };
     Ok(status(&handle)?.is_same_file(entry).then_some(handle))
+}
+
+fn open(handle: &OwnedFd) -> io::Result<File> {
+    File::options().read(true).custom_flags(OFlag::O_NOATIME.bits()).open(through_proc(handle))
 }
 
 fn status(handle: &OwnedFd) -> io::Result<Entry> {

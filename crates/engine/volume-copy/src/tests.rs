@@ -78,6 +78,59 @@ fn describe(directory: &Path) -> (String, Vec<Attributes>) {
     (shell(directory, script), all)
 }
 
+/// Runs a final pass through a relay, and returns how often the sender has asked for digests. `answers_surveys` is what
+/// the sender hears from the receiver.
+fn count_comparisons(pair: &Pair, answers_surveys: bool) -> usize {
+    fn relay(from: &UnixStream, to: &UnixStream, mut inspect: impl FnMut(&mut Frame)) {
+        let mut input = Wire::new(from);
+        let mut output = Wire::new(to);
+        while let Ok(mut frame) = input.receive() {
+            inspect(&mut frame);
+            output.send(frame).and_then(|()| output.flush()).expect("relayed");
+        }
+        to.shutdown(std::net::Shutdown::Write).expect("closed");
+    }
+    let (sender, to_sender) = UnixStream::pair().expect("sockets");
+    let (receiver, to_receiver) = UnixStream::pair().expect("sockets");
+    let mut comparisons = 0;
+    std::thread::scope(|scope| {
+        scope.spawn(|| send(&mut Wire::new(sender), &pair.source, Pass::Final).expect("sent"));
+        scope.spawn(|| {
+            let mut written = 0;
+            pair.replica
+                .receive(&mut Wire::new(receiver), &mut |bytes| written += bytes)
+                .expect("received");
+            assert!(written < 4 << 20, "unchanged blocks were sent: {written} bytes");
+        });
+        scope.spawn(|| {
+            relay(&to_receiver, &to_sender, |frame| {
+                if let Frame::Wants(wants) = frame {
+                    wants.answers_surveys &= answers_surveys;
+                }
+            });
+        });
+        relay(&to_sender, &to_receiver, |frame| {
+            comparisons += usize::from(matches!(frame, Frame::Survey(_) | Frame::Compare(_)));
+        });
+    });
+    comparisons
+}
+
+#[test]
+fn changed_files_share_a_round_trip_unless_the_receiver_is_older() {
+    for (answers_surveys, expect) in [(true, 1), (false, 11)] {
+        let Some(pair) = Pair::new() else { return };
+        pair.change("for n in $(seq 10); do head -c 2M /dev/urandom > $n; done");
+        pair.pass(Pass::Live).expect("a pass");
+        pair.change(
+            "for n in $(seq 10); do echo new | dd of=$n bs=100K seek=$n conv=notrunc; done
+            echo longer >> 1; truncate -s 1500000 2; echo island | dd of=3 bs=1M seek=9; echo small > 35",
+        );
+        assert_eq!(count_comparisons(&pair, answers_surveys), expect);
+        pair.assert_equal();
+    }
+}
+
 #[test]
 fn everything_arrives_and_later_passes_send_only_changes() {
     let Some(pair) = Pair::new() else { return };
