@@ -6,6 +6,8 @@ use crate::finding::{Finding, Kind, quoted};
 
 /// Docker's words, which our managers use too. A stock manager may only time out.
 const NO_LEADER: [&str; 2] = ["does not have a leader", "context deadline exceeded"];
+/// How that error marks a manager that runs, but can't write its log.
+const STUCK_DISK: &str = "its disk is stuck";
 /// How the daemon's warnings about the number of managers begin. [`quorum`] covers them.
 const EVEN_NUMBER: &str = "Running Swarm ";
 
@@ -18,13 +20,20 @@ pub(super) fn unavailable(info: &Info) -> Finding {
             .because("it has restarted, and the swarm has autolock")
             .remedy("to enter the key", "docker swarm unlock")
     } else if NO_LEADER.iter().any(|words| swarm.error.contains(words)) {
-        finding(format!("{name} can't reach a leader, and so can't show or change the swarm"))
-            .because(swarm.error.split_once("desc = ").map_or(&*swarm.error, |(_code, text)| text))
-            .remedy("on the other managers, to see why", "docker info")
-            .remedy(
-                "only if most managers are lost for good",
-                "docker swarm init --force-new-cluster",
-            )
+        let finding =
+            finding(format!("{name} can't reach a leader, and so can't show or change the swarm"))
+                .because(
+                    swarm.error.split_once("desc = ").map_or(&*swarm.error, |(_code, text)| text),
+                );
+        if swarm.error.contains(STUCK_DISK) {
+            // Such a manager is not lost, and returns by itself when its disk does.
+            return finding
+                .remedy("on a manager whose disk is stuck, to see why", "journalctl --dmesg");
+        }
+        finding.remedy("on the other managers, to see why", "docker info").remedy(
+            "only if most managers are lost for good",
+            "docker swarm init --force-new-cluster",
+        )
     } else {
         finding(format!("node {name} is not connected to its swarm"))
             .because(if swarm.error.is_empty() {
