@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarm_proto::Channel;
 use swarm_proto::endpoints::endpoints_client::EndpointsClient;
+use swarm_proto::id::ID_LENGTH;
 use swarm_proto::images::images_client::ImagesClient;
 use swarm_proto::v1;
 use swarm_proto::v1::control_client::ControlClient;
@@ -109,14 +110,21 @@ macro_rules! finders {
         impl Control { $(
             pub(crate) async fn $find(&self, input: &str) -> Result<v1::$object, ApiError> {
                 let request = v1::$get_request { $id: input.to_owned(), ..Default::default() };
-                if let Some(object) = unless_absent(self.$get(request).await)?.and_then(|r| r.$one) {
-                    return Ok(object);
-                }
                 use $filters as Filters;
                 let names = Filters { names: vec![input.to_owned()], ..Default::default() };
                 let prefixes = Filters { id_prefixes: vec![input.to_owned()], ..Default::default() };
                 let list = |filters| self.$list(v1::$list_request { filters: Some(filters), ..Default::default() });
-                let mut found = list(names).await?.$many;
+                // Each call costs a round trip between managers, and a list reads a whole table. So the list runs at
+                // the same time only if it is likely to be needed.
+                let early_list = async { if input.len() == ID_LENGTH { None } else { Some(list(names.clone()).await) } };
+                let (by_id, by_name) = tokio::join!(self.$get(request), early_list);
+                if let Some(object) = unless_absent(by_id)?.and_then(|r| r.$one) {
+                    return Ok(object);
+                }
+                let mut found = match by_name {
+                    Some(listed) => listed?.$many,
+                    None => list(names).await?.$many,
+                };
                 if found.is_empty() {
                     found = list(prefixes).await?.$many;
                 }

@@ -67,11 +67,11 @@ pub(crate) async fn describe(
     let image = match name.split_once('@') {
         Some((_, id)) => with_id(state, id).await?,
         None => {
-let found = find(state, name).await;
-let image = found.image.clone().filter(|image| !image.id.is_empty())?;
-state.resolved_lookups.note(name, Resolved::Build(found), Instant::now());
-image
-}
+            let found = find(state, name).await;
+            let image = found.image.clone().filter(|image| !image.id.is_empty())?;
+            state.resolved_lookups.note(name, Resolved::Build(found), Instant::now());
+            image
+        }
     };
     let descriptor = OciDescriptor {
         media_type: Some(CONFIG_TYPE.to_owned()),
@@ -101,7 +101,7 @@ pub(crate) async fn offer(
         is_by_id,
         is_incomplete: found.is_incomplete,
         is_pulled: found.is_pulled,
-is_partial,
+        is_partial,
         ..ImageLookup::default()
     };
     let mut fault = failure;
@@ -175,7 +175,13 @@ async fn interpret(
         } else {
             find(state, sent).await
         };
-        return Some(Meaning { name: sent.to_owned(), found, failure, is_by_id: false, is_partial });
+        return Some(Meaning {
+            name: sent.to_owned(),
+            found,
+            failure,
+            is_by_id: false,
+            is_partial,
+        });
     };
     // The user has typed the digest if the client has looked it up, and not the bare name.
     let is_typed = state.failed_lookups.take(sent, Instant::now()).is_some();
@@ -187,7 +193,9 @@ async fn interpret(
     let has_id = |image: &LocalImage| image.id == id;
     let (mut found, by_id) = match state.resolved_lookups.take(name, Instant::now()) {
         Some(Resolved::Registry(digest)) if digest == id => return None,
-        Some(Resolved::Build(found)) if failure.is_some() && found.image.iter().any(has_id) => (found, None),
+        Some(Resolved::Build(found)) if failure.is_some() && found.image.iter().any(has_id) => {
+            (found, None)
+        }
         _ => tokio::join!(find(state, name), with_id(state, id)),
     };
     let named = found.image.take().filter(has_id);

@@ -9,8 +9,8 @@ use swarm_proto::v1::GenericResource;
 use crate::build::backend::BuildBackend;
 use crate::cluster::Cluster;
 use crate::distribution::lookup::{RecentLookups, Resolved};
-use crate::engine_backend::lookup::LookupFault;
 use crate::engine_backend::EngineBackend;
+use crate::engine_backend::lookup::LookupFault;
 use crate::networks::global::GlobalNetworks;
 use crate::plugins::backend::PluginBackend;
 use crate::remote::LostExecs;
@@ -93,7 +93,7 @@ impl ApiState {
             last_state: None,
             lost_execs: LostExecs::default(),
             failed_lookups: RecentLookups::default(),
- resolved_lookups: RecentLookups::default(),
+            resolved_lookups: RecentLookups::default(),
         }
     }
 }

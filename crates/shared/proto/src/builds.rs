@@ -24,9 +24,10 @@ impl Found {
         let is_newest = |own: &LocalImage| {
             own.tagged_at_nanos >= others_nanos || (own.id == build.id && build.lost_at_nanos == 0)
         };
-        let own = own
-            .filter(is_newest)
-            .map(|own| LocalImage { tagged_at_nanos: own.tagged_at_nanos.max(others_nanos), ..own });
+        let own = own.filter(is_newest).map(|own| LocalImage {
+            tagged_at_nanos: own.tagged_at_nanos.max(others_nanos),
+            ..own
+        });
         Self {
             is_incomplete: own.is_none() && build.lost_at_nanos > 0,
             is_pulled: build.is_pulled,

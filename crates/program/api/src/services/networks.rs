@@ -3,10 +3,15 @@
 //! `bridge`, `host` and `none` exist in the cluster as node-local networks with these names. Mirrors moby's
 //! `populateNetworkID`.
 
+use futures::future::join_all;
+
 use crate::control::Control;
 use crate::error::{ApiError, Class};
 use crate::state::ApiState;
 use crate::wire;
+
+/// How many networks are looked up at once, since each lookup costs a round trip between managers.
+const LOOKUPS_MAX: usize = 16;
 
 /// Replaces names, prefixes of IDs and node-local IDs in a specification with the cluster's IDs.
 pub(super) async fn resolve(
@@ -14,8 +19,12 @@ pub(super) async fn resolve(
     control: &Control,
     spec: &mut wire::ServiceSpec,
 ) -> Result<(), ApiError> {
-    for network in &mut spec.task_template.networks {
-        network.target = resolve_one(state, control, &network.target).await?;
+    for networks in spec.task_template.networks.chunks_mut(LOOKUPS_MAX) {
+        let lookups = networks.iter().map(|network| resolve_one(state, control, &network.target));
+        let ids = join_all(lookups).await;
+        for (network, id) in networks.iter_mut().zip(ids) {
+            network.target = id?;
+        }
     }
     Ok(())
 }
