@@ -3,7 +3,7 @@
 //! After any input method, call [`Member::ready`] and execute its commands until it returns none.
 
 use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
-use raft::{RawNode, SnapshotStatus, StateRole, Storage as _};
+use raft::{RawNode, ReadOnlyOption, SnapshotStatus, StateRole, Storage as _};
 
 use super::clock::ElectionClock;
 use super::command::{Command, Persist};
@@ -230,11 +230,25 @@ impl Member {
             // The leader may assume the entries from before the reset.
             message.commit = message.commit.min(self.last().index);
         }
+        if self.is_confirmed_by_reader(&message) {
+            // This option makes the `raft` crate answer at once. No clock is involved.
+            self.raw.raft.read_only.option = ReadOnlyOption::LeaseBased;
+        }
         // Messages from unknown peers or with outdated terms are normal while the group changes. Raft repeats what
         // matters.
         let _ = self.raw.step(message);
+        self.raw.raft.read_only.option = ReadOnlyOption::Safe;
         self.raise_first_term();
         self.set_timeout();
+    }
+
+    /// Whether this is a read by a follower that makes a majority with this leader, so that nobody else must be asked.
+    ///
+    /// The follower ignores an answer from an earlier term than its own. If it accepts the answer, neither of the two
+    /// knew of a later term when the read began, so no later leader had committed anything.
+    fn is_confirmed_by_reader(&self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgReadIndex
+            && self.raw.raft.prs().has_quorum(&[self.id(), message.from].into_iter().collect())
     }
 
     /// Like [`Member::step`], while this member's disk is stuck. The member only keeps track of who leads. It stores
@@ -547,6 +561,11 @@ impl Member {
     /// The index of the last entry known to be committed.
     pub fn committed_index(&self) -> u64 {
         self.raw.raft.raft_log.committed
+    }
+
+    /// The term of the entry at `index`, if the log has it.
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        self.raw.raft.raft_log.term(index).ok().filter(|term| *term != 0)
     }
 
     /// The entries in memory: all that are not compacted.

@@ -15,6 +15,7 @@ use crate::log::{Compact, LogBatch, LogStore, MemoryLog, Position, Recovered};
 use crate::wire::{self, Peer};
 
 mod batches;
+mod reads;
 mod rollback;
 
 /// One member with its disk and its state machine.
@@ -460,24 +461,6 @@ fn a_snapshot_for_one_new_member_is_not_offered_to_the_next() {
     }
     group.all_have(&(0..20).collect::<Vec<_>>());
     assert_eq!(group.hosts[&3].restores, 1);
-}
-
-#[test]
-fn reads_are_confirmed_by_a_majority() {
-    let mut group = Group::of(3);
-    let leader = group.elect();
-    group.propose(leader, 1).expect("leads");
-    let follower = leader % 3 + 1;
-    for id in [leader, follower] {
-        group.member(id).read_index(vec![1]);
-        group.settle();
-        let committed = group.member(leader).committed_index();
-        assert_eq!(group.hosts[&id].reads, [committed]);
-    }
-    group.cut.insert(leader);
-    group.member(leader).read_index(vec![2]);
-    group.tick(3);
-    assert_eq!(group.hosts[&leader].reads.len(), 1, "nobody confirms");
 }
 
 #[test]
