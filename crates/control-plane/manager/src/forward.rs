@@ -4,8 +4,8 @@
 //! Reads that any manager can answer are not forwarded. The manager waits until it has caught up with the leader (Raft
 //! thesis, section 6.4) and answers from its own state, so that no response between managers grows with the cluster.
 //!
-//! A leader may have been paused and replaced in the meantime. Before it answers a read, a majority must confirm that
-//! it is still the leader.
+//! A leader may have been paused and replaced in the meantime. Before it answers a read or refuses a change, a majority
+//! must confirm that it is still the leader.
 //!
 //! This is a middleware for all services. It only looks at a request's path and the current leader, not at messages.
 //! Mirrors SwarmKit's generated `raftproxy`. In addition, a call that a lost leader has certainly not carried out is
@@ -13,6 +13,7 @@
 
 mod answer;
 mod leader;
+mod own;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use swarm_ca::PeerIdentity;
 use swarm_proto::Channel;
@@ -34,6 +36,7 @@ use tracing::debug;
 use answer::Answer;
 pub(crate) use leader::Leaders;
 use leader::{Leader, Other};
+use own::{Deposed, serve};
 
 /// The services that only the leader provides.
 const LEADER_SERVICES: &[&str] = &[
@@ -108,6 +111,32 @@ pub(crate) async fn forward_to_leader(
     request: Request,
     next: Next,
 ) -> Response {
+    if !is_change(request.uri().path()) {
+        return route(&leaders, request, next).await;
+    }
+    let (parts, body) = request.into_parts();
+    let buffered = match buffer(body).await {
+        Ok(buffered) => buffered,
+        Err(status) => return refuse(status),
+    };
+    let mut retries = 0;
+    loop {
+        let request = Request::from_parts(parts.clone(), Body::from(buffered.clone()));
+        let answer = route(&leaders, request, next.clone()).await;
+        if answer.extensions().get::<Deposed>().is_none() || retries == RETRIES_MAX {
+            return answer;
+        }
+        // Only one manager may repeat a call, which is the one that the client has called.
+        if parts.headers.contains_key(REDIRECT) {
+            return refuse_redirect();
+        }
+        retries += 1;
+        // The store learns of a lost leadership a moment before the status shows it, and this waits for the status.
+        leaders.is_confirmed_leader().await;
+    }
+}
+
+async fn route(leaders: &Leaders, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path == LIST_USERS {
         // The list must show a change that was just made. Without a leader, the last state has to do.
@@ -117,7 +146,7 @@ pub(crate) async fn forward_to_leader(
         || (leaders.is_leading() && (!is_query(path) || leaders.is_confirmed_leader().await))
         || (path == ROOT_CERTIFICATE && leaders.knows_cluster())
     {
-        return next.run(request).await;
+        return serve(leaders, request, next).await;
     }
     let wait = leaders.wait_from_now(outlasts_elections(path));
     if is_read(path) && leaders.caught_up().await {
@@ -125,11 +154,9 @@ pub(crate) async fn forward_to_leader(
     }
     let is_join = path == JOIN;
     match leaders.find(wait, None).await {
-        Ok(Leader::Own) => next.run(request).await,
-        Ok(Leader::Other(_)) if request.headers().contains_key(REDIRECT) => {
-            refuse(Status::resource_exhausted(format!("{SECOND_REDIRECT}: this manager follows")))
-        }
-        Ok(Leader::Other(other)) => call_leader(&leaders, other, request, next).await,
+        Ok(Leader::Own) => serve(leaders, request, next).await,
+        Ok(Leader::Other(_)) if request.headers().contains_key(REDIRECT) => refuse_redirect(),
+        Ok(Leader::Other(other)) => call_leader(leaders, other, request, next).await,
         Err(status) if is_join => {
             let answer = next.run(request).await;
             let is_refused = Status::from_header_map(answer.headers()).is_some();
@@ -172,12 +199,29 @@ fn is_query(path: &str) -> bool {
         .is_some_and(|method| method.starts_with("Get") || method.starts_with("List"))
 }
 
+/// Whether the call is a client's change of the cluster's state. Such a call changes nothing if it is refused.
+fn is_change(path: &str) -> bool {
+    (control_method(path).is_some() && !is_query(path)) || service(path) == "swarm.users.v1.Users"
+}
+
 fn control_method(path: &str) -> Option<&str> {
     path.strip_prefix("/docker.swarmkit.v1.Control/")
 }
 
 fn refuse(status: Status) -> Response {
     status.into_http::<Body>().into_response()
+}
+
+fn refuse_redirect() -> Response {
+    refuse(Status::resource_exhausted(format!("{SECOND_REDIRECT}: this manager follows")))
+}
+
+/// Reads a whole request, so that it can be repeated.
+async fn buffer(body: Body) -> Result<Bytes, Status> {
+    match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(_) => Err(Status::resource_exhausted("the request is too large")),
+    }
 }
 
 /// Sends the call to the leader, and retries with the next leader where that is safe.
@@ -190,10 +234,10 @@ async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Ne
             .await
             .unwrap_or_else(|failure| refuse(failure.status));
     }
-    let Ok(buffered) = Limited::new(body, REQUEST_BYTES_MAX).collect().await else {
-        return refuse(Status::resource_exhausted("the request is too large"));
+    let buffered = match buffer(body).await {
+        Ok(buffered) => buffered,
+        Err(status) => return refuse(status),
     };
-    let buffered = buffered.to_bytes();
     let mut other = first;
     let mut retries = 0;
     loop {
@@ -211,7 +255,8 @@ async fn call_leader(leaders: &Leaders, first: Other, request: Request, next: Ne
             Ok(Leader::Own) => {
                 // The caller is connected to this manager directly, so the call is no longer a forwarded one.
                 parts.headers = original_headers;
-                return next.run(Request::from_parts(parts, Body::from(buffered))).await;
+                return serve(leaders, Request::from_parts(parts, Body::from(buffered)), next)
+                    .await;
             }
             Ok(Leader::Other(next_leader)) => other = next_leader,
             Err(status) => return refuse(status),

@@ -86,7 +86,7 @@ impl Services {
             control: Control::new(store.clone(), organization, Some(Arc::new(group.clone())))
                 .asking_external_cas_as(group.materials.clone())
                 .finding_builds_in(images.clone())
-.reporting(measurements.clone()),
+                .reporting(measurements.clone()),
             measurements,
             load: LoadService {
                 store: store.clone(),

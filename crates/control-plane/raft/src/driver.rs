@@ -16,6 +16,7 @@ mod reform;
 mod snapshots;
 mod status;
 mod thread;
+mod undecided;
 mod write;
 mod writer;
 
@@ -25,6 +26,8 @@ pub use node::RaftNode;
 pub use status::{Role, Status, TermBoundary};
 
 use std::time::Duration;
+
+use swarm_store::Fate;
 
 use crate::change::MemberChange;
 use crate::error::RaftError;
@@ -50,8 +53,8 @@ pub enum Leadership {
         /// The index of the last applied entry.
         index: u64,
     },
-    /// This member is no longer the leader. No entry that it submitted and has not applied yet will be reported with
-    /// its ticket.
+    /// This member is no longer the leader. No entry that it submitted and has not applied yet will be applied with
+    /// its ticket. [`StateMachine::decided`] reports what becomes of those.
     Lost,
 }
 
@@ -83,6 +86,12 @@ pub trait StateMachine: Send {
 
     /// Reports a change of leadership.
     fn leadership(&mut self, leadership: Leadership);
+
+    /// Reports the fate of a submission after [`Leadership::Lost`]. A committed entry may not be applied yet.
+    fn decided(&mut self, _ticket: u64, _fate: Fate) {}
+
+    /// Reports that the member has stopped, so that no further fate follows.
+    fn stopped(&mut self) {}
 
     /// Captures the currently applied state. This must be cheap, since the raft thread waits for it. The returned
     /// closure encodes the state on another thread, while more entries are applied.

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use prost::encoding::WireType;
 use swarm_proto::v1::{ClusterSnapshot, RaftMember, Snapshot};
-use swarm_store::{Proposal, ProposeError, Proposer, Store, Tables};
+use swarm_store::{Fate, Proposal, ProposeError, Proposer, Store, Tables};
 use tokio::sync::watch;
 
 use crate::change::MemberChange;
@@ -169,6 +169,14 @@ impl StateMachine for StoreMachine {
             Leadership::Gained { index } => self.store.became_leader(index),
             Leadership::Lost => self.store.lost_leadership(),
         }
+    }
+
+    fn decided(&mut self, ticket: u64, fate: Fate) {
+        self.store.decided(ticket, fate);
+    }
+
+    fn stopped(&mut self) {
+        self.store.abandon_undecided();
     }
 
     fn snapshot(&mut self) -> Capture {

@@ -40,7 +40,7 @@ pub use feed::FeedBatch;
 pub use immediate_proposer::ImmediateProposer;
 pub use loop_driver::{LoopDriver, Rest};
 pub use object::{Kind, Object};
-pub use proposer::{Proposal, ProposeError, Proposer};
+pub use proposer::{Fate, Proposal, ProposeError, Proposer};
 pub use resource_kind::ResourceKind;
 pub use store::Store;
 pub use tables::{Stored, Tables};

@@ -11,6 +11,17 @@ pub struct Proposal {
     pub body: Vec<u8>,
 }
 
+/// What has become of a proposal that was outstanding when its leader lost leadership.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fate {
+    /// A majority has committed it.
+    Committed,
+    /// It will never be committed.
+    Dropped,
+    /// This member can't tell.
+    Unknown,
+}
+
 /// Why a proposal was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {

@@ -1,7 +1,7 @@
 //! The store of a manager: committed tables for readers, proposed tables for the writer, and the transactions in
 //! between.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::feed::Feed;
 use crate::metrics;
 use crate::object::Kind;
-use crate::proposer::{Proposal, Proposer};
+use crate::proposer::{Fate, Proposal, Proposer};
 use crate::tables::Tables;
 use crate::transaction::Transaction;
 use crate::watch::{Commit, Watch, Watchers};
@@ -41,6 +41,8 @@ pub(crate) struct SharedStore {
     /// Async tasks take this before `writer`, so that at most one of the runtime's threads blocks on `writer`.
     turn: tokio::sync::Mutex<()>,
     pending: Mutex<VecDeque<Pending>>,
+    /// By ticket, the clients that wait for the [`Fate`] of a write from an earlier leadership.
+    undecided: Mutex<BTreeMap<u64, oneshot::Sender<Result<(), Error>>>>,
     watchers: Watchers,
     fed: Notify,
     /// The control loops have handled all changes up to this version.
@@ -60,6 +62,18 @@ struct Writer {
     feed: Feed,
 }
 
+/// Reports the commit of a transaction.
+type Receipt = oneshot::Receiver<Result<(), Error>>;
+
+/// Who has asked for a transaction.
+#[derive(Clone, Copy)]
+enum Origin {
+    /// One of the leader's duties, which end with its leadership.
+    Leader,
+    /// A client, which needs the outcome even if the leader changes.
+    Client,
+}
+
 /// A proposed transaction that is not committed yet.
 struct Pending {
     ticket: u64,
@@ -67,6 +81,7 @@ struct Pending {
     tables: Tables,
     changes: Arc<[Change]>,
     answer: oneshot::Sender<Result<(), Error>>,
+    origin: Origin,
     /// Refusals that rest on this transaction, and so wait for its commit.
     dependents: Vec<oneshot::Sender<()>>,
     /// Used only for metrics.
@@ -98,6 +113,7 @@ impl Store {
             writer: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
             pending: Mutex::default(),
+            undecided: Mutex::default(),
             watchers: Watchers::default(),
             fed: Notify::new(),
             settled: watch::Sender::new(0),
@@ -143,27 +159,45 @@ impl Store {
         Ok(result)
     }
 
-    /// Like [`Store::update`], but limits the size of the change: for client requests, which have no limit of their
-    /// own. A refusal waits until the state that it rests on is committed, since that state may never come to be.
+    /// Like [`Store::transact_for_client`], but limits the size of the change, since requests have no limit of their own.
     ///
     /// # Errors
-    /// Those of [`Store::update`], and [`Error::TooLarge`].
+    /// Those of [`Store::transact_for_client`], and [`Error::TooLarge`].
     pub async fn update_for_client<R, E: From<Error>>(
         &self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
     ) -> Result<R, E> {
-        let mut grounds = None;
         let bounded = |transaction: &mut Transaction<'_>| {
-            let result =
-                transact(transaction).inspect_err(|_| grounds = self.commit_of_pending())?;
+            let result = transact(transaction)?;
             transaction.check_client_limit()?;
             Ok(result)
         };
-        let outcome = self.update(bounded).await;
+        self.transact_for_client(bounded).await
+    }
+
+    /// Like [`Store::update`], for a client's request. A refusal waits until the state that it rests on is committed,
+    /// since that state may never come to be. If the leader changes, the write waits for its [`Fate`].
+    ///
+    /// # Errors
+    /// Those of [`Store::update`]. After [`Error::NotLeader`], the write has had no effect, and never will.
+    pub async fn transact_for_client<R, E: From<Error>>(
+        &self,
+        transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let mut grounds = None;
+        let turn = self.shared.turn.lock().await;
+        let proposed = self.propose_as(Origin::Client, |transaction| {
+            transact(transaction).inspect_err(|_| grounds = self.commit_of_pending())
+        });
+        drop(turn);
         if let Some(grounds) = grounds {
             grounds.await.map_err(|_| Error::NotLeader)?;
         }
-        outcome
+        let (result, committed) = proposed?;
+        if let Some(committed) = committed {
+            committed.await.unwrap_or(Err(Error::LeadershipLost))?;
+        }
+        Ok(result)
     }
 
     /// Reports when everything proposed so far is committed, and fails if it is dropped. `None` if nothing is pending.
@@ -181,7 +215,7 @@ impl Store {
     pub async fn propose_in_turn<R, E: From<Error>>(
         &self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
-    ) -> Result<(R, Option<oneshot::Receiver<Result<(), Error>>>), E> {
+    ) -> Result<(R, Option<Receipt>), E> {
         let _turn = self.shared.turn.lock().await;
         self.propose(transact)
     }
@@ -190,11 +224,18 @@ impl Store {
     ///
     /// # Errors
     /// The closure's error; otherwise [`Error::NotLeader`] or [`Error::Log`].
-    #[expect(clippy::type_complexity, reason = "the result and the receiver of its commit")]
     pub fn propose<R, E: From<Error>>(
         &self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
-    ) -> Result<(R, Option<oneshot::Receiver<Result<(), Error>>>), E> {
+    ) -> Result<(R, Option<Receipt>), E> {
+        self.propose_as(Origin::Leader, transact)
+    }
+
+    fn propose_as<R, E: From<Error>>(
+        &self,
+        origin: Origin,
+        transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
+    ) -> Result<(R, Option<Receipt>), E> {
         let mut guard = self.writer();
         let writer = &mut *guard;
         if !writer.leading {
@@ -223,6 +264,7 @@ impl Store {
             tables: tables.clone(),
             changes: changes.clone(),
             answer,
+            origin,
             dependents: Vec::new(),
             proposed,
         });
@@ -317,7 +359,8 @@ impl Store {
         self.shared.fed.notify_one();
     }
 
-    /// This member is no longer the leader: drops proposals that are not committed, and notifies their callers.
+    /// This member is no longer the leader: drops proposals that are not committed, and notifies their callers. Clients
+    /// go on waiting, for [`Store::decided`] or [`Store::abandon_undecided`].
     pub fn lost_leadership(&self) {
         let mut writer = self.writer();
         let dropped: Vec<Pending> = self.pending().drain(..).collect();
@@ -326,9 +369,32 @@ impl Store {
         writer.feed.restart();
         drop(writer);
         for pending in dropped {
-            // The caller may be gone and need no answer.
-            let _ = pending.answer.send(Err(Error::LeadershipLost));
+            match pending.origin {
+                Origin::Client => {
+                    self.shared.undecided.lock().insert(pending.ticket, pending.answer);
+                }
+                Origin::Leader => {
+                    // The caller may be gone and need no answer.
+                    let _ = pending.answer.send(Err(Error::LeadershipLost));
+                }
+            }
         }
+    }
+
+    /// Tells a client what has become of a write that was outstanding at [`Store::lost_leadership`].
+    pub fn decided(&self, ticket: u64, fate: Fate) {
+        let Some(answer) = self.shared.undecided.lock().remove(&ticket) else { return };
+        // The client may be gone.
+        let _ = answer.send(match fate {
+            Fate::Committed => Ok(()),
+            Fate::Dropped => Err(Error::NotLeader),
+            Fate::Unknown => Err(Error::LeadershipLost),
+        });
+    }
+
+    /// Like [`Store::decided`] with [`Fate::Unknown`], for all waiting clients.
+    pub fn abandon_undecided(&self) {
+        self.shared.undecided.lock().clear();
     }
 
     /// Whether this store accepts writes.

@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use swarm_proto::v1::{Annotations, Service, ServiceSpec, Task};
 use swarm_store::{
-    Change, Error, ImmediateProposer, Kind, Object, Proposal, ProposeError, Proposer, Store,
+    Change, Error, Fate, ImmediateProposer, Kind, Object, Proposal, ProposeError, Proposer, Store,
     Stored, Tables,
 };
 
@@ -155,6 +155,28 @@ async fn lost_leadership_drops_uncommitted_writes() {
     store.became_leader(2);
     let seen = store.propose(|tx| Ok::<_, Error>(tx.len::<Service>())).expect("a reader").0;
     assert_eq!(seen, 0);
+}
+
+#[test]
+fn a_client_learns_the_fate_of_its_write_after_a_change_of_leader() {
+    for (fate, expect) in [
+        (Some(Fate::Committed), Ok(())),
+        (Some(Fate::Dropped), Err(Error::NotLeader)),
+        (Some(Fate::Unknown), Err(Error::LeadershipLost)),
+        (None, Err(Error::LeadershipLost)),
+    ] {
+        let store = Store::new(Arc::new(Recorder::default()));
+        store.became_leader(1);
+        let mut write = std::pin::pin!(store.update_for_client(|tx| tx.create(service("1", "a"))));
+        assert_eq!((&mut write).now_or_never(), None);
+        store.lost_leadership();
+        assert_eq!((&mut write).now_or_never(), None);
+        match fate {
+            Some(fate) => store.decided(1, fate),
+            None => store.abandon_undecided(),
+        }
+        assert_eq!(write.now_or_never(), Some(expect));
+    }
 }
 
 #[tokio::test]

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use swarm_e2e::{
-    IMAGE, PATIENCE, await_nodes_as, await_output, can_run, load_image, nodes, services,
-};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use swarm_e2e::{IMAGE, PATIENCE, await_nodes_as, await_output, can_run, load_image, nodes};
 use swarm_testkit::{
     Cluster, Conditions, Daemon, Engine, Flushes, Lab, StockEngine, busybox_image_tar, optional,
     require_command, require_rough_hosts, swarm_binary, wait_until,
@@ -111,11 +111,12 @@ fn a_leader_whose_disk_stays_stuck_hands_over() {
     let other = &cluster[(old + 1) % 3];
     let stuck = cluster[old].host().hold_flushes();
     let start = Instant::now();
-    let mut accepted = Vec::new();
-    // A write that the old leader has begun may be refused, since its outcome is unknown.
+    // The followers commit these writes, which the leader knows although it can't apply them.
+    std::thread::scope(|scope| {
+        scope.spawn(|| write(&cluster[old], "on-the-leader"));
+        write(other, "through-a-follower");
+    });
     let successor = wait_until(PATIENCE, "another leader", || {
-        let name = format!("during{}", start.elapsed().as_millis());
-        accepted.extend(try_create_empty_service(other, &name).then_some(name));
         Some(leader(&cluster, (old + 1) % 3)).filter(|now| *now != old)
     });
     println!("another manager leads after {:.1?}", start.elapsed());
@@ -126,15 +127,37 @@ fn a_leader_whose_disk_stays_stuck_hands_over() {
         (leader(&cluster, old) == successor).then_some(())
     });
     write(&cluster[old], "released");
-    await_output(&cluster[old], &["config", "ls", "--quiet"], |ids| ids.lines().count() == 11);
-    let kept = services(&cluster[old]);
-    assert!(accepted.iter().all(|name| kept.contains(name)), "{accepted:?} in {kept:?}");
+    await_output(&cluster[old], &["config", "ls", "--quiet"], |ids| ids.lines().count() == 13);
     let managers = ["node1", "node2", "node3"].map(|name| format!("{name}: Ready Reachable"));
     await_nodes_as(other, &[&managers[0], &managers[1], &managers[2], "node4: Ready"], |line| {
         line.replace("Leader", "Reachable")
     });
     assert_eq!(leader(&cluster, old), successor);
     assert_eq!(witnesses(other), tasks);
+}
+
+#[test]
+fn a_replaced_leader_passes_on_the_changes_that_reach_it() {
+    if !can_run_rough() {
+        return;
+    }
+    let cluster = Cluster::rough_swarm(Conditions::distant(FAR), 3, 0);
+    write(&cluster[0], "reused");
+    let old = leader(&cluster, 0);
+    let other = (old + 1) % 3;
+    let process = Pid::from_raw(cluster[old].pid().cast_signed());
+    kill(process, Signal::SIGSTOP).expect("paused");
+    cluster[old].host().cut_off();
+    wait_until(PATIENCE, "another leader", || (leader(&cluster, other) != old).then_some(()));
+    cluster[other].docker_line("config rm reused").ok();
+    cluster[old].host().reconnect();
+    // The distance keeps the news from the old leader, which would accept one change and refuse the other.
+    std::thread::scope(|scope| {
+        scope.spawn(|| write(&cluster[old], "fresh"));
+        scope.spawn(|| write(&cluster[old], "reused"));
+        kill(process, Signal::SIGCONT).expect("resumed");
+    });
+    assert_eq!(cluster[other].docker_line("config ls --format {{.Name}}").ok(), "fresh\nreused");
 }
 
 #[test]

@@ -110,7 +110,7 @@ pub(super) async fn remove(
     let id = required(&request.config_id)?;
     control
         .store
-        .update(|transaction| {
+        .transact_for_client(|transaction| {
             let stored = transaction
                 .get::<Config>(id)
                 .ok_or_else(|| Status::not_found(format!("could not find config {id}")))?;

@@ -72,7 +72,7 @@ pub(super) async fn remove(
     request: RemoveNetworkRequest,
 ) -> Result<RemoveNetworkResponse, Failure> {
     let id = required(&request.network_id)?;
-    let removed = control.store.update(|transaction| {
+    let removed = control.store.transact_for_client(|transaction| {
         check_removable(transaction.tables(), id)?;
         Ok::<_, Failure>(transaction.delete::<Network>(id)?)
     });

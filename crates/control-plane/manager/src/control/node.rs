@@ -11,7 +11,7 @@ use swarm_proto::v1::{
     RemoveNodeResponse, Task, TaskState, TaskStatus, UpdateNodeRequest, UpdateNodeResponse,
     issuance_status, list_nodes_request::Filters,
 };
-use swarm_store::{Tables, Transaction};
+use swarm_store::{Error, Tables, Transaction};
 use swarm_tls::certificate_expiry;
 use tonic::Status;
 
@@ -116,7 +116,7 @@ pub(super) async fn remove(
     let id = required(&request.node_id)?;
     let mut is_done = control
         .store
-        .update(|transaction| {
+        .transact_for_client(|transaction| {
             let node = transaction.get::<Node>(id).ok_or_else(|| not_found("node", id))?.clone();
             check_removal(control, &node, request.force)?;
             blacklist(transaction, &node)?;
@@ -125,7 +125,11 @@ pub(super) async fn remove(
         })
         .await?;
     while !is_done {
-        is_done = control.store.update(|transaction| orphan_tasks(transaction, id)).await?;
+        is_done = match control.store.update(|transaction| orphan_tasks(transaction, id)).await {
+            // The node is gone, so the call must not be repeated with the next leader.
+            Err(Failure::Store(Error::NotLeader)) => return Err(Error::LeadershipLost.into()),
+            outcome => outcome?,
+        };
     }
     Ok(RemoveNodeResponse {})
 }

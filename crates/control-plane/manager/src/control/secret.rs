@@ -110,7 +110,7 @@ pub(super) async fn remove(
     let id = required(&request.secret_id)?;
     control
         .store
-        .update(|transaction| {
+        .transact_for_client(|transaction| {
             let stored = transaction
                 .get::<Secret>(id)
                 .ok_or_else(|| Status::not_found(format!("could not find secret {id}")))?;

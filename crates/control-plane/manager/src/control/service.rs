@@ -153,7 +153,8 @@ pub(super) async fn remove(
     request: RemoveServiceRequest,
 ) -> Result<RemoveServiceResponse, Failure> {
     let id = required(&request.service_id)?;
-    let removed = control.store.update(|transaction| transaction.delete::<Service>(id)).await;
+    let removed =
+        control.store.transact_for_client(|transaction| transaction.delete::<Service>(id)).await;
     match removed {
         Err(Error::NotFound { .. }) => Err(not_found("service", id).into()),
         other => Ok(other.map(|()| RemoveServiceResponse {})?),

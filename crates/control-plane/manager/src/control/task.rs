@@ -49,7 +49,8 @@ pub(super) async fn remove(
     request: RemoveTaskRequest,
 ) -> Result<RemoveTaskResponse, Failure> {
     let id = required(&request.task_id)?;
-    let removed = control.store.update(|transaction| transaction.delete::<Task>(id)).await;
+    let removed =
+        control.store.transact_for_client(|transaction| transaction.delete::<Task>(id)).await;
     match removed {
         Err(Error::NotFound { .. }) => Err(not_found("task", id).into()),
         other => Ok(other.map(|()| RemoveTaskResponse {})?),

@@ -86,7 +86,7 @@ pub(super) async fn remove(
     control: &Control,
     request: RemoveVolumeRequest,
 ) -> Result<RemoveVolumeResponse, Failure> {
-    let removed = control.store.update(|transaction| {
+    let removed = control.store.transact_for_client(|transaction| {
         let volume = stored(transaction, &request.volume_id)?;
         if request.force {
             return Ok(transaction.delete::<Volume>(&volume.id)?);

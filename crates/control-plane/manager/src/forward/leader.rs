@@ -101,6 +101,10 @@ impl Leaders {
         self.group.is_leading()
     }
 
+    pub(super) fn term(&self) -> Option<u64> {
+        self.group.node().map(|node| node.watch().borrow().term)
+    }
+
     pub(super) fn knows_cluster(&self) -> bool {
         self.group.store.view().cluster().is_some()
     }

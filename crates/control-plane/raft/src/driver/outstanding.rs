@@ -35,6 +35,14 @@ impl Proposals {
         if *first == position { self.queue.pop_front().map(|(_, waiter)| waiter) } else { None }
     }
 
+    /// The positions and tickets of the state machine's proposals.
+    pub(super) fn tickets(&self) -> impl Iterator<Item = (Position, u64)> {
+        self.queue.iter().filter_map(|(position, waiter)| match waiter {
+            Waiter::Ticket(ticket) => Some((*position, *ticket)),
+            Waiter::Caller(_) => None,
+        })
+    }
+
     /// Fails all proposals because leadership was lost. The state machine is notified separately.
     pub(super) fn fail(&mut self, error: fn() -> RaftError) {
         for (_, waiter) in self.queue.drain(..) {

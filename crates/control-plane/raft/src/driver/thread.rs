@@ -16,6 +16,7 @@ use super::inbox::Input;
 use super::keepalive::Keepalive;
 use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
+use super::undecided::Undecided;
 use super::write::{Purpose, Write};
 use super::writer::Writer;
 use super::{
@@ -44,6 +45,10 @@ const HOLD_MAX: Duration = Duration::from_millis(5);
 /// For how many election timeouts a read waits for a serial leader, whose answer may stand in a long queue.
 const SERIAL_READ_TIMEOUTS: u64 = 20;
 
+/// For how many election timeouts a replaced leader waits to learn the fate of its entries. An election may take several
+/// rounds.
+const UNDECIDED_TIMEOUTS: u64 = 10;
+
 /// A submitted entry that the leader has not appended yet.
 type Submission = (Vec<u8>, u64, u64);
 
@@ -63,6 +68,7 @@ pub(super) struct Driver {
     status: watch::Sender<Status>,
     gauges: Arc<Gauges>,
     proposals: Proposals,
+    undecided: Undecided,
     reads: Reads,
     waiting: VecDeque<Submission>,
     /// The term in which this member is the leader.
@@ -101,6 +107,7 @@ impl Driver {
             status,
             gauges,
             proposals: Proposals::default(),
+            undecided: Undecided::default(),
             reads,
             waiting: VecDeque::new(),
             leading: None,
@@ -281,6 +288,7 @@ impl Driver {
         if self.serving {
             self.machine.leadership(Leadership::Lost);
         }
+        self.machine.stopped();
         self.status.send_modify(|status| {
             status.serving = false;
             status.leader = None;
@@ -395,6 +403,7 @@ impl Driver {
                 || !self.member.is_leader()
                 || !self.serving
             {
+                self.undecided.add_dropped(ticket);
                 continue;
             }
             match self.member.propose(data.clone()) {
@@ -441,6 +450,9 @@ impl Driver {
         });
         // A reader may look at the status as soon as it has its answer.
         self.reads.settle(self.member.applied_index(), self.ticks, self.serving_term());
+        for (ticket, fate) in self.undecided.settle(&self.member, self.ticks) {
+            self.machine.decided(ticket, fate);
+        }
         Ok(())
     }
 
@@ -591,7 +603,13 @@ impl Driver {
         if leading == self.leading {
             return;
         }
-        if self.leading.is_some() {
+        if let Some(term) = self.leading {
+            // A leader that steps down by itself is cut off or has a stuck disk, and won't learn more soon.
+            let timeouts = if self.member.term() > term { UNDECIDED_TIMEOUTS } else { 0 };
+            let deadline = self.ticks + self.election_ticks() * timeouts;
+            for (position, ticket) in self.proposals.tickets() {
+                self.undecided.add(ticket, position, deadline);
+            }
             self.proposals.fail(|| RaftError::LeadershipLost);
         }
         if std::mem::take(&mut self.serving) {
