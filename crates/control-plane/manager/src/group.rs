@@ -9,6 +9,7 @@
 //! Mirrors the gRPC half of SwarmKit's `manager/state/raft`. The crate `raft` implements the algorithm and the log.
 //! `role_manager` reconciles the members with the nodes' roles.
 
+pub(crate) mod broken_streams;
 mod chunks;
 mod connection;
 mod contact;

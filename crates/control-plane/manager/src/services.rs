@@ -36,6 +36,7 @@ use crate::attachments::Attachments;
 use crate::control::Control;
 use crate::forward::{Leaders, forward_to_leader};
 use crate::gate::{Gate, admit};
+use crate::group::broken_streams::require_end;
 use crate::group::{Group, MembershipService, RaftService};
 use crate::health::Health;
 use crate::images::Images;
@@ -138,7 +139,8 @@ impl Services {
         let gate = Gate::new(&identity.organization);
         // The last layer added is the first to see a call.
         let gate = axum::middleware::from_fn_with_state(gate, admit);
-        self.own_routes().into_axum_router().layer(layer).layer(gate).into()
+        let whole = axum::middleware::map_request(require_end);
+        self.own_routes().into_axum_router().layer(layer).layer(gate).layer(whole).into()
     }
 }
 

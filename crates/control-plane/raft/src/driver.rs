@@ -16,6 +16,7 @@ mod reform;
 mod snapshots;
 mod status;
 mod thread;
+mod truncated;
 mod undecided;
 mod write;
 mod writer;
@@ -72,6 +73,11 @@ pub trait StateMachine: Send {
     /// # Errors
     /// If the entry cannot be applied: continuing would make this member differ from the others.
     fn apply(&mut self, entry: Committed<'_>) -> Result<(), MachineError>;
+
+    /// Whether the data of an entry or a snapshot has its end, as far as a cheap check can tell.
+    fn is_whole(&self, _data: &[u8]) -> bool {
+        true
+    }
 
     /// Applies consecutive entries. The states between them need not become visible.
     ///

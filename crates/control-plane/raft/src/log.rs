@@ -76,6 +76,8 @@ pub struct LogBatch<'a> {
     /// If set, resets the log, which continues with this batch's hard state. All that remains of the old log is this
     /// position, up to which the member had acknowledged everything.
     pub reset: Option<Position>,
+    /// Records that position without a reset, for a batch that drops acknowledged entries.
+    pub acknowledged: Option<Position>,
 }
 
 /// How to drop the beginning of the log.
@@ -99,7 +101,7 @@ pub struct Recovered {
     pub compacted: Position,
     /// Every entry after `compacted`.
     pub entries: Vec<Entry>,
-    /// What the member had acknowledged before its log was reset.
+    /// What the member had acknowledged before its log was reset or shortened.
     pub acknowledged: Position,
 }
 

@@ -160,6 +160,11 @@ impl StateMachine for StoreMachine {
         apply_each(self, entries)
     }
 
+    fn is_whole(&self, data: &[u8]) -> bool {
+        // The empty message skips all fields, and fails if one reaches beyond the end.
+        <()>::decode(data).is_ok()
+    }
+
     fn membership(&mut self, _index: u64, change: MemberChange) {
         self.members.change(change);
     }

@@ -59,6 +59,7 @@ struct Written {
     compact: Option<Compact>,
     is_whole: bool,
     reset: Option<Position>,
+    acknowledged: Option<Position>,
 }
 
 /// An open log, as long as its member runs.
@@ -151,6 +152,7 @@ impl Written {
             compact: batch.compact,
             is_whole: batch.is_whole,
             reset: batch.reset,
+            acknowledged: batch.acknowledged,
         }
     }
 
@@ -162,6 +164,7 @@ impl Written {
             compact: self.compact,
             is_whole: self.is_whole,
             reset: self.reset,
+            acknowledged: self.acknowledged,
         }
     }
 }

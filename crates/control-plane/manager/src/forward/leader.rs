@@ -225,9 +225,10 @@ impl Leaders {
         }
     }
 
-    /// The managers that do not answer or whose disks are stuck, by the names that users know.
+    /// The managers that do not answer or can't take part, by the names that users know.
     async fn silent(&self, probe_max: Duration) -> Vec<String> {
-        let own = self.group.node().map_or(0, |node| node.status().id);
+        let RaftStatus { id: own, is_incomplete, .. } =
+            self.group.node().map(swarm_raft::RaftNode::status).unwrap_or_default();
         let tables = self.group.store.view();
         let asked = self.group.members.list().into_iter().map(|member| {
             let node = tables.get::<Node>(&member.node_id).cloned();
@@ -237,6 +238,9 @@ impl Leaders {
                 let name = description.map_or(member.node_id.as_str(), |d| d.hostname.as_str());
                 if self.group.is_stuck(member.raft_id) {
                     return Some(format!("{name} ({addr}, its disk is stuck)"));
+                }
+                if member.raft_id == own && is_incomplete {
+                    return Some(format!("{name} ({addr}, its log is incomplete)"));
                 }
                 let answers = member.raft_id == own
                     || health::answers(&self.group.materials, &addr, probe_max).await;

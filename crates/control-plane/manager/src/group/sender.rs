@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use swarm_proto::raftpb::{Message, MessageType};
-use swarm_proto::v1::StreamRaftMessageRequest;
 use swarm_raft::Outgoing;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
@@ -206,9 +205,7 @@ impl Sender {
         }
         let bytes = chunks.iter().map(Message::encoded_len).sum();
         let limit = time_limit(CHUNKS_TIMEOUT, bytes, self.contact.round_trip());
-        let requests =
-            chunks.into_iter().map(|chunk| StreamRaftMessageRequest { message: Some(chunk) });
-        let call = self.open_connection()?.stream(tokio_stream::iter(requests));
+        let call = self.open_connection()?.stream(chunks);
         timeout(limit, call).await.map_err(|_| no_answer())??;
         self.check_member()?;
         self.note_contact();

@@ -292,8 +292,8 @@ impl Member {
         }
     }
 
-    /// Whether the log was reset and does not yet have everything that it had before.
-    fn is_catching_up(&self) -> bool {
+    /// Whether the log was reset or shortened, and does not yet have everything that it had before.
+    pub fn is_catching_up(&self) -> bool {
         self.last().is_behind(self.acknowledged)
     }
 

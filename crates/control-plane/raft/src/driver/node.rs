@@ -13,6 +13,7 @@ use super::manual::ManualNode;
 use super::reform::{self, Reform};
 use super::snapshots::Snapshots;
 use super::thread::Driver;
+use super::truncated;
 use super::writer::Writer;
 use super::{Capture, RaftConfig, StateMachine, Status, Transport};
 use crate::change::MemberChange;
@@ -99,7 +100,7 @@ impl RaftNode {
         mut machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, Driver, mpsc::Receiver<Input>), RaftError> {
-        let recovered = recover(&config, log.as_mut())?;
+        let recovered = recover(&config, log.as_mut(), machine.as_ref())?;
         if !recovered.snapshot.is_empty() {
             let restored = machine.restore(&recovered.snapshot.data);
             restored.map_err(|error| RaftError::Restore(error.to_string()))?;
@@ -275,8 +276,12 @@ fn answer() -> (Done, oneshot::Receiver<Result<u64, RaftError>>) {
 }
 
 /// Recovers the log, after creating or re-forming the group if requested.
-fn recover(config: &RaftConfig, log: &mut dyn LogStore) -> Result<Recovered, RaftError> {
-    let mut recovered = log.recover()?;
+fn recover(
+    config: &RaftConfig,
+    log: &mut dyn LogStore,
+    machine: &dyn StateMachine,
+) -> Result<Recovered, RaftError> {
+    let mut recovered = truncated::recover(log, machine)?;
     if config.must_have_log && recovered.is_empty() {
         return Err(LogError::Missing { dir: config.dir.clone() }.into());
     }

@@ -63,6 +63,8 @@ pub struct Status {
     pub flush_time: Duration,
     /// Whether its disk is stuck, so that it takes no part in the group.
     pub is_stuck: bool,
+    /// Whether its log lacks entries that it had acknowledged, so that it can't become the leader.
+    pub is_incomplete: bool,
     /// Whether the member has stopped, by request or because of a failure.
     pub stopped: bool,
     /// Why it stopped, if that was not requested: the complete chain of causes.
@@ -124,6 +126,7 @@ impl Status {
             first: member.first_index(),
             last_term: member.last().term,
             patience: member.patience(),
+            is_incomplete: member.is_catching_up(),
             ..Self::default()
         }
     }

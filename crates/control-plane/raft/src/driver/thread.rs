@@ -16,6 +16,7 @@ use super::inbox::Input;
 use super::keepalive::Keepalive;
 use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
+use super::truncated;
 use super::undecided::Undecided;
 use super::write::{Purpose, Write};
 use super::writer::Writer;
@@ -369,6 +370,10 @@ impl Driver {
     }
 
     fn step(&mut self, message: Message) -> Result<(), RaftError> {
+        if truncated::is_carried_by(&message, self.machine.as_ref()) {
+            tracing::debug!(raft.id = message.from, "dropped a message with truncated data");
+            return Ok(());
+        }
         self.member.check_commit(&message)?;
         if self.writer.is_stuck() {
             self.member.step_while_stuck(message);

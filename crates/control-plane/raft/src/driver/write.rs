@@ -53,6 +53,7 @@ impl Write {
             compact: self.compact,
             is_whole: self.is_whole,
             reset: None,
+            acknowledged: None,
         }
     }
 

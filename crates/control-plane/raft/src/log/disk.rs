@@ -87,6 +87,7 @@ impl DiskLog {
             snapshot = Some(SnapshotRef::default());
             batch.compact = Some(Compact { to: Position::default(), all: true });
             batch.is_whole = true;
+            batch.acknowledged = batch.reset;
         }
         let mut body = self.body(tail, batch, snapshot);
         if body.is_empty() {
@@ -119,7 +120,7 @@ impl DiskLog {
         if let Some(state) = batch.hard_state {
             encoder.hard_state(state);
         }
-        if let Some(acknowledged) = batch.reset {
+        if let Some(acknowledged) = batch.acknowledged {
             encoder.acknowledged(acknowledged);
         }
         if let Some(snapshot) = snapshot {
@@ -159,7 +160,7 @@ impl DiskLog {
         if let Some(state) = batch.hard_state {
             segment_index.hard_state = state.clone();
         }
-        if let Some(acknowledged) = batch.reset {
+        if let Some(acknowledged) = batch.acknowledged {
             segment_index.acknowledged = acknowledged;
         }
         if let Some(snapshot) = snapshot {

@@ -22,6 +22,9 @@ impl LogStore for MemoryLog {
         if let Some(acknowledged) = batch.reset {
             *content = Recovered { acknowledged, ..Recovered::default() };
         }
+        if let Some(acknowledged) = batch.acknowledged {
+            content.acknowledged = acknowledged;
+        }
         if let Some(state) = batch.hard_state {
             content.hard_state = state.clone();
         }

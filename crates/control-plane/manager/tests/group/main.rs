@@ -1,6 +1,8 @@
 //! Several managers in one process as one group, with real mutual TLS on loopback. Tests joining through the log and
 //! through a snapshot, refused nodes, and checks of the data's owner.
 
+mod truncated;
+
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
