@@ -338,6 +338,7 @@ async fn creates_a_service() {
                                         is_by_id: false,
                                         is_incomplete: true,
                                         is_pulled: false,
+                                        is_partial: false,
                                     },
                                 ),
                             },

@@ -54,12 +54,12 @@ fn a_follower_reads_in_one_round_trip_only_if_it_makes_a_majority_with_the_leade
 fn a_follower_takes_no_read_index_from_a_replaced_leader() {
     let mut group = Group::of(3);
     let old = group.elect();
-    let request = request_read(&mut group, 3);
+    let followers = (1..=3).filter(|id| *id != old);
+    let requests: Vec<_> = followers.map(|id| request_read(&mut group, id)).collect();
     // The leader is paused, so it still believes that it leads when it goes on.
     let paused = group.hosts.remove(&old).expect("a host");
     let new = group.elect();
-    assert!(old != 3 && new != 3);
     group.propose(new, 1).expect("leads");
     group.hosts.insert(old, paused);
-    assert!(!confirms(&mut group, &request));
+    assert!(!requests.iter().any(|request| confirms(&mut group, request)));
 }
