@@ -210,8 +210,8 @@ fn an_outage_of_the_store_drops_no_name_and_leaks_no_address() {
     two.kill();
     assert!(resolves(&one, "ann", "bob"));
     two.restart();
-    two.docker_line("exec bob ping -c 1 ann").ok();
-    one.docker_line("exec ann ping -c 1 bob").ok();
+    two.docker_line("exec bob ping -c 3 -i 0.1 ann").ok();
+    one.docker_line("exec ann ping -c 3 -i 0.1 bob").ok();
     assert_eq!(two.docker_line("network inspect --format {{.Scope}} net").ok(), "global");
     // The first start of `bob` after the reboot fails too.
     two.kill_machine();

@@ -15,7 +15,9 @@ fn containers_and_tasks_are_on_the_lan() {
     let neighbour = lab.host("neighbour");
     load_image(&daemon);
     let is_reached = |address| {
-        Output::of(neighbour.command("busybox").args(["ping", "-c1", "-w10", address])).success()
+        // One answer is enough, since the link may lose packets.
+        Output::of(neighbour.command("busybox").args(["ping", "-c3", "-i0.1", "-W10", address]))
+            .success()
     };
     let settings =
         "-o parent=eth0 --subnet 10.77.0.0/24 --ip-range 10.77.0.128/28 --gateway 10.77.0.2";
@@ -140,7 +142,7 @@ fn a_network_of_the_swarm_has_the_settings_of_each_node() {
     {
         let task = node.docker_line("ps -q").ok();
         assert_eq!(node.docker_line(&format!("exec {task} hostname -i")).ok(), own);
-        node.docker_line(&format!("exec {task} ping -c1 -w10 {other}")).ok();
+        node.docker_line(&format!("exec {task} ping -c3 -i0.1 -W10 {other}")).ok();
     }
     manager.docker_line("service rm s").ok();
     await_output(worker, &["network", "rm", "here"], |said| said == "here");

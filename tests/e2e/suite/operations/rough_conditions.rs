@@ -8,8 +8,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_e2e::{IMAGE, PATIENCE, await_nodes_as, await_output, can_run, load_image, nodes};
 use swarm_testkit::{
-    Cluster, Conditions, Daemon, Engine, Flushes, Lab, StockEngine, busybox_image_tar, optional,
-    require_command, require_rough_hosts, swarm_binary, wait_until,
+    Cluster, Conditions, Daemon, Engine, Flushes, Lab, Output, StockEngine, busybox_image_tar,
+    optional, require_command, require_rough_hosts, swarm_binary, wait_until,
 };
 
 use super::managers::{leader, try_create_empty_service};
@@ -134,6 +134,27 @@ fn a_leader_whose_disk_stays_stuck_hands_over() {
     });
     assert_eq!(leader(&cluster, old), successor);
     assert_eq!(witnesses(other), tasks);
+}
+
+#[test]
+fn status_names_a_stuck_disk_that_the_majority_needs() {
+    if !can_run_rough() {
+        return;
+    }
+    let cluster = Cluster::rough_swarm(Conditions::default(), 2, 0);
+    write(&cluster[1], "before");
+    let stuck = cluster[1].host().hold_flushes();
+    assert!(!try_create_empty_service(&cluster[0], "during"));
+    let report = wait_until(PATIENCE, "the disk in the status", || {
+        let mut status = cluster[0].host().command(swarm_binary());
+        status.args(["status", "-H", &format!("unix://{}", cluster[0].socket().display())]);
+        Some(Output::of(&mut status).stdout).filter(|report| report.contains("journalctl --dmesg"))
+    });
+    assert!(report.contains("node2") && !report.contains("--force-new-cluster"), "{report}");
+    drop(stuck);
+    wait_until(PATIENCE, "a write", || {
+        try_create_empty_service(&cluster[0], "after").then_some(())
+    });
 }
 
 #[test]

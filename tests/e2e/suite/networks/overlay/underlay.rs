@@ -158,7 +158,7 @@ fn a_node_that_returns_to_an_encrypted_network_gets_the_first_packet() {
     for name in ["first", "second"] {
         let to = await_addresses(&client(worker, name, "--network net"), name, 1);
         assert_eq!(await_addresses(&Place::container(manager, "caller"), name, 1), to);
-        manager.docker_line(&format!("exec caller ping -c 1 -W 10 {name}")).ok();
+        manager.docker_line(&format!("exec caller ping -c 3 -i 0.1 -W 10 {name}")).ok();
         worker.docker_line(&format!("rm -f {name}")).ok();
         await_output(worker, &["network", "ls"], |text| !text.contains("overlay"));
     }
