@@ -1,6 +1,8 @@
 //! The main loop of a member: takes waiting inputs, passes them to the core and executes its commands. [`Driver::run`]
 //! is the raft thread. Simulations run the iterations themselves, with [`super::manual`].
 
+mod storage;
+
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -18,14 +20,13 @@ use super::outstanding::{Deadline, Proposals, Reads, Waiter};
 use super::snapshots::Snapshots;
 use super::truncated;
 use super::undecided::Undecided;
-use super::write::{Purpose, Write};
 use super::writer::Writer;
 use super::{
     Committed, Leadership, Outgoing, RaftConfig, StateMachine, Status, TermBoundary, Transport,
 };
-use crate::core::{Command, Member, Persist};
+use crate::core::{Command, Member};
 use crate::error::RaftError;
-use crate::log::{LogBatch, Position, position};
+use crate::log::{Position, position};
 use crate::patience::Patience;
 use crate::wire;
 
@@ -245,16 +246,6 @@ impl Driver {
         }
     }
 
-    /// Counts a tick of the running write. A leader whose disk is stuck hands over.
-    fn watch_disk(&mut self) {
-        let was_stuck = self.writer.is_stuck();
-        self.writer.tick(self.config.tick);
-        if self.writer.is_stuck() && !was_stuck {
-            tracing::warn!(raft.id = self.member.id(), "the disk of the Raft log is stuck");
-            self.member.resign();
-        }
-    }
-
     /// Executes what follows from inputs and ticks. `is_overdue` says that submitted entries have waited long enough.
     pub(super) fn settle(&mut self, is_overdue: bool) -> Result<(), RaftError> {
         // A leader replicates one batch at a time, so that later entries share a flush and a round trip. A single
@@ -385,21 +376,6 @@ impl Driver {
         Ok(())
     }
 
-    /// Backs up and resets this member's log, whose committed entries contradict the leader's. Returns the error that
-    /// stops the member. After the restart, the leader fills the empty log.
-    fn reset_log(&mut self, agreed: Position) -> Result<RaftError, RaftError> {
-        self.finish_writes()?;
-        let mut log = self.writer.log();
-        let backup = log.back_up()?.unwrap_or_default();
-        let hard_state = HardState { commit: 0, ..self.member.hard_state() };
-        log.write(LogBatch {
-            hard_state: Some(&hard_state),
-            reset: Some(agreed),
-            ..LogBatch::default()
-        })?;
-        Ok(RaftError::Diverged { index: agreed.index + 1, backup })
-    }
-
     /// Appends submitted entries in order, as far as the leader accepts them. Drops entries from an earlier leadership:
     /// the state machine was told that they are lost.
     fn append_waiting(&mut self) {
@@ -494,61 +470,6 @@ impl Driver {
         Ok(())
     }
 
-    fn persist(&mut self, mut persist: Persist) {
-        let unflushed = self.unflushed.take();
-        persist.hard_state = persist.hard_state.or(unflushed);
-        self.snapshots.grow(persist.entries.iter().map(|entry| entry.data.len() as u64).sum());
-        if persist.must_sync {
-            return self.writer.push(persist.into());
-        }
-        self.unflushed = persist.hard_state;
-        // The number also stands for all earlier batches.
-        if self.writer.is_idle() {
-            self.member.persisted(persist.number);
-        }
-    }
-
-    /// Processes the end of a write.
-    fn written(&mut self, purpose: Option<Purpose>) {
-        match purpose {
-            Some(Purpose::Batch(number)) => self.member.persisted(number),
-            Some(Purpose::Compaction(index)) => self.snapshots.recorded(index),
-            Some(Purpose::Other) | None => {}
-        }
-    }
-
-    /// Waits for the write that is under way. The member does nothing else meanwhile, but reports a stuck disk.
-    pub(super) fn finish_write(&mut self) -> Result<(), RaftError> {
-        while !self.writer.is_idle() {
-            if let ended @ Some(_) = self.writer.wait_at_most(self.config.tick)? {
-                self.written(ended);
-                break;
-            }
-            self.watch_disk();
-            let is_stuck = self.writer.is_stuck();
-            self.status.send_if_modified(|status| {
-                std::mem::replace(&mut status.is_stuck, is_stuck) != is_stuck
-            });
-        }
-        Ok(())
-    }
-
-    fn finish_writes(&mut self) -> Result<(), RaftError> {
-        while !self.writer.is_idle() {
-            self.finish_write()?;
-        }
-        Ok(())
-    }
-
-    /// Writes everything that is not on disk yet, before the member stops.
-    fn flush(&mut self) -> Result<(), RaftError> {
-        let hard_state = self.unflushed.take();
-        if hard_state.is_some() {
-            self.writer.push(Write { hard_state, ..Write::default() });
-        }
-        self.finish_writes()
-    }
-
     fn restore(&mut self, snapshot: &Snapshot) -> Result<(), RaftError> {
         self.finish_writes()?;
         let restored = self.machine.restore(&snapshot.data);
@@ -622,36 +543,6 @@ impl Driver {
         }
         tracing::info!(raft.id = self.member.id(), from = ?self.leading, to = ?leading, "leading in term");
         self.leading = leading;
-    }
-
-    /// Records a finished snapshot in the log, drops the entries that it covers, and offers it to a follower that needs
-    /// it.
-    fn compact(&mut self, snapshot: Snapshot) {
-        if std::mem::take(&mut self.snapshots.is_wanted) {
-            self.member.offer_snapshot(snapshot.clone());
-        }
-        let index = position(&snapshot).index;
-        let is_whole = self.snapshots.is_reseal();
-        if self.snapshots.is_new(index) || is_whole {
-            let RaftConfig { keep_entries, keep_bytes, snapshot_entries, .. } = self.config;
-            let usual = self.member.compaction_point(index, keep_entries, keep_bytes);
-            // A follower that was away briefly catches up much faster from the log than from a snapshot.
-            let earliest = self.member.compaction_point(index, snapshot_entries, keep_bytes);
-            let followers = self.member.matched_indexes().filter(|matched| *matched >= earliest);
-            let upto = followers.fold(usual, u64::min);
-            let compact = Some(self.member.compact(upto));
-            let hard_state = self.unflushed.take();
-            let entries = if is_whole { self.member.window_entries() } else { Vec::new() };
-            self.writer.push(Write {
-                purpose: Purpose::Compaction(index),
-                entries,
-                hard_state,
-                snapshot: Some(Box::new(snapshot)),
-                compact,
-                is_whole,
-            });
-            self.snapshots.recording();
-        }
     }
 }
 
