@@ -40,7 +40,9 @@ use swarm_ca::TlsMaterials;
 use swarm_proto::timestamp::from_duration;
 use swarm_proto::v1::raft_client::RaftClient;
 use swarm_proto::v1::raft_member_status::Reachability;
-use swarm_proto::v1::{ManagerStatus, ManagerTiming, RaftMember as Member, ResolveAddressRequest};
+use swarm_proto::v1::{
+    ManagerStatus, ManagerTiming, Node, RaftMember as Member, ResolveAddressRequest,
+};
 use swarm_raft::{MemberChange, Members, Patience, RaftError, RaftNode};
 use swarm_store::Store;
 use swarm_transport::Credentials;
@@ -240,12 +242,27 @@ impl Group {
         }
     }
 
+    /// The Raft IDs of the members that are stock engines.
+    pub(crate) fn stock_members(&self) -> Vec<u64> {
+        let tables = self.store.view();
+        let is_stock = |member: &Member| {
+            tables.get::<Node>(&member.node_id).is_some_and(|node| node.is_stock_engine())
+        };
+        self.members.list().into_iter().filter(is_stock).map(|member| member.raft_id).collect()
+    }
+
     /// Transfers leadership to the member that has been reachable for the longest time. Waits until the transfer is
     /// complete.
     pub(crate) async fn transfer_leadership(&self) -> bool {
+        self.transfer_leadership_except(&[]).await
+    }
+
+    /// Like [`Group::transfer_leadership`], but to none of the `excluded` members.
+    pub(crate) async fn transfer_leadership_except(&self, excluded: &[u64]) -> bool {
         let Some(node) = self.node() else { return false };
         let status = node.status();
-        let successor = self.transport.longest_active().filter(|id| status.voters.contains(id));
+        let successor =
+            self.transport.longest_active(excluded).filter(|id| status.voters.contains(id));
         let Some(successor) = successor.filter(|_| status.leader == Some(status.id)) else {
             return false;
         };

@@ -82,6 +82,7 @@ fn weighted(member: RaftMember) -> WeightedPeer {
 pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>) {
     let Some(raft) = group.node() else { return };
     let mut status = raft.watch();
+    let mut has_moved = false;
     loop {
         let led = status.wait_for(|now| now.leader.is_some());
         // If a leader is silent, its address may have changed as well, so that the two cannot find each other. The
@@ -89,6 +90,18 @@ pub(crate) async fn announce(group: Group, own: RaftMember, remotes: Vec<String>
         let _ = tokio::time::timeout(ANNOUNCE_INTERVAL, led).await;
         let is_voter = raft.status().voters.contains(&own.raft_id);
         let is_known = group.members.get(own.raft_id).is_some_and(|m| m.addr == own.addr);
+        has_moved |= is_voter && !is_known && is_specified(&own.addr);
+        if is_known && has_moved {
+            // A stock manager answers at the address in its own log. It can't learn the new one from this member, which
+            // sends entries only to those who answer.
+            let stock = group.stock_members();
+            let must_hand_over = group.is_leading() && !stock.is_empty();
+            if must_hand_over && !group.transfer_leadership_except(&stock).await {
+                tokio::time::sleep(ANNOUNCE_INTERVAL).await;
+                continue;
+            }
+            has_moved = false;
+        }
         if is_voter && (is_known || !is_specified(&own.addr)) {
             group.doubts.notified().await;
         }
@@ -121,7 +134,13 @@ async fn ask_others(group: &Group, own: &RaftMember, remotes: &[String]) -> bool
         remotes.iter().filter(|remote| !known.contains(remote)).cloned().collect();
     known.extend(others);
     let claim = Claim::Member(own.raft_id);
-    match joining::join(&group.materials, &known, &own.addr, claim).await {
+    let Some(mut status) = group.node().map(swarm_raft::RaftNode::watch) else { return true };
+    let answer = tokio::select! {
+        answer = joining::join(&group.materials, &known, &own.addr, claim) => answer,
+        // Another manager would forward the call to this member's old address.
+        Ok(_) = status.wait_for(|now| now.serving) => return true,
+    };
+    match answer {
         Ok(answer) => group.members.introduce(answer.members),
         // Without a log entry, this is the only way for a member to learn of its removal.
         Err(status) if is_removal(&status) => return false,

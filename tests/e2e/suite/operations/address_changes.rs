@@ -72,6 +72,39 @@ fn the_others_find_a_manager_at_its_new_address() {
     assert_eq!(before, after, "containers must keep running");
 }
 
+/// Starts a stock leader and two managers of ours.
+fn mixed_managers(lab: &Lab) -> (StockEngine, [Daemon; 2]) {
+    let stock = StockEngine::start(lab.host("stock"), &[]);
+    stock.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
+    let token = stock.docker(&["swarm", "join-token", "--quiet", "manager"]).ok();
+    let ours = ["node1", "node2"].map(|name| {
+        let daemon = Daemon::start(lab.host(name), &[]);
+        daemon.docker(&["swarm", "join", "--token", &token, "10.77.0.1:2377"]).ok();
+        daemon
+    });
+    await_address(&stock, "node2", "10.77.0.3:2377", 3);
+    (stock, ours)
+}
+
+#[test]
+fn a_stock_manager_finds_a_manager_that_moved_and_was_elected() {
+    if !(can_run() && require_command("dockerd")) {
+        return;
+    }
+    let lab = Lab::new();
+    let (stock, mut ours) = mixed_managers(&lab);
+    // The second manager gets the longer log, and so wins the election.
+    assert_eq!(ours[0].stop(), 0);
+    wait_until(PATIENCE, "a write", || try_create_empty_service(&ours[1], "before").then_some(()));
+    stock.host().cut_off();
+    ours[1].kill();
+    change_address(&ours[1], "10.77.0.3/24", "10.77.0.33/24");
+    ours.iter_mut().for_each(Daemon::restart);
+    wait_until(PATIENCE, "a leader", || try_create_empty_service(&ours[1], "after").then_some(()));
+    stock.host().reconnect();
+    await_address(&stock, "node2", "10.77.0.33:2377", 3);
+}
+
 /// The stock leader writes the new address to the log. The moved manager must still be able to vote for the others.
 #[test]
 fn a_manager_that_moved_under_a_stock_leader_still_votes() {
@@ -79,15 +112,7 @@ fn a_manager_that_moved_under_a_stock_leader_still_votes() {
         return;
     }
     let lab = Lab::new();
-    let mut stock = StockEngine::start(lab.host("stock"), &[]);
-    stock.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
-    let token = stock.docker(&["swarm", "join-token", "--quiet", "manager"]).ok();
-    let mut ours = ["node1", "node2"].map(|name| {
-        let daemon = Daemon::start(lab.host(name), &[]);
-        daemon.docker(&["swarm", "join", "--token", &token, "10.77.0.1:2377"]).ok();
-        daemon
-    });
-    await_address(&stock, "node2", "10.77.0.3:2377", 3);
+    let (mut stock, mut ours) = mixed_managers(&lab);
     assert_eq!(ours[1].stop(), 0);
     change_address(&ours[1], "10.77.0.3/24", "10.77.0.33/24");
     ours[1].restart();

@@ -60,11 +60,11 @@ impl PeerTransport {
         self.active_since(raft_id).is_some()
     }
 
-    /// The member that has been reachable for the longest time.
-    pub(crate) fn longest_active(&self) -> Option<u64> {
+    /// The member that has been reachable for the longest time, apart from the `excluded` ones.
+    pub(crate) fn longest_active(&self, excluded: &[u64]) -> Option<u64> {
         let ids: Vec<u64> = self.shared.peers().keys().copied().collect();
         ids.into_iter()
-            .filter(|id| self.shared.members.get(*id).is_some())
+            .filter(|id| self.shared.members.get(*id).is_some() && !excluded.contains(id))
             .filter_map(|id| Some((self.active_since(id)?, id)))
             .min()
             .map(|(_, id)| id)
