@@ -10,6 +10,11 @@ use swarm_proto::v1::Task;
 
 use super::ACKNOWLEDGEMENT_WAIT_MAX;
 
+/// From this round trip on, a network's nodes count as distant, and their links may lose packets.
+const DISTANT: Duration = Duration::from_millis(10);
+/// TCP repeats a lost packet of its handshake after this time.
+const HANDSHAKE_RETRY: Duration = Duration::from_secs(1);
+
 /// Increases with time, so the first wait is the first to expire.
 type WaitId = u64;
 
@@ -20,7 +25,10 @@ pub(super) struct Waits {
     open: BTreeMap<WaitId, Wait>,
     /// The rounds that each follower has not acknowledged, oldest first. Some of their waits may have expired.
     owed: BTreeMap<NodeId, VecDeque<(u64, WaitId)>>,
-    /// By node and task ID: the tasks that drain, each with its number of open waits.
+    /// Tasks on networks with distant nodes, by the time until which they are held in any case. A connection that a node
+    /// has already sent their way would be reset if they stopped listening during its handshake.
+    lingering: BTreeMap<(Instant, WaitId), Vec<Arc<Task>>>,
+    /// By node and task ID: the tasks that drain, each with its number of entries in `open` and `lingering`.
     held: BTreeMap<NodeId, BTreeMap<TaskId, (Arc<Task>, usize)>>,
 }
 
@@ -59,9 +67,11 @@ impl Waits {
         if missing == 0 {
             return;
         }
-        for task in &tasks {
-            let held = self.held.entry(task.node_id.as_str().into()).or_default();
-            held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
+        self.hold(&tasks);
+        if farthest >= DISTANT && !tasks.is_empty() {
+            self.hold(&tasks);
+            let until = now + HANDSHAKE_RETRY + allowance(farthest);
+            self.lingering.insert((until, self.last), tasks.clone());
         }
         let deadline = now + ACKNOWLEDGEMENT_WAIT_MAX + allowance(farthest);
         // Waits expire in their order, so none ends before an earlier one.
@@ -92,6 +102,10 @@ impl Waits {
 
     /// Ends the waits whose time is over.
     pub(super) fn expire(&mut self, now: Instant, released: &mut BTreeSet<NodeId>) {
+        while let Some(first) = self.lingering.first_entry().filter(|first| first.key().0 <= now) {
+            let tasks = first.remove();
+            self.release(tasks, released);
+        }
         let mut last_with_tasks = None;
         while let Some((&id, wait)) = self.open.first_key_value()
             && wait.deadline <= now
@@ -126,7 +140,9 @@ impl Waits {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.open.values().next().map(|wait| wait.deadline)
+        let open = self.open.values().next().map(|wait| wait.deadline);
+        let lingering = self.lingering.keys().next().map(|(until, _)| *until);
+        open.into_iter().chain(lingering).min()
     }
 
     /// The store's version before the oldest round that is still awaited.
@@ -144,7 +160,20 @@ impl Waits {
     }
 
     fn end(&mut self, id: WaitId, released: &mut BTreeSet<NodeId>) {
-        for task in self.open.remove(&id).into_iter().flat_map(|wait| wait.tasks) {
+        if let Some(wait) = self.open.remove(&id) {
+            self.release(wait.tasks, released);
+        }
+    }
+
+    fn hold(&mut self, tasks: &[Arc<Task>]) {
+        for task in tasks {
+            let held = self.held.entry(task.node_id.as_str().into()).or_default();
+            held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
+        }
+    }
+
+    fn release(&mut self, tasks: Vec<Arc<Task>>, released: &mut BTreeSet<NodeId>) {
+        for task in tasks {
             let held = self.held.get_mut(task.node_id.as_str());
             let Some((_, waits)) = held.and_then(|held| held.get_mut(&task.id)) else { continue };
             *waits -= 1;
@@ -152,6 +181,32 @@ impl Waits {
                 self.forget(&task);
                 released.insert(task.node_id.as_str().into());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_outlasts_the_handshakes_of_distant_nodes() {
+        for (round_trip_ms, held_ms) in [(1, None), (80, Some(1800))] {
+            let now = Instant::now();
+            let node = NodeId::from("n");
+            let task = Arc::new(Task { node_id: "n".into(), ..Task::default() });
+            let mut waits = Waits::default();
+            let mut released = BTreeSet::new();
+            let followers = std::iter::once((&node, Duration::from_millis(round_trip_ms)));
+            waits.begin(now, 1, 0, followers, vec![task]);
+            waits.acknowledge(&node, 1, &mut released);
+            assert_eq!(waits.deadline(), held_ms.map(|it| now + Duration::from_millis(it)));
+            if let Some(deadline) = waits.deadline() {
+                assert_eq!(waits.tasks_of(&node).count(), 1);
+                waits.expire(deadline, &mut released);
+            }
+            assert_eq!(waits.tasks_of(&node).count(), 0);
+            assert!(released.contains(&node));
         }
     }
 }
