@@ -37,11 +37,14 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use prost::Message as _;
 use swarm_ca::TlsMaterials;
+use swarm_proto::Channel;
+use swarm_proto::raftpb::{Message, MessageType};
 use swarm_proto::timestamp::from_duration;
 use swarm_proto::v1::raft_client::RaftClient;
 use swarm_proto::v1::raft_member_status::Reachability;
 use swarm_proto::v1::{
-    ManagerStatus, ManagerTiming, Node, RaftMember as Member, ResolveAddressRequest,
+    ManagerStatus, ManagerTiming, Node, ProcessRaftMessageRequest, RaftMember as Member,
+    ResolveAddressRequest,
 };
 use swarm_raft::{MemberChange, Members, Patience, RaftError, RaftNode};
 use swarm_store::Store;
@@ -172,14 +175,40 @@ impl Group {
 
     /// Asks the other members for this member's address. Those that do not know this member say so.
     pub(crate) async fn ask_if_known(&self, own: u64) {
+        let is_unknown = |mut client: RaftClient<Channel>, _| async move {
+            let answer = client.resolve_address(ResolveAddressRequest { raft_id: own }).await;
+            answer.is_err_and(|refusal| refusal.code() == Code::NotFound)
+        };
+        self.collect_denials(own, is_unknown).await;
+    }
+
+    /// Sends the other members an empty proposal, which they ignore. Those that have removed this member say so.
+    pub(crate) async fn ask_if_removed(&self, own: u64) {
+        let is_removed = |mut client: RaftClient<Channel>, to| async move {
+            let mut message = Message { from: Some(own), to: Some(to), ..Message::default() };
+            message.set_type(MessageType::MsgProp);
+            let answer = client
+                .process_raft_message(ProcessRaftMessageRequest { message: Some(message) })
+                .await;
+            answer.is_err_and(|refusal| denial::denies_membership(&refusal))
+        };
+        self.collect_denials(own, is_removed).await;
+    }
+
+    /// Calls `denies` with a client and the Raft ID of each other member, and records the denials.
+    async fn collect_denials<F: Future<Output = bool>>(
+        &self,
+        own: u64,
+        denies: impl Fn(RaftClient<Channel>, u64) -> F,
+    ) {
         let others = self.members.list().into_iter().filter(|member| member.raft_id != own);
         let asked = others.map(async |member| {
             let addr = self.transport.address(member.raft_id)?;
             let credentials = Credentials::Member(self.materials.clone());
-            let mut client = RaftClient::new(swarm_transport::connect(&addr, credentials).ok()?);
-            let query = client.resolve_address(ResolveAddressRequest { raft_id: own });
-            let refusal = timeout(self.patience().limit(QUERY_MAX), query).await.ok()?.err()?;
-            (refusal.code() == Code::NotFound).then(|| self.transport.note_denial(member.raft_id))
+            let client = RaftClient::new(swarm_transport::connect(&addr, credentials).ok()?);
+            let query = denies(client, member.raft_id);
+            let is_denied = timeout(self.patience().limit(QUERY_MAX), query).await.ok()?;
+            is_denied.then(|| self.transport.note_denial(member.raft_id))
         });
         join_all(asked).await;
     }

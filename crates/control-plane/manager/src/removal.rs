@@ -104,6 +104,10 @@ pub(crate) async fn watch(group: Group, conflict: watch::Sender<String>) {
         if is_led && status.leader != Some(status.id) && now - asked_at >= ASK_INTERVAL {
             asked_at = now;
             group.ask_if_known(status.id).await;
+        } else if status.is_incomplete && now - asked_at >= ASK_INTERVAL {
+            // Other members without a leader find out when they request votes, which this one must not do.
+            asked_at = now;
+            group.ask_if_removed(status.id).await;
         }
         let denials = group.transport.denials();
         if is_led {

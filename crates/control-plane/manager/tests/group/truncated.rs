@@ -100,11 +100,11 @@ async fn damaged_managers_elect_nobody_and_a_new_cluster_has_what_came_before() 
     let mut control = ControlClient::new(connect(&addrs[0], credentials).expect("a channel"));
     let refusal = control.list_nodes(ListNodesRequest::default()).await.expect_err("no leader");
     assert!(refusal.message().contains("its log is incomplete"), "{refusal}");
-    for manager in restarted {
-        manager.stop().await;
-    }
+    restarted.remove(0).stop().await;
 
     let mut config = world.config("n1", &world.directory.path().join("n1"), &[]).await;
+    config.listener = TcpListener::bind(&addrs[0]).await.expect("the same port");
+    config.advertise_addr = addrs[0].clone();
     config.force_new_cluster = true;
     let alone = Manager::start(config).await.expect("started");
     within(alone.ready()).await;
@@ -112,5 +112,9 @@ async fn damaged_managers_elect_nobody_and_a_new_cluster_has_what_came_before() 
     let mut names: Vec<_> = alone.store().view().iter::<Config>().map(|it| it.id.clone()).collect();
     names.sort();
     assert_eq!(names, ["before", "later"]);
+    for manager in restarted {
+        within(manager.removed()).await;
+        manager.stop().await;
+    }
     alone.stop().await;
 }
