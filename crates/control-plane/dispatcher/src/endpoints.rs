@@ -104,7 +104,7 @@ impl Publisher {
         let mut released = std::mem::take(&mut self.early);
         let Self { directory, waits, .. } = self;
         for node_id in &lost {
-            waits.acknowledge(node_id, u64::MAX, &mut released);
+            waits.acknowledge(now, node_id, u64::MAX, &mut released);
         }
         for task in &ended {
             waits.forget(task);
@@ -140,9 +140,9 @@ impl Publisher {
     }
 
     /// Records that a node has applied the frame with this sequence.
-    pub fn acknowledge(&mut self, node_id: &NodeId, sequence: u64) -> Wakeups {
+    pub fn acknowledge(&mut self, now: Instant, node_id: &NodeId, sequence: u64) -> Wakeups {
         let mut wakeups = Wakeups::default();
-        self.waits.acknowledge(node_id, sequence, &mut wakeups.released);
+        self.waits.acknowledge(now, node_id, sequence, &mut wakeups.released);
         wakeups
     }
 

@@ -57,7 +57,14 @@ impl Publishing {
         if sequence > self.publisher().sequence() {
             return false;
         }
-        self.step(hub, |publisher| publisher.acknowledge(node_id, sequence));
+        self.step(hub, |publisher| {
+            let wakeup = publisher.wakeup();
+            let wakeups = publisher.acknowledge(Instant::now().into_std(), node_id, sequence);
+            if publisher.wakeup() != wakeup {
+                self.deadline_moved.notify_one();
+            }
+            wakeups
+        });
         true
     }
 
@@ -98,9 +105,9 @@ impl Publishing {
                 self.deadline_moved.notified().await;
                 continue;
             };
-            // Later waits have later deadlines.
-            tokio::time::sleep_until(at.into()).await;
-            self.step(hub, |publisher| publisher.tick(Instant::now().into_std()));
+            if tokio::time::timeout_at(at.into(), self.deadline_moved.notified()).await.is_err() {
+                self.step(hub, |publisher| publisher.tick(Instant::now().into_std()));
+            }
         }
     }
 

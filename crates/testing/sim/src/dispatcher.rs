@@ -165,7 +165,9 @@ impl Dispatcher {
             }
             Call::Acknowledge { session_id, sequence } => {
                 let checked = self.core.check(&node_id.into(), &session_id);
-                refusal(checked.map(|()| self.publishing.acknowledge(&node_id.into(), sequence)))
+                refusal(
+                    checked.map(|()| self.publishing.acknowledge(env, &node_id.into(), sequence)),
+                )
             }
             Call::Statuses { session_id, updates } => {
                 match self.core.check(&node_id.into(), &session_id) {

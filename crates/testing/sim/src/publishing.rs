@@ -53,8 +53,8 @@ impl Publishing {
         self.publisher.observe(commit);
     }
 
-    pub(crate) fn acknowledge(&mut self, node_id: &NodeId, sequence: u64) {
-        let wakeups = self.publisher.acknowledge(node_id, sequence);
+    pub(crate) fn acknowledge(&mut self, env: &Env, node_id: &NodeId, sequence: u64) {
+        let wakeups = self.publisher.acknowledge(env.instant(), node_id, sequence);
         self.wake(wakeups);
     }
 

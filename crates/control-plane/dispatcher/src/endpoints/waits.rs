@@ -25,7 +25,7 @@ pub(super) struct Waits {
     open: BTreeMap<WaitId, Wait>,
     /// The rounds that each follower has not acknowledged, oldest first. Some of their waits may have expired.
     owed: BTreeMap<NodeId, VecDeque<(u64, WaitId)>>,
-    /// Tasks on networks with distant nodes, by the time until which they are held in any case. A connection that a node
+    /// Tasks that distant followers have dropped, by the time until which they are still held. A connection that a node
     /// has already sent their way would be reset if they stopped listening during its handshake.
     lingering: BTreeMap<(Instant, WaitId), Vec<Arc<Task>>>,
     /// By node and task ID: the tasks that drain, each with its number of entries in `open` and `lingering`.
@@ -40,6 +40,8 @@ struct Wait {
     version_before: u64,
     /// The number of followers that have not acknowledged.
     missing: usize,
+    /// The round trip of the farthest follower.
+    farthest: Duration,
     tasks: Vec<Arc<Task>>,
 }
 
@@ -67,22 +69,21 @@ impl Waits {
         if missing == 0 {
             return;
         }
-        self.hold(&tasks);
-        if farthest >= DISTANT && !tasks.is_empty() {
-            self.hold(&tasks);
-            let until = now + HANDSHAKE_RETRY + allowance(farthest);
-            self.lingering.insert((until, self.last), tasks.clone());
+        for task in &tasks {
+            let held = self.held.entry(task.node_id.as_str().into()).or_default();
+            held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
         }
         let deadline = now + ACKNOWLEDGEMENT_WAIT_MAX + allowance(farthest);
         // Waits expire in their order, so none ends before an earlier one.
         let deadline =
             self.open.values().next_back().map_or(deadline, |last| deadline.max(last.deadline));
-        self.open.insert(self.last, Wait { deadline, version_before, missing, tasks });
+        self.open.insert(self.last, Wait { deadline, version_before, missing, farthest, tasks });
     }
 
     /// Stops waiting for this node in the rounds up to `sequence`. Adds the nodes whose tasks are free to `released`.
     pub(super) fn acknowledge(
         &mut self,
+        now: Instant,
         node_id: &NodeId,
         sequence: u64,
         released: &mut BTreeSet<NodeId>,
@@ -91,9 +92,14 @@ impl Waits {
         for (_, id) in owed.drain(..owed.partition_point(|(round, _)| *round <= sequence)) {
             let Some(wait) = self.open.get_mut(&id) else { continue };
             wait.missing -= 1;
-            if wait.missing == 0 {
-                self.end(id, released);
+            if wait.missing > 0 {
+                continue;
             }
+            if wait.farthest >= DISTANT && !wait.tasks.is_empty() {
+                let until = now + HANDSHAKE_RETRY + allowance(wait.farthest);
+                self.lingering.insert((until, id), std::mem::take(&mut wait.tasks));
+            }
+            self.end(id, released);
         }
         if !owed.is_empty() {
             self.owed.insert(node_id, owed);
@@ -165,13 +171,6 @@ impl Waits {
         }
     }
 
-    fn hold(&mut self, tasks: &[Arc<Task>]) {
-        for task in tasks {
-            let held = self.held.entry(task.node_id.as_str().into()).or_default();
-            held.entry(task.task_id()).or_insert_with(|| (task.clone(), 0)).1 += 1;
-        }
-    }
-
     fn release(&mut self, tasks: Vec<Arc<Task>>, released: &mut BTreeSet<NodeId>) {
         for task in tasks {
             let held = self.held.get_mut(task.node_id.as_str());
@@ -199,7 +198,8 @@ mod tests {
             let mut released = BTreeSet::new();
             let followers = std::iter::once((&node, Duration::from_millis(round_trip_ms)));
             waits.begin(now, 1, 0, followers, vec![task]);
-            waits.acknowledge(&node, 1, &mut released);
+            let now = now + Duration::from_secs(2);
+            waits.acknowledge(now, &node, 1, &mut released);
             assert_eq!(waits.deadline(), held_ms.map(|it| now + Duration::from_millis(it)));
             if let Some(deadline) = waits.deadline() {
                 assert_eq!(waits.tasks_of(&node).count(), 1);

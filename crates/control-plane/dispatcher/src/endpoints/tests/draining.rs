@@ -39,7 +39,7 @@ fn told(world: &mut World, set: &mut AssignmentSet) -> String {
 fn acknowledge(world: &mut World, node_id: &str) -> bool {
     let frame = Follower::new(node_id).pull(&mut world.publisher).expect("a frame");
     assert!(frame.wants_acknowledgement);
-    world.publisher.acknowledge(&node_id.into(), frame.sequence).released.contains("n1")
+    world.publisher.acknowledge(world.now, &node_id.into(), frame.sequence).released.contains("n1")
 }
 
 #[test]
@@ -51,10 +51,10 @@ fn a_stop_waits_for_the_followers_of_all_networks() {
         change(&mut world);
         assert_eq!(told(&mut world, &mut set), "", "before the round");
         assert!(world.publish().released.contains("n1"));
-        world.publisher.acknowledge(&"n3".into(), old);
+        world.publisher.acknowledge(world.now, &"n3".into(), old);
         assert!(!acknowledge(&mut world, "n2"));
         let sequence = world.publisher.sequence();
-        world.publisher.acknowledge(&"n1".into(), sequence);
+        world.publisher.acknowledge(world.now, &"n1".into(), sequence);
         assert_eq!(told(&mut world, &mut set), "");
         assert_eq!(told(&mut world, &mut AssignmentSet::new("n1")), "t2:Running", "a new session");
         assert!(acknowledge(&mut world, "n3"));
