@@ -107,7 +107,7 @@ async fn damaged_managers_elect_nobody_and_a_new_cluster_has_what_came_before() 
     config.advertise_addr = addrs[0].clone();
     config.force_new_cluster = true;
     let alone = Manager::start(config).await.expect("started");
-    within(alone.ready()).await;
+    within(alone.reformed()).await;
     create_config(alone.store(), "later", 1).await;
     let mut names: Vec<_> = alone.store().view().iter::<Config>().map(|it| it.id.clone()).collect();
     names.sort();
