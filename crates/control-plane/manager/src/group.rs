@@ -55,6 +55,8 @@ use tonic::Code;
 
 use crate::control::{RaftMember, RaftMembership};
 use crate::roles;
+pub use broken_streams::revocable;
+pub use chunks::{Assembly, split};
 pub(crate) use connection::member_to;
 pub(crate) use denial::is_removal;
 use disk::DiskState;

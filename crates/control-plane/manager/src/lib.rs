@@ -82,7 +82,7 @@ mod tunnels;
 pub use backup::{Backup, BackupDirectory, BackupError, BackupSource, Restore, write_file};
 pub use bootstrap::{Bootstrap, BootstrapError};
 pub use control::{Control, RaftMember, RaftMembership};
-pub use group::{IN_FLIGHT_MAX, Lane};
+pub use group::{Assembly, IN_FLIGHT_MAX, Lane, revocable, split};
 pub use log_broker::LogBroker;
 pub use manager::{Manager, ManagerConfig, ManagerError};
 pub use member_file::MemberFileError;

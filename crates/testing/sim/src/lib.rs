@@ -16,6 +16,7 @@ mod authority;
 mod calm;
 mod certificate;
 mod checks;
+mod chunks;
 mod client;
 mod clock;
 mod disk;

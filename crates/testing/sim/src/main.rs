@@ -22,6 +22,7 @@ Usage: swarm-sim [--seeds FROM..[TO] | --seed N] [--seconds N] [--bug NAME] [--l
   --expire          Let certificates expire, and restore old backups
   --night           Continue with a half-open session, a stopped daemon, a restore and a rejoin
   --rough           Put the machines far apart, with lossy links and slow disks
+  --chunks          Send entries and snapshots in small chunks, on streams that may break
   --keep-going      Continue after a failure
   --quiet           Don't print events in a replay";
 
@@ -85,6 +86,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Argument
             "--labels" => parsed.options.has_labels = true,
             "--lose-admissions" => parsed.options.loses_admissions = true,
             "--night" => parsed.options.has_night = true,
+            "--chunks" => parsed.options.has_chunks = true,
             "--rough" => parsed.options.is_rough = true,
             "--expire" => parsed.options.expires_certificates = true,
             "--keep-going" => parsed.continues = true,

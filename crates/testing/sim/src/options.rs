@@ -47,11 +47,13 @@ pub enum Bug {
     AwaitEachReceipt,
     /// The transport measures no round trips. Needs [`Options::is_rough`].
     AssumeLocalNetwork,
+    /// A sender that gives up cancels its stream of chunks. Needs [`Options::has_chunks`].
+    CancelStreams,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::AcknowledgeBeforeFlush,
         Self::ForgetVote,
         Self::DropStatus,
@@ -72,6 +74,7 @@ impl Bug {
         Self::KeepStatuses,
         Self::AwaitEachReceipt,
         Self::AssumeLocalNetwork,
+        Self::CancelStreams,
     ];
 }
 
@@ -105,6 +108,8 @@ pub struct Options {
     pub has_night: bool,
     /// Whether the machines are far apart, links lose packets and disks are slow, also after the faults.
     pub is_rough: bool,
+    /// Whether entries and snapshots travel in small chunks, on streams that may break.
+    pub has_chunks: bool,
     /// Whether to print the trace while running.
     pub is_verbose: bool,
 }
@@ -120,6 +125,7 @@ impl Default for Options {
             expires_certificates: false,
             has_night: false,
             is_rough: false,
+            has_chunks: false,
             is_verbose: false,
         }
     }
@@ -145,6 +151,9 @@ impl fmt::Display for Options {
         }
         if self.is_rough {
             write!(f, " --rough")?;
+        }
+        if self.has_chunks {
+            write!(f, " --chunks")?;
         }
         match self.bug {
             Some(bug) => write!(f, " --bug {bug:?}"),

@@ -6,6 +6,7 @@ use prost::Message as _;
 use swarm_manager::raft_senders::{Listener, RaftSender, Refusal};
 use swarm_proto::raftpb::Message;
 
+use crate::chunks;
 use crate::env::{Call, Effect};
 use crate::membership::{machine_of, node_id};
 use crate::net::{ConnId, Host};
@@ -130,15 +131,18 @@ impl World {
             self.env.checks.expect(checked);
         }
         let arrivals = self.arrivals(from, to, body);
+        let received = chunks::transfer(&mut self.env, body);
         if is_snapshot {
-            let sent = !arrivals.is_empty();
+            let sent = !arrivals.is_empty() && !received.is_empty();
             self.env.note(format_args!("manager {from} sends {to} a snapshot (arrives: {sent})"));
             let time = Duration::from_millis(20) + self.env.round_trip();
             self.after(time, Event::SnapshotSent { from, to, sent });
         }
         self.maybe_restart_voter(machine_of(from), body);
         for at in arrivals {
-            self.at(at, Event::Raft { to, body: body.to_vec() });
+            for body in &received {
+                self.at(at, Event::Raft { to, body: body.clone() });
+            }
         }
     }
 }

@@ -20,6 +20,7 @@ fn every_check_holds_for_a_few_seeds() {
         (4000..4001, Options { expires_certificates: true, ..usual }),
         (5000..5002, Options { has_night: true, ..usual }),
         (6000..6002, Options { is_rough: true, ..usual }),
+        (7000..7002, Options { has_chunks: true, ..usual }),
     ] {
         for seed in seeds {
             assert!(expect(seed, options).terms > 0, "seed {seed} elected no leader");
@@ -109,6 +110,21 @@ fn every_check_holds_far_apart_and_on_slow_disks() {
     for seed in 6000..6025 {
         expect(seed, options);
     }
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn every_check_holds_when_streams_of_chunks_break() {
+    for seed in 7000..7025 {
+        expect(seed, Options { has_chunks: true, ..Options::default() });
+    }
+}
+
+#[test]
+fn detects_a_truncated_entry() {
+    let options = Options { bug: Some(Bug::CancelStreams), has_chunks: true, ..Options::default() };
+    let mut failures = (0..20).filter_map(|seed| run(seed, options).err());
+    assert!(failures.any(|failure| failure.violation.contains("Undecodable")));
 }
 
 #[test]

@@ -35,11 +35,8 @@ fn strict(mut body: Body) -> Body {
 /// Yields the chunks as long as the receiver of `wanted` exists. Otherwise the stream ends with a chunk of another
 /// message, so that the member refuses them all.
 ///
-/// This is for earlier releases, which lack [`require_end`]. A call to them must never be cancelled.
-pub(super) fn revocable(
-    chunks: Vec<Message>,
-    wanted: oneshot::Sender<()>,
-) -> impl Stream<Item = Message> {
+/// This is for earlier releases, which lack `require_end`. A call to them must never be cancelled.
+pub fn revocable(chunks: Vec<Message>, wanted: oneshot::Sender<()>) -> impl Stream<Item = Message> {
     let mut chunks = chunks.into_iter();
     stream::iter(std::iter::from_fn(move || {
         let chunk = chunks.next()?;

@@ -14,16 +14,16 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 768 << 10;
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
 
 /// Splits `message` into the messages to send, each a list of chunks. `joins_entries` tells whether the receiver can
-/// reassemble an entry.
-pub(crate) fn split(message: Message, joins_entries: bool) -> Vec<Vec<Message>> {
+/// reassemble an entry. `bytes_max` limits the data of a chunk.
+pub fn split(message: Message, joins_entries: bool, bytes_max: usize) -> Vec<Vec<Message>> {
     match message.r#type() {
-        MessageType::MsgSnap => vec![split_snapshot(message)],
-        MessageType::MsgApp => split_append(message, joins_entries),
+        MessageType::MsgSnap => vec![split_snapshot(message, bytes_max)],
+        MessageType::MsgApp => split_append(message, joins_entries, bytes_max),
         _ => vec![vec![message]],
     }
 }
 
-fn split_snapshot(mut message: Message) -> Vec<Message> {
+fn split_snapshot(mut message: Message, bytes_max: usize) -> Vec<Message> {
     let data = message.snapshot.as_mut().and_then(|snapshot| snapshot.data.take());
     let data = data.unwrap_or_default();
     let head = message;
@@ -34,41 +34,48 @@ fn split_snapshot(mut message: Message) -> Vec<Message> {
     if data.is_empty() {
         return vec![chunk(&[])];
     }
-    data.chunks(CHUNK_BYTES_MAX).map(chunk).collect()
+    data.chunks(bytes_max).map(chunk).collect()
 }
 
-fn split_append(mut message: Message, joins_entries: bool) -> Vec<Vec<Message>> {
+fn split_append(mut message: Message, joins_entries: bool, bytes_max: usize) -> Vec<Vec<Message>> {
     let entries = std::mem::take(&mut message.entries);
     let mut head = message;
     let mut messages = Vec::new();
     let mut batch = Vec::new();
     let mut bytes = 0;
     for entry in entries {
-        if !batch.is_empty() && bytes + size(&entry) > CHUNK_BYTES_MAX {
-            messages.push(append(&mut head, std::mem::take(&mut batch), joins_entries));
+        if !batch.is_empty() && bytes + size(&entry) > bytes_max {
+            messages.push(append(&mut head, std::mem::take(&mut batch), joins_entries, bytes_max));
             bytes = 0;
         }
         bytes += size(&entry);
         batch.push(entry);
     }
-    messages.push(append(&mut head, batch, joins_entries));
+    messages.push(append(&mut head, batch, joins_entries, bytes_max));
     messages
 }
 
 /// An append of these entries after the position in `head`. Moves `head` to the last of them.
-fn append(head: &mut Message, entries: Vec<Entry>, joins_entries: bool) -> Vec<Message> {
+fn append(
+    head: &mut Message,
+    entries: Vec<Entry>,
+    joins_entries: bool,
+    bytes_max: usize,
+) -> Vec<Message> {
     let next = entries.last().map(|last| (last.index, last.term));
     let message = Message { entries, ..head.clone() };
     if let Some((index, term)) = next {
         (head.index, head.log_term) = (index, term);
     }
     match message.entries.as_slice() {
-        [entry] if joins_entries && size(entry) > CHUNK_BYTES_MAX => split_entry(&message, entry),
+        [entry] if joins_entries && size(entry) > bytes_max => {
+            split_entry(&message, entry, bytes_max)
+        }
         _ => vec![message],
     }
 }
 
-fn split_entry(message: &Message, entry: &Entry) -> Vec<Message> {
+fn split_entry(message: &Message, entry: &Entry, bytes_max: usize) -> Vec<Message> {
     let data = entry.data.as_deref().unwrap_or_default();
     // The header without the entries, which are large.
     let head = head_of(message);
@@ -81,7 +88,7 @@ fn split_entry(message: &Message, entry: &Entry) -> Vec<Message> {
         }],
         ..head.clone()
     };
-    data.chunks(CHUNK_BYTES_MAX).map(chunk).collect()
+    data.chunks(bytes_max).map(chunk).collect()
 }
 
 fn head_of(message: &Message) -> Message {
@@ -103,7 +110,7 @@ fn size(entry: &Entry) -> usize {
 
 /// Reassembles chunks as they arrive.
 #[derive(Debug, Default)]
-pub(crate) struct Assembly {
+pub struct Assembly {
     message: Option<Message>,
     bytes: usize,
 }
@@ -113,7 +120,7 @@ impl Assembly {
     ///
     /// # Errors
     /// If it does not match the previous ones, or the message is too large.
-    pub(crate) fn add(&mut self, chunk: Message) -> Result<(), Status> {
+    pub fn add(&mut self, chunk: Message) -> Result<(), Status> {
         self.bytes += body(&chunk);
         if self.bytes > MESSAGE_BYTES_MAX {
             return Err(Status::invalid_argument("the Raft message is too large"));
@@ -145,7 +152,7 @@ impl Assembly {
     }
 
     /// The whole message. None if there were no chunks.
-    pub(crate) fn finish(self) -> Option<Message> {
+    pub fn finish(self) -> Option<Message> {
         self.message
     }
 }
@@ -191,7 +198,7 @@ mod tests {
         ] {
             let entries: Vec<Entry> = (10..).zip(&sizes).map(|(i, size)| entry(i, *size)).collect();
             let message = Message { entries: entries.clone(), ..head.clone() };
-            let messages = split(message, joins_entries);
+            let messages = split(message, joins_entries, CHUNK_BYTES_MAX);
             let chunks: Vec<usize> = messages.iter().map(Vec::len).collect();
             assert_eq!(chunks, expect, "{sizes:?}");
             let largest = messages.iter().flatten().map(Message::encoded_len).max();
@@ -218,7 +225,7 @@ mod tests {
             ..Message::default()
         };
         for (bytes, expect) in [(0, 1), (10, 1), (2 << 20, 3)] {
-            let chunks = split(snapshot(bytes), false).remove(0);
+            let chunks = split(snapshot(bytes), false, CHUNK_BYTES_MAX).remove(0);
             assert_eq!(chunks.len(), expect);
             assert!(assembled(chunks) == snapshot(bytes));
         }

@@ -168,7 +168,7 @@ impl Sender {
             return Ok(());
         }
         let joins_entries = connection.is_stock() == Some(false);
-        for chunks in split(message, joins_entries) {
+        for chunks in split(message, joins_entries, CHUNK_BYTES_MAX) {
             match <[Message; 1]>::try_from(chunks) {
                 Ok([whole]) if !is_snapshot(&whole) => {
                     while !self.has_room() {
