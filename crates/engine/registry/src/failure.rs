@@ -2,6 +2,7 @@
 //!
 //! Mirrors moby's distribution/errors.go.
 
+use reqwest::StatusCode;
 use swarm_base::ErrorClass;
 use swarm_base::error::Error;
 use swarm_image::Reference;
@@ -77,11 +78,11 @@ impl Failure {
 fn to_error(problem: &Problem, reference: &Reference, endpoint: &Endpoint, login: Login) -> Error {
     match problem {
         Problem::Refused { code, message } => refused(code, message, reference),
-        Problem::Unauthorized { .. } if login == Login::Token => {
+        Problem::Unauthorized { reason: None, .. } if login == Login::Token => {
             denied(reference, "denied: requested access to the resource is denied")
         }
         // Not a 401, since the CLI would then ask for a login and wait.
-        Problem::Unauthorized { url } if login == Login::None => {
+        Problem::Unauthorized { url, .. } if login == Login::None => {
             Error::new(ErrorClass::System, format!("Get \"{url}\": no basic auth credentials"))
         }
         Problem::Status(status) if status.as_u16() == 404 => {
@@ -99,6 +100,9 @@ fn to_error(problem: &Problem, reference: &Reference, endpoint: &Endpoint, login
 fn plain_error(problem: &Problem, endpoint: &Endpoint, login: Login) -> Error {
     match problem {
         Problem::Refused { code, message } => Error::system(cause(code, message)),
+        Problem::Unauthorized { reason: Some(reason), .. } if login != Login::None => {
+            Error::new(ErrorClass::Unauthorized, format!("unauthorized: {reason}"))
+        }
         Problem::Unauthorized { .. } => match login {
             Login::None => Error::system("no basic auth credentials"),
             Login::Token => Error::forbidden("denied: requested access to the resource is denied"),
@@ -112,6 +116,15 @@ fn plain_error(problem: &Problem, endpoint: &Endpoint, login: Login) -> Error {
                 ErrorClass::Unauthorized,
                 format!("Get \"{url}\": unauthorized: {}", details(reason)),
             )
+        }
+        Problem::TokenRefused(status, body) => {
+            let code = match *status {
+                StatusCode::FORBIDDEN => "denied",
+                StatusCode::TOO_MANY_REQUESTS => "toomanyrequests",
+                _ => "unknown",
+            };
+            let reason = if body.trim().is_empty() { status.to_string() } else { details(body) };
+            Error::system(format!("Get \"{}\": {code}: {reason}", endpoint.url()))
         }
         _ => Error::system(problem.to_string()),
     }
@@ -176,7 +189,7 @@ mod tests {
     fn server_errors_are_temporary() {
         let reference = Reference::parse("r.example/app").expect("valid");
         let endpoint = Endpoint::secure("r.example".into());
-        let status = |code| Problem::Status(reqwest::StatusCode::from_u16(code).expect("a status"));
+        let status = |code| Problem::Status(StatusCode::from_u16(code).expect("a status"));
         let refused = Problem::Refused { code: "DENIED".into(), message: "no".into() };
         for (problem, expect) in [
             (status(500), true),

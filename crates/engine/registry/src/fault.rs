@@ -31,7 +31,10 @@ impl Fault {
                 _ => Self::Other,
             },
             Some(Problem::Status(StatusCode::NOT_FOUND)) => Self::Missing,
-            Some(Problem::Status(StatusCode::TOO_MANY_REQUESTS)) => Self::Outage,
+            Some(
+                Problem::Status(StatusCode::TOO_MANY_REQUESTS)
+                | Problem::TokenRefused(StatusCode::TOO_MANY_REQUESTS, _),
+            ) => Self::Outage,
             Some(Problem::Status(status)) if status.is_server_error() => Self::Outage,
             Some(Problem::Transport(request, _)) if request.is_connect() && !is_tls(request) => {
                 Self::Absent
@@ -52,7 +55,8 @@ mod tests {
             (refused("MANIFEST_UNKNOWN"), Fault::Missing),
             (Problem::Status(StatusCode::NOT_FOUND), Fault::Missing),
             (refused("DENIED"), Fault::Other),
-            (Problem::Unauthorized { url: String::new() }, Fault::Other),
+            (Problem::TokenRefused(StatusCode::TOO_MANY_REQUESTS, String::new()), Fault::Outage),
+            (Problem::Unauthorized { url: String::new(), reason: None }, Fault::Other),
             (refused("TOOMANYREQUESTS"), Fault::Outage),
             (Problem::Status(StatusCode::SERVICE_UNAVAILABLE), Fault::Outage),
         ] {

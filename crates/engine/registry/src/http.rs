@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::header::{AUTHORIZATION, LOCATION};
+use reqwest::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Proxy, Request, Response, StatusCode, Url};
 use serde::Deserialize;
@@ -51,10 +51,15 @@ pub(super) enum Problem {
     Unauthorized {
         /// The requested URL, without its query.
         url: String,
+        /// The registry's reason, unless it gives none or only says that the token lacks the scope.
+        reason: Option<String>,
     },
     /// The token service issued no token.
     #[error("no token: {0}")]
     Token(String),
+    /// The token service refused for another reason than the credentials, with this status and body.
+    #[error("no token: {0}: {1}")]
+    TokenRefused(StatusCode, String),
     /// The registry refused, with one of the specification's error codes (`MANIFEST_UNKNOWN`).
     #[error("{code}: {message}")]
     Refused {
@@ -186,19 +191,27 @@ pub(super) async fn successful(response: Response) -> Answer<Response> {
         StatusCode::UNAUTHORIZED => {
             let url = response.url();
             let url = format!("{}{}", url.origin().ascii_serialization(), url.path());
-            Err(Problem::Unauthorized { url })
+            let challenge =
+                response.headers().get(WWW_AUTHENTICATE).and_then(|it| it.to_str().ok());
+            let lacks_scope = challenge.is_some_and(|text| text.contains("insufficient_scope"));
+            let refusal = first_refusal(response).await.ok().flatten().filter(|_| !lacks_scope);
+            let reason = refusal.map(|refusal| refusal.message).filter(|text| !text.is_empty());
+            Err(Problem::Unauthorized { url, reason })
         }
         status if status.is_client_error() && status != StatusCode::PAYLOAD_TOO_LARGE => {
-            let body = read(response, NOTE_BYTES_MAX).await?;
-            let refusals = serde_json::from_slice::<Refusals>(&body).ok();
-            let first = refusals.and_then(|refusals| refusals.errors.into_iter().next());
-            Err(match first {
+            Err(match first_refusal(response).await? {
                 Some(first) => Problem::Refused { code: first.code, message: first.message },
                 None => Problem::Status(status),
             })
         }
         status => Err(Problem::Status(status)),
     }
+}
+
+async fn first_refusal(response: Response) -> Answer<Option<Refusal>> {
+    let body = read(response, NOTE_BYTES_MAX).await?;
+    let refusals = serde_json::from_slice::<Refusals>(&body).ok();
+    Ok(refusals.and_then(|refusals| refusals.errors.into_iter().next()))
 }
 
 /// Reads a response's whole body, unless it exceeds `bytes_max`.

@@ -14,6 +14,7 @@ use swarm_blocking::blocking;
 use swarm_image::{Digest, Image, Message, OutgoingLayer, Platform, Progress, Reference};
 
 use super::failure::Failure;
+use super::http::Problem;
 use super::manifest::DOCKER_MANIFEST;
 use super::publisher::Publisher;
 use super::remote::Remote;
@@ -128,8 +129,12 @@ impl RegistryClient {
         let opened = first_working(endpoints, |endpoint| async move {
             let scopes = vec![format!("repository:{}:pull,push", repository.path())];
             let remote = connect(&endpoint, repository.path(), auth)?.with_scopes(scopes);
-            remote.log_in().await.map_err(|problem| Failure::at(problem, &remote))?;
-            Ok(remote)
+            match remote.log_in().await {
+                Ok(()) => Ok(remote),
+                // Each upload asks the token service again, and is repeated while that service fails.
+                Err(Problem::Status(status)) if status.is_server_error() => Ok(remote),
+                Err(problem) => Err(Failure::at(problem, &remote)),
+            }
         });
         opened.await
     }

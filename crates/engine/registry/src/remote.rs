@@ -97,7 +97,11 @@ impl Remote {
         let has_moved = self.follow_move(greeting.url());
         match self.answer(self.challenge(&greeting), &self.scopes).await {
             // The repository may have another name at the new registry, which the next challenge will tell.
-            Err(Problem::Token(_)) if has_moved && !self.scopes.is_empty() => Ok(()),
+            Err(Problem::Token(_) | Problem::TokenRefused(..))
+                if has_moved && !self.scopes.is_empty() =>
+            {
+                Ok(())
+            }
             answered => answered,
         }
     }

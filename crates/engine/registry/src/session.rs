@@ -181,7 +181,12 @@ impl Session {
         let request = request.header(ACCEPT, ACCEPTED.join(", "));
         let response = match self.remote.send(request, PATIENCE).await {
             Ok(response) => response,
-            Err(problem @ (Problem::Transport(..) | Problem::Stalled(_) | Problem::Token(_))) => {
+            Err(
+                problem @ (Problem::Transport(..)
+                | Problem::Stalled(_)
+                | Problem::Token(_)
+                | Problem::TokenRefused(..)),
+            ) => {
                 return Err(self.failure(problem));
             }
             Err(_) => return Ok(None),

@@ -59,7 +59,15 @@ impl TokenRequest<'_> {
         }
         let body = http::read(response, NOTE_BYTES_MAX).await?;
         if status != StatusCode::OK {
-            return Err(Problem::Token(String::from_utf8_lossy(&body).into_owned()));
+            let text = String::from_utf8_lossy(&body).into_owned();
+            // OAuth2 answers 400 to an identity token that has expired.
+            let is_about_login =
+                matches!(status, StatusCode::UNAUTHORIZED | StatusCode::BAD_REQUEST);
+            return Err(if is_about_login {
+                Problem::Token(text)
+            } else {
+                Problem::TokenRefused(status, text)
+            });
         }
 
         let issued: Issued = serde_json::from_slice(&body).unwrap_or_default();

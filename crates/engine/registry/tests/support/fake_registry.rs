@@ -82,8 +82,11 @@ fn serve(mut stream: TcpStream, content: &Content, address: &str) -> Option<()> 
         authorization.clone_from(&content.login);
     }
     let answer = decide(content, path.split('?').next()?, authorization.as_deref());
-    let challenge =
-        format!("WWW-Authenticate: Bearer realm=\"http://{address}/token\",service=\"test\"\r\n");
+    // Like Docker's registry, it says when a token does not allow the request.
+    let error = if authorization.is_some() { ",error=\"insufficient_scope\"" } else { "" };
+    let challenge = format!(
+        "WWW-Authenticate: Bearer realm=\"http://{address}/token\",service=\"test\"{error}\r\n"
+    );
     let head = format!(
         "HTTP/1.1 {} X\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n{}\r\n",
         answer.status,

@@ -115,3 +115,42 @@ async fn other_servers_get_no_credentials() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_token_service_that_throttles_or_denies_does_not_ask_for_a_login() {
+    for (status, body, expect) in [
+        (
+            429,
+            r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"later"}]}"#,
+            "toomanyrequests: later",
+        ),
+        (429, "", "toomanyrequests: 429 Too Many Requests"),
+        (403, "expired", "denied: expired"),
+    ] {
+        let registry = ScriptedRegistry::start(move |request| {
+            let is_for_token = request.target.starts_with("/token");
+            Some(if is_for_token { Reply::new(status).body(body) } else { challenge(request) })
+        });
+        let name = format!("{}/app:1", registry.address);
+        let error = Host::new().pull(&name, password("secret")).await.expect_err("refused");
+        assert_eq!(error.class(), ErrorClass::System);
+        assert!(error.to_string().ends_with(expect), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_push_outlasts_a_failure_of_the_token_service() {
+    if !require_root() {
+        return;
+    }
+    let failures = parking_lot::Mutex::new(vec![Reply::new(503)]);
+    let registry = ScriptedRegistry::start(move |request| {
+        if request.target.starts_with("/token") {
+            return failures.lock().pop().or(Some(Reply::new(200).body(r#"{"token":"access"}"#)));
+        }
+        (request.header("authorization") != "Bearer access").then(|| challenge(request))
+    });
+    let name = format!("{}/app:1", registry.address);
+    let lines = Host::with(&layers(), &[&name]).await.push(&name, password("secret")).await;
+    assert_eq!(lines.expect("pushed").matches("Pushed\n").count(), 2);
+}
