@@ -27,6 +27,7 @@ mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site
 /usr/lib/systemd/system/swarm.service
 %dir /etc/swarm
 %config(noreplace) /etc/swarm/daemon.json
+%config(noreplace) /etc/needrestart/conf.d/swarm.conf
 /usr/share/swarm-orchestrator
 %doc /usr/share/doc/swarm-orchestrator
 /usr/share/man/man1/*

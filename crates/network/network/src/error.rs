@@ -51,6 +51,9 @@ pub enum Error {
     /// `nft` could not be run.
     #[error("failed to run nft")]
     NftRun(#[source] io::Error),
+    /// `nft` refused a script, and has this version, which is too old.
+    #[error("nft {0} is too old: install nftables 1.0.2 or later")]
+    NftOutdated(String),
     /// `nft` refused a script.
     #[error("nft refused the rules: {0}")]
     NftRefused(String),

@@ -8,6 +8,7 @@ pub mod connections;
 pub mod duplication;
 pub mod elements;
 pub(crate) mod staging;
+mod version;
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
@@ -282,7 +283,7 @@ impl Script {
 
 /// Loads a script in one transaction. Blocks for a few milliseconds.
 pub fn apply(script: &str) -> Result<()> {
-    run(&["-f", "-"], script).map(drop)
+    run(&["-f", "-"], script).map(drop).map_err(version::explain)
 }
 
 /// Deletes a bridge's tables, if they exist.

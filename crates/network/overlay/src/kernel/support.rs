@@ -79,6 +79,8 @@ fn failure(outcome: Result<Result<(), impl Display>, swarm_network::Error>) -> O
 enum MissingPart {
     #[error("the command nft is not installed")]
     Nft,
+    #[error(transparent)]
+    NewerNft(swarm_network::Error),
     #[error("the kernel has no {0}")]
     KernelFeature(&'static str),
     #[error("a security policy, such as that of SELinux, keeps the daemon from using IPsec")]
@@ -103,6 +105,7 @@ fn try_parts(path: &Path) -> Result<(), MissingPart> {
     let lacks = |what: &'static str| {
         move |error: swarm_network::Error| match error {
             swarm_network::Error::NftMissing => MissingPart::Nft,
+            swarm_network::Error::NftOutdated(_) => MissingPart::NewerNft(error),
             error => {
                 tracing::warn!(error = causes(&error), "overlay networks need {what}");
                 MissingPart::KernelFeature(what)
