@@ -99,6 +99,11 @@ pub trait StateMachine: Send {
     /// Reports that the member has stopped, so that no further fate follows.
     fn stopped(&mut self) {}
 
+    /// The number of entries between two snapshots, if the state has a setting for it.
+    fn snapshot_interval(&self) -> Option<u64> {
+        None
+    }
+
     /// Captures the currently applied state. This must be cheap, since the raft thread waits for it. The returned
     /// closure encodes the state on another thread, while more entries are applied.
     fn snapshot(&mut self) -> Capture;

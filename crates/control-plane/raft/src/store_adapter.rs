@@ -160,6 +160,11 @@ impl StateMachine for StoreMachine {
         apply_each(self, entries)
     }
 
+    fn snapshot_interval(&self) -> Option<u64> {
+        let interval = self.store.cluster()?.spec.as_ref()?.raft.as_ref()?.snapshot_interval;
+        (interval > 0).then_some(interval)
+    }
+
     fn is_whole(&self, data: &[u8]) -> bool {
         // The empty message skips all fields, and fails if one reaches beyond the end.
         <()>::decode(data).is_ok()

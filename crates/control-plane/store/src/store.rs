@@ -129,6 +129,11 @@ impl Store {
         Tables::clone(&self.shared.committed.load())
     }
 
+    /// The committed cluster object. This is cheaper than a [view](Self::view).
+    pub fn cluster(&self) -> Option<Arc<swarm_proto::v1::Cluster>> {
+        self.shared.committed.load().cluster().cloned()
+    }
+
     /// Watches every commit from now on that changes one of these tables.
     pub fn watch(&self, tables: &'static [Kind]) -> Watch {
         self.shared.watchers.add(self.shared.committed.clone(), tables)

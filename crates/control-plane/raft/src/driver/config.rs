@@ -45,7 +45,7 @@ pub struct RaftConfig {
     pub must_have_log: bool,
     /// The length of a tick.
     pub tick: Duration,
-    /// Takes a snapshot after this many entries.
+    /// Takes a snapshot after this many entries, unless the state machine has its own interval.
     pub snapshot_entries: u64,
     /// Also takes a snapshot after this many bytes of entries.
     pub snapshot_bytes: u64,

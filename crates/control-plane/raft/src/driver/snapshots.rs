@@ -75,9 +75,9 @@ impl Snapshots {
     }
 
     /// Whether to start a snapshot now, with this applied index.
-    pub(super) fn is_due(&self, applied: u64, config: &RaftConfig) -> bool {
-        let grown =
-            applied - self.begun >= config.snapshot_entries || self.bytes >= config.snapshot_bytes;
+    pub(super) fn is_due(&self, applied: u64, interval: Option<u64>, config: &RaftConfig) -> bool {
+        let interval = interval.unwrap_or(config.snapshot_entries);
+        let grown = applied - self.begun >= interval || self.bytes >= config.snapshot_bytes;
         let asked = self.is_wanted || !self.waiting.is_empty() || !self.resealing.is_empty();
         self.running.is_none() && applied > 0 && (asked || (grown && applied > self.index))
     }

@@ -412,7 +412,8 @@ impl Driver {
                 self.execute(command)?;
             }
         }
-        if self.snapshots.is_due(self.member.applied_index(), &self.config) {
+        let interval = self.machine.snapshot_interval();
+        if self.snapshots.is_due(self.member.applied_index(), interval, &self.config) {
             // The body follows later. Index, term and members belong to the state that is captured here.
             let head = self.member.snapshot_of(Vec::new());
             self.snapshots.begin(head, self.machine.snapshot());

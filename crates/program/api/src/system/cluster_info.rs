@@ -24,6 +24,8 @@ const TWO_MANAGERS: &str =
 const NO_LEADER: &str =
     "The swarm does not have a leader. This manager shows its last state, which may be outdated.";
 
+const OLD_SNAPSHOTS: &str = "WARNING: --max-snapshots has no effect on this manager. Its daemon keeps earlier states with --backup-dir.";
+
 /// The largest number of nodes that a warning names.
 const NAMED_MAX: usize = 10;
 
@@ -86,6 +88,10 @@ async fn add_cluster(state: &ApiState, info: &mut wire::SwarmInfo) -> Result<(),
     info.nodes = nodes.len() as u64;
     info.managers = nodes.iter().filter(|node| node.manager_status.is_some()).count() as u64;
     info.warnings.extend(even_managers(info.managers));
+    let raft = cluster.spec.as_ref().and_then(|spec| spec.raft.as_ref());
+    if raft.is_some_and(|raft| raft.keep_old_snapshots > 0) {
+        info.warnings.push(OLD_SNAPSHOTS.to_owned());
+    }
     if state.cluster.has_users() {
         info.warnings.extend(crate::users::warnings(state).await?);
     }
