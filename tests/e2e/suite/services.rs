@@ -14,6 +14,7 @@ mod readiness;
 mod rebalance;
 mod remote_tasks;
 mod restart_backoff;
+mod rollbacks;
 mod scaling_and_failures;
 mod scheduled_jobs;
 mod secret_versions;

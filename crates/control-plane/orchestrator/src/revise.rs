@@ -10,11 +10,12 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::timestamp::{from_system_time, to_system_time};
 use swarm_proto::v1::container_spec::PullOptions;
 use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::update_config::FailureAction;
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Node, Service, ServiceSpec, UpdateStatus, Version};
 use swarm_store::{Object as _, Tables};
 
-use crate::defaults::is_rolled_back;
+use crate::defaults::{is_rolled_back, update_config};
 use crate::dirty::{is_dirty, replaces_tasks};
 use crate::options::scale::{Scale, replicas, set_replicas};
 use crate::options::stack;
@@ -66,6 +67,20 @@ pub fn update(tables: &Tables, service: &mut Service, mut spec: ServiceSpec, now
     // During a rollback, the previous specification is the one that has failed.
     let keeps_previous = is_same || is_deploying || (is_amendment && !is_rolled_back(service));
     replace_spec(service, spec, keeps_previous);
+    service.is_spec_repeated = is_same;
+}
+
+/// The specifications whose secrets, configs and networks are in use: the current one, and the previous one while an
+/// update may roll back by itself or has paused after a failure.
+pub fn specs_in_use<'a>(
+    tables: &Tables,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a ServiceSpec> + use<'a> {
+    let is_automatic = update_config(service, false).failure_action() == FailureAction::Rollback;
+    let may_roll_back = !is_rolled_back(service)
+        && (UpdatePhase::recorded(service) == UpdatePhase::Paused
+            || (is_automatic && is_unfinished(tables, service)));
+    service.spec.iter().chain(service.previous_spec.as_ref().filter(|_| may_roll_back))
 }
 
 /// Whether an update or a rollback is running or paused, or is about to begin.
@@ -129,6 +144,7 @@ pub(crate) fn restore_previous(
     // Clients that read the service before have not seen this specification.
     service.spec_replaced_at = Some(Version { index: service.version() });
     service.deploy_began_at = None;
+    service.is_spec_repeated = false;
     let version =
         std::mem::replace(&mut service.spec_version, service.previous_spec_version.take());
     Some((service.spec.replace(previous), version))
@@ -145,6 +161,7 @@ pub(crate) fn replace_spec(service: &mut Service, spec: ServiceSpec, keeps_previ
         (service.previous_spec, service.previous_spec_version) = old;
     }
     service.spec_replaced_at = Some(Version { index: seen });
+    service.is_spec_repeated = false;
     service.update_status = None;
     service.deploy_began_at = None;
 }

@@ -140,10 +140,14 @@ objects! {
         "Leader" leader: bool,
         "Reachability" reachability: Reachability,
     }
+    struct Rollback {
+        "Spec" spec: Option<WithJson<IgnoredAny>>,
+    }
     struct Service {
         "ID" id: ServiceId,
         "UpdatedAt" updated_at: Time,
         "Spec" spec: WithJson<ServiceSpec>,
+        "Rollback" rollback: Option<Rollback>,
         "PreviousSpec" previous_spec: Option<WithJson<IgnoredAny>>,
         "Endpoint" endpoint: Endpoint,
         "UpdateStatus" update_status: UpdateStatus,
@@ -284,6 +288,11 @@ impl Node {
 }
 
 impl Service {
+    /// The specification to which a rollback leads.
+    pub fn rollback_spec(&self) -> Option<&WithJson<IgnoredAny>> {
+        self.rollback.as_ref().map_or(&self.previous_spec, |rollback| &rollback.spec).as_ref()
+    }
+
     /// The stack that it belongs to.
     pub fn stack(&self) -> Option<&str> {
         self.spec

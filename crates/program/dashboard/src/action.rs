@@ -48,6 +48,7 @@ struct Stored {
     spec: Value,
     #[serde(default)]
     previous_spec: Value,
+    rollback: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -66,11 +67,7 @@ impl Proposal {
                     action,
                     name: service.spec.name.clone(),
                     replicas: service.spec.mode.replicated.as_ref().map(|mode| mode.replicas),
-                    previous_spec: service
-                        .previous_spec
-                        .as_ref()
-                        .map(|it| it.json())
-                        .unwrap_or_default(),
+                    previous_spec: service.rollback_spec().map(|it| it.json()).unwrap_or_default(),
                 })
             }
             Action::Drain(id) | Action::Activate(id) => {
@@ -115,8 +112,9 @@ impl Proposal {
 
     fn new_spec(
         &self,
-        Stored { mut spec, previous_spec, .. }: Stored,
+        Stored { mut spec, previous_spec, rollback, .. }: Stored,
     ) -> Result<Value, ActionError> {
+        let previous_spec = rollback.map_or(previous_spec, |rollback| rollback["Spec"].clone());
         let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
         let (field, value) = match self.action {
             Action::Scale(_) => {

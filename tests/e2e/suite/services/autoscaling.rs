@@ -90,5 +90,5 @@ fn services_scale_out_by_requests_cpu_and_memory() {
 
     deploy(manager);
     assert_eq!([replicas(manager, "app_web"), replicas(manager, "app_idle")], [Some(2); 2]);
-    assert!(service_json(manager, "app_web")["PreviousSpec"].is_null());
+    assert_eq!(service_json(manager, "app_web")["Rollback"], serde_json::json!({}));
 }

@@ -3,6 +3,7 @@
 
 use swarm_allocator::network::{NetworkError, allocate};
 use swarm_allocator::requested_networks;
+use swarm_orchestrator::revise::specs_in_use;
 use swarm_proto::id::new_id;
 use swarm_proto::network::OVERLAY;
 use swarm_proto::v1::{
@@ -152,7 +153,7 @@ fn check_removable(tables: &Tables, id: &str) -> Result<(), Status> {
         configs.iter().any(|config| config.target == id || config.target == network.name())
     };
     for service in tables.iter::<Service>() {
-        if service.spec.as_ref().is_some_and(|spec| is_among(requested_networks(spec))) {
+        if specs_in_use(tables, service).any(|spec| is_among(requested_networks(spec))) {
             return refuse(format!("is in use by service {}", service.id));
         }
     }

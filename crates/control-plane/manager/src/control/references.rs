@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use swarm_orchestrator::revise::specs_in_use;
 use swarm_orchestrator::versions::public_name;
 use swarm_proto::v1::privileges::credential_spec::Source;
 use swarm_proto::v1::task_spec::Runtime;
@@ -128,10 +129,14 @@ pub(super) fn check_unused(
     uses: impl Fn(&ContainerSpec) -> bool,
 ) -> Result<(), Status> {
     let is_user = |service: &&std::sync::Arc<Service>| {
-        service.spec.as_ref().and_then(container).is_some_and(&uses)
+        specs_in_use(tables, service).filter_map(container).any(&uses)
     };
-    let users: Vec<&str> =
-        tables.iter::<Service>().filter(is_user).map(|service| service.name()).collect();
+    let describe = |service: &std::sync::Arc<Service>| {
+        let is_current = service.spec.as_ref().and_then(container).is_some_and(&uses);
+        let why = if is_current { "" } else { " (its unfinished update may be rolled back)" };
+        format!("{}{why}", service.name())
+    };
+    let users: Vec<String> = tables.iter::<Service>().filter(is_user).map(describe).collect();
     let plural = if users.len() == 1 { "" } else { "s" };
     if users.is_empty() {
         return Ok(());

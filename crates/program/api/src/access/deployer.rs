@@ -176,8 +176,7 @@ async fn update_service(
     )
     .await?;
     let is_from_previous = params.get("registryAuthFrom") == "previous-spec";
-    let source =
-        current.previous_spec.as_ref().filter(|_| is_from_previous).unwrap_or(&current.spec);
+    let source = current.rollback_spec().filter(|_| is_from_previous).unwrap_or(&current.spec);
     // An update without credentials keeps the stored ones, which may be an admin's, and nodes send them to any registry.
     if registry_auth::encoded(&head.headers).is_empty() && !rules::have_one_registry(source, &spec)
     {

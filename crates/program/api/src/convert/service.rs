@@ -99,13 +99,22 @@ fn endpoint_spec(json: &wire::EndpointSpec) -> Result<v1::EndpointSpec, ApiError
 /// Converts a service to JSON.
 pub(crate) fn service_json(service: &v1::Service) -> Result<wire::Service, ApiError> {
     let meta = meta(service.meta.as_ref());
+    let spec = service.spec.as_ref().map(service_spec_json).transpose()?;
+    let previous = service.previous_spec.as_ref().map(service_spec_json).transpose()?;
+    // Programs that update images compare the two specifications to learn whether their update has changed anything.
+    let (previous_spec, rollback) = if service.is_spec_repeated {
+        (spec.clone(), Some(wire::Rollback { spec: previous }))
+    } else {
+        (previous, None)
+    };
     Ok(wire::Service {
         id: service.id.clone(),
         version: meta.version,
         created_at: meta.created_at,
         updated_at: meta.updated_at,
-        spec: service.spec.as_ref().map(service_spec_json).transpose()?.unwrap_or_default(),
-        previous_spec: service.previous_spec.as_ref().map(service_spec_json).transpose()?,
+        spec: spec.unwrap_or_default(),
+        previous_spec,
+        rollback,
         endpoint: service.endpoint.as_ref().map(endpoint_json).unwrap_or_default(),
         update_status: shown_update_status(service),
         service_status: None,

@@ -117,6 +117,7 @@ wire! {
         "ScaledAt" "keep" scaled_at: String,
         "Message" "keep" message: String,
     }
+    struct Rollback { "Spec" "omit" spec: Option<ServiceSpec>, }
     struct Service {
         "ID" "keep" id: String,
         "Version" "keep" version: Version,
@@ -129,7 +130,15 @@ wire! {
         "ServiceStatus" "omit" service_status: Option<ServiceStatus>,
         "JobStatus" "omit" job_status: Option<JobStatus>,
         "ScaleStatus" "omit" scale_status: Option<ScaleStatus>,
+        "Rollback" "omit" rollback: Option<Rollback>,
     }
     struct ServiceCreated { "ID" "keep" id: String, "Warnings" "omit" warnings: Vec<String>, }
     struct ServiceUpdated { "Warnings" "keep" warnings: Option<Vec<String>>, }
+}
+
+impl Service {
+    /// The specification to which a rollback leads.
+    pub(crate) fn rollback_spec(&self) -> Option<&ServiceSpec> {
+        self.rollback.as_ref().map_or(&self.previous_spec, |rollback| &rollback.spec).as_ref()
+    }
 }

@@ -29,7 +29,7 @@ pub(super) fn render(swarm: &Swarm, name: &str, tab: Tab, view: &View) -> Option
             div.actions {
                 @if service.spec.mode.replicated.is_some() { (button(Action::Scale)) }
                 (button(Action::Restart))
-                @if service.previous_spec.is_some() { (button(Action::RollBack)) }
+                @if service.rollback_spec().is_some() { (button(Action::RollBack)) }
             }
         }
         (tabs(&[Tab::Summary, Tab::Logs, Tab::Settings], tab, route))
@@ -78,7 +78,7 @@ fn cause_of_rollback<'a>(service: &Service, tasks: &[&'a Task]) -> Option<&'a Ta
         update.state,
         UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted
     );
-    if !is_rollback || service.previous_spec.is_some() {
+    if !is_rollback || service.rollback_spec().is_some() {
         return None;
     }
     // The history may have lost that task. One that failed after the rollback is not the cause.

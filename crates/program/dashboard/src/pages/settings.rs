@@ -25,7 +25,7 @@ pub(super) fn all(swarm: &Swarm, service: &Service, view: &View) -> Markup {
 }
 
 pub(super) fn last_change(swarm: &Swarm, service: &Service, view: &View) -> Markup {
-    let Some(previous) = &service.previous_spec else { return html! {} };
+    let Some(previous) = service.rollback_spec() else { return html! {} };
     let found = differences(&previous.json(), &service.spec.json());
     html! {
         section #changes {

@@ -174,7 +174,7 @@ impl Rules {
         // An unfinished update may roll back by itself, and still has tasks of the previous version.
         let is_settled =
             service.update_status.as_ref().is_none_or(|it| it.state.ends_with("completed"));
-        let previous = service.previous_spec.as_ref().filter(|_| is_rollback || !is_settled);
+        let previous = service.rollback_spec().filter(|_| is_rollback || !is_settled);
         let checked =
             [&service.spec].into_iter().chain(previous).try_for_each(|it| self.check_powers(it));
         checked.map_err(|denial| Denial::OfAdmin(Box::new(denial), service.spec.name.clone()))

@@ -254,6 +254,10 @@ fn what_an_admin_has_given_more_is_out_of_reach() {
             json!({ "Spec": spec, "PreviousSpec": previous, "UpdateStatus": { "State": state } }),
         );
         expect(rules.check_current(&service, is_rollback), text, &(state, is_rollback));
+        let repeated = from(json!({
+            "Spec": spec, "PreviousSpec": spec, "Rollback": { "Spec": previous }, "UpdateStatus": { "State": state },
+        }));
+        expect(rules.check_current(&repeated, is_rollback), text, &(state, is_rollback));
     }
     for (name, text) in [
         ("shop_web", ""),
