@@ -43,7 +43,9 @@ impl Built {
         let config = self.config_of(&assembly);
         let tags = tags(names);
         let named = tags.clone();
+        let store = assembly.store().clone();
         let image = blocking(move || assembly.add(config, &named)).await?;
+        store.await_report().await;
         reporter.complete(&format!("writing image {}", image.id), 0).await;
         for tag in tags {
             reporter.complete(&format!("naming to {tag}"), 0).await;

@@ -14,6 +14,7 @@ use swarm_proto::id::NodeId;
 use swarm_proto::images::{
     Build, Duties, FindBuildRequest, Inventory, LocateRequest, Source, images_server,
 };
+use swarm_proto::v1::{Node, NodeRole};
 use swarm_store::{Kind, Store};
 use tokio::sync::{Notify, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
@@ -48,8 +49,33 @@ struct Shared {
 struct State {
     tracker: Tracker,
     /// The newest stream of duties of each node.
-    followers: HashMap<NodeId, watch::Sender<Option<Duties>>>,
+    followers: HashMap<NodeId, Follower>,
     waiting: HashMap<Ticket, oneshot::Sender<Source>>,
+}
+
+/// A node's stream of duties.
+struct Follower {
+    duties: watch::Sender<Option<Duties>>,
+    /// The revision of the node's last inventory.
+    revision: u64,
+}
+
+impl Follower {
+    fn assign(&self, duties: Duties, is_manager: bool) {
+        let duties = Duties { confirmed_revision: is_manager.then_some(self.revision), ..duties };
+        if self.duties.borrow().as_ref() != Some(&duties) {
+            self.duties.send_replace(Some(duties));
+        }
+    }
+
+    /// Confirms an inventory at once, since a command on the node may be waiting for that.
+    fn confirm(&mut self, revision: u64) {
+        self.revision = revision;
+        self.duties.send_if_modified(|duties| {
+            let confirmed = duties.as_mut().and_then(|duties| duties.confirmed_revision.as_mut());
+            confirmed.is_some_and(|confirmed| std::mem::replace(confirmed, revision) != revision)
+        });
+    }
 }
 
 /// Ends a request for a source together with its call.
@@ -121,11 +147,11 @@ impl Images {
             let began = Instant::now();
             let has_shortage = {
                 let mut state = self.shared.state.lock();
-                for (node_id, duties) in state.tracker.duties(&self.store.view(), began) {
+                let tables = self.store.view();
+                for (node_id, duties) in state.tracker.duties(&tables, began) {
                     let Some(follower) = state.followers.get(&node_id) else { continue };
-                    if follower.borrow().as_ref() != Some(&duties) {
-                        follower.send_replace(Some(duties));
-                    }
+                    let role = tables.get::<Node>(&node_id).map(|node| node.role());
+                    follower.assign(duties, role == Some(NodeRole::Manager));
                 }
                 state.tracker.has_shortage()
             };
@@ -169,14 +195,14 @@ impl Shared {
                 () = own.closed() => None,
             };
             let mut state = self.state.lock();
-            if !state.followers.get(&node_id).is_some_and(|newest| newest.same_channel(&own)) {
-                return;
-            }
+            let newest = state.followers.get_mut(&node_id);
+            let Some(follower) = newest.filter(|it| it.duties.same_channel(&own)) else { return };
             self.note_inventory();
             let Some(inventory) = inventory else {
                 state.followers.remove(&node_id);
                 return state.tracker.forget(&node_id);
             };
+            follower.confirm(inventory.revision);
             state.tracker.report(&node_id, inventory);
         }
     }
@@ -199,7 +225,8 @@ impl images_server::Images for Images {
         let (sender, duties) = watch::channel(None);
         {
             let mut state = self.shared.state.lock();
-            state.followers.insert(node_id.clone(), sender.clone());
+            let follower = Follower { duties: sender.clone(), revision: first.revision };
+            state.followers.insert(node_id.clone(), follower);
             state.tracker.report(&node_id, first);
         }
         self.shared.note_inventory();

@@ -68,6 +68,11 @@ impl BaseImage {
 }
 
 impl Assembly {
+    /// The store that gets the image.
+    pub fn store(&self) -> &ImageStore {
+        &self.store
+    }
+
     /// Starts with the layers of `base`.
     pub fn new(store: &ImageStore, base: Option<&BaseImage>) -> Self {
         let diff_ids = base.map_or_else(Vec::new, |it| it.image().file.rootfs.diff_ids.clone());

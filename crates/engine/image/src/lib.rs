@@ -31,6 +31,7 @@ mod pins;
 mod platform;
 mod progress;
 mod remove;
+mod reports;
 mod save;
 mod scan;
 mod sharing;

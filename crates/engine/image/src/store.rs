@@ -18,11 +18,11 @@ use swarm_docker_values::reference::{AnyReference, Reference};
 use swarm_docker_values::timestamp;
 use swarm_events::{EventBus, Listener};
 use swarm_files::durable;
-use tokio::sync::watch;
 
 use super::config::Image;
 use super::index::{Index, Record};
 use super::layer_record::LayerRecord;
+use super::reports::Reports;
 use super::state_guard::StateGuard;
 
 /// The images of one engine; clones share it.
@@ -37,7 +37,7 @@ struct Inner {
     root: PathBuf,
     state: RwLock<StoreState>,
     events: Listener,
-    changes: watch::Sender<()>,
+    reports: Reports,
 }
 
 /// The store's state in memory, which matches its files.
@@ -80,7 +80,7 @@ impl ImageStore {
             root,
             state: RwLock::new(state),
             events: Listener::new(),
-            changes: watch::Sender::default(),
+            reports: Reports::default(),
         };
         let store = Self { inner: Arc::new(inner), is_for_swarm: false };
         store.scan()?;
@@ -95,13 +95,8 @@ impl ImageStore {
         self
     }
 
-    /// Wakes after images or their names have changed.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.inner.changes.subscribe()
-    }
-
-    pub(crate) fn note_change(&self) {
-        self.inner.changes.send_replace(());
+    pub(crate) fn reports(&self) -> &Reports {
+        &self.inner.reports
     }
 
     /// Publishes an event of an image, with Docker's attributes.

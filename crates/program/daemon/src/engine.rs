@@ -258,7 +258,7 @@ impl EngineBackend for EmbeddedEngine {
     }
 
     async fn container_changes(&self, id: &str) -> EngineResult<Vec<FilesystemChange>> {
-        self.engine.changes(id).map_err(refused)
+        aside(|| self.engine.changes(id)).map_err(refused)
     }
 
     async fn container_stats(&self, id: &str) -> EngineResult<ContainerStatsResponse> {
@@ -362,7 +362,9 @@ impl EngineBackend for EmbeddedEngine {
 
     async fn tag_image(&self, name: &str, reference: &str) -> EngineResult<()> {
         let reference = Reference::parse(reference).map_err(refused)?.or_latest();
-        self.engine.images().tag(name, &reference).map(drop).map_err(refused)
+        self.engine.images().tag(name, &reference).map_err(refused)?;
+        self.engine.images().await_report().await;
+        Ok(())
     }
 
     async fn remove_image(
@@ -372,10 +374,11 @@ impl EngineBackend for EmbeddedEngine {
         prune: bool,
     ) -> EngineResult<Vec<ImageDeleteResponseItem>> {
         let options = RemoveOptions { force, no_prune: !prune };
-        aside(|| {
-            self.engine.images().remove(name, options, &|image| self.engine.image_users(image))
-        })
-        .map_err(refused)
+        let images = self.engine.images();
+        let removed =
+            aside(|| images.remove(name, options, &|image| self.engine.image_users(image)));
+        images.await_report().await;
+        removed.map_err(refused)
     }
 
     async fn prune_images(&self, filters: Filters) -> EngineResult<ImagePruneResponse> {
@@ -396,8 +399,9 @@ impl EngineBackend for EmbeddedEngine {
         progress::run(|progress| async move {
             images
                 .load_for(image::LoadOptions { platform, check_names }, archive, progress)
-                .await
-                .map(|_| None)
+                .await?;
+            images.await_report().await;
+            Ok(None)
         })
         .await
     }
@@ -427,6 +431,7 @@ impl EngineBackend for EmbeddedEngine {
             let config = apply_changes(Default::default(), &changes)?;
             let options = ImportOptions { name, config, message, platform };
             let image = images.import(archive, options).await?;
+            images.await_report().await;
             Ok(Some(image::Message::status(image.id.as_str())))
         })
         .await
@@ -444,6 +449,7 @@ impl EngineBackend for EmbeddedEngine {
             auth: credentials(auth),
         };
         let registry = self.registry.clone();
+        let images = self.engine.images().clone();
         let has_version = request.reference.tag().is_some() || request.reference.digest().is_some();
         progress::run(|progress| async move {
             let pulled = if has_version {
@@ -451,7 +457,9 @@ impl EngineBackend for EmbeddedEngine {
             } else {
                 registry.pull_tags(request, &progress).await
             };
-            pulled.map(|()| None)
+            pulled.map_err(error::pull_failed)?;
+            images.await_report().await;
+            Ok(None)
         })
         .await
     }

@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use swarm_e2e::{IMAGE, PATIENCE, await_nodes_as, await_output, can_run, load_image, nodes};
+use serde_json::json;
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_nodes_as, await_output, can_run, load_image, nodes, request, send_json,
+};
 use swarm_testkit::{
     Cluster, Conditions, Daemon, Engine, Flushes, Lab, Output, StockEngine, busybox_image_tar,
     optional, require_command, require_rough_hosts, swarm_binary, wait_until,
@@ -67,6 +70,31 @@ fn assert_calm_together(first: &(impl Engine + Sync), others: [Manager<'_>; 2]) 
 fn distant_managers_stay_calm() {
     if can_run_rough() {
         assert_calm_in_first_term(&swarm(Conditions::distant(FAR)), SHORT);
+    }
+}
+
+#[test]
+fn a_service_gets_the_build_that_a_distant_manager_has_just_named() {
+    if !can_run_rough() {
+        return;
+    }
+    let cluster = Cluster::rough_swarm(Conditions::distant(2 * FAR), 2, 0);
+    let builder = &cluster[1];
+    load_image(builder);
+    builder.docker_line(&format!("create --name base {IMAGE} true")).ok();
+    for version in ["v1", "v2", "v3"] {
+        let id =
+            builder.docker(&["commit", "--change", &format!("ENV VERSION={version}"), "base"]).ok();
+        // The `docker` command takes longer to start than the leader takes to hear of the name.
+        let tag = format!("/images/{id}/tag?repo=localhost:1/app&tag=latest");
+        assert_eq!(request(builder, "POST", &tag, b"").0, 201);
+        let container = json!({ "Image": "localhost:1/app:latest", "Command": ["sh", "-c", "echo $VERSION; exec sleep 600"] });
+        let spec = json!({ "Name": version, "TaskTemplate": { "ContainerSpec": container } });
+        assert_eq!(send_json(&cluster[0], "POST", "/services/create", &spec).0, 201);
+        let log = await_output(&cluster[0], &["service", "logs", "--raw", version], |log| {
+            !log.is_empty()
+        });
+        assert_eq!(log.trim(), version);
     }
 }
 

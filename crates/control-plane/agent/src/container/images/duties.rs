@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
-use super::tracker::{Link, Tracker};
+use super::tracker::Link;
 use super::{Purpose, TaskImages};
 use crate::remarks::Remarks;
 
@@ -34,25 +34,25 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const DISK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Ends the link together with its session.
-struct LinkGuard<'a>(&'a Tracker);
+struct LinkGuard<'a>(&'a TaskImages);
 
 impl Drop for LinkGuard<'_> {
     fn drop(&mut self) {
-        self.0.0.send_replace(Link::NoSession);
+        self.0.unlink();
     }
 }
 
 impl TaskImages {
     /// Runs for the length of a session.
     pub(crate) async fn follow(&self, channel: Channel) -> Infallible {
-        let _guard = LinkGuard(&self.tracker);
+        let _guard = LinkGuard(self);
         let mut retry = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
             match self.follow_once(channel.clone()).await {
                 Err(status) if status.code() == Code::Unimplemented => break,
                 ended => debug!(?ended, "the leader's stream of duties for images has ended"),
             }
-            self.tracker.0.send_replace(Link::NoSession);
+            self.unlink();
             tokio::time::sleep(retry.next_delay()).await;
         }
         self.tracker.0.send_replace(Link::Unsupported);
@@ -66,14 +66,21 @@ impl TaskImages {
         self.keep(BTreeSet::new()).await;
     }
 
+    fn unlink(&self) {
+        self.tracker.0.send_replace(Link::NoSession);
+        self.store.confirm_report(None);
+    }
+
     async fn follow_once(&self, channel: Channel) -> Result<(), Status> {
         let mut client = ImagesClient::new(channel.clone());
         let mut messages = client.follow(inventories(self.store.clone())).await?.into_inner();
         self.tracker.0.send_replace(Link::Up(channel));
         let Some(first) = messages.message().await? else { return Ok(()) };
+        self.store.confirm_report(first.confirmed_revision);
         let duties = watch::Sender::new(first);
         let receive = async {
             while let Some(next) = messages.message().await? {
+                self.store.confirm_report(next.confirmed_revision);
                 duties.send_replace(next);
             }
             Ok(())
@@ -174,23 +181,20 @@ fn digests(ids: &[String]) -> BTreeSet<Digest> {
 /// The store's inventory, and then each new one.
 fn inventories(store: ImageStore) -> impl Stream<Item = Inventory> {
     let changes = store.changes();
-    stream::unfold((store, changes, None), |(store, mut changes, last)| async move {
-        loop {
-            if last.is_some() {
-                changes.changed().await.ok()?;
-                tokio::time::sleep(INVENTORY_PAUSE).await;
-                changes.mark_unchanged();
-            }
-            let reader = store.clone();
-            let next = blocking(move || Ok(inventory(&reader))).await.ok()?;
-            if last.as_ref() != Some(&next) {
-                return Some((next.clone(), (store, changes, Some(next))));
-            }
+    stream::unfold((store, changes, true), |(store, mut changes, is_first)| async move {
+        if !is_first {
+            changes.changed().await.ok()?;
+            let _ = tokio::time::timeout(INVENTORY_PAUSE, store.report_awaited()).await;
+            changes.mark_unchanged();
         }
+        let reader = store.clone();
+        let next = blocking(move || Ok(inventory(&reader))).await.ok()?;
+        Some((next, (store, changes, false)))
     })
 }
 
 fn inventory(store: &ImageStore) -> Inventory {
+    let revision = *store.changes().borrow();
     let mut all = store.inventory();
     // If there are too many, those go first that the swarm uses, and then those that a service could name.
     all.sort_by_key(|image| (!image.is_kept && !image.is_fetched, image.names.is_empty()));
@@ -210,7 +214,7 @@ fn inventory(store: &ImageStore) -> Inventory {
             tagged_at_nanos,
         });
     }
-    Inventory { images }
+    Inventory { images, revision }
 }
 
 fn name(store: &ImageStore, id: &Digest, reference: String) -> Name {
