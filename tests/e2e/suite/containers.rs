@@ -11,3 +11,4 @@ mod listing;
 mod log_drivers;
 mod lost_shim;
 pub(crate) mod spawner;
+mod stuck_shim;

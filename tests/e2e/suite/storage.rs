@@ -3,5 +3,7 @@
 pub(crate) mod cluster_volumes;
 mod disk_usage;
 mod local_volumes;
+mod moved_data_root;
 pub(crate) mod plugin_layers;
 pub(crate) mod plugins;
+mod silent_servers;

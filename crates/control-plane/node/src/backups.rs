@@ -7,6 +7,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarm_blocking::user_path::{self, ANSWER_MAX};
 use swarm_manager::{BackupDirectory, BackupError, BackupSource};
 use tracing::{info, warn};
 
@@ -27,7 +28,7 @@ pub(crate) async fn run_backups(supervisor: Arc<ManagerSupervisor>, directory: B
             tokio::time::sleep(WAIT).await;
             continue;
         };
-        let due_in = directory.due_in(source.cluster_id(), SystemTime::now());
+        let due_in = due_in(&directory, source.cluster_id()).await;
         if !due_in.is_zero() {
             // The node may stop being a manager in the meantime, and the clock may be adjusted.
             tokio::time::sleep(due_in.min(RETRY)).await;
@@ -45,6 +46,17 @@ pub(crate) async fn run_backups(supervisor: Arc<ManagerSupervisor>, directory: B
             }
         }
     }
+}
+
+/// The time until the next attempt. The directory is often on a file server, which may be away.
+async fn due_in(directory: &BackupDirectory, cluster_id: &str) -> Duration {
+    let own = directory.clone();
+    let cluster_id = cluster_id.to_owned();
+    let look = move || own.due_in(&cluster_id, SystemTime::now());
+    user_path::call(&directory.path, ANSWER_MAX, look).await.unwrap_or_else(|error| {
+        warn!(folder = %directory.path.display(), %error, "backup failed");
+        RETRY
+    })
 }
 
 fn warn_of_failure(directory: &BackupDirectory, error: &BackupError) {

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bollard_stubs::models::MountPoint;
+use swarm_blocking::user_path::{self, ANSWER_MAX};
 
 use crate::shim_client::{fetch_socket, give_socket};
 
@@ -87,10 +88,20 @@ impl ApiSocket {
         path.with_file_name(name)
     }
 
-    pub(crate) fn is_among(&self, mounts: &[MountPoint]) -> bool {
-        let binds = mounts.iter().filter(|mount| mount.typ.as_deref() == Some("bind"));
-        let mut sources = binds.filter_map(|mount| mount.source.as_deref());
-        sources.any(|source| Inode::at(Path::new(source)).is_ok_and(|inode| inode == self.inode))
+    /// Whether this socket is the source of one of the binds. A source that does not answer is something else.
+    pub(crate) async fn is_among(&self, mounts: Vec<MountPoint>) -> bool {
+        for mount in mounts {
+            if mount.typ.as_deref() != Some("bind") {
+                continue;
+            }
+            let source = PathBuf::from(mount.source.unwrap_or_default());
+            let own = source.clone();
+            let found = user_path::call(&source, ANSWER_MAX, move || Inode::at(&own).ok()).await;
+            if found.is_ok_and(|inode| inode == Some(self.inode)) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(crate) fn give_to(&self, bundle: &Path) -> io::Result<()> {

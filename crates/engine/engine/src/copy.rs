@@ -16,6 +16,7 @@ use futures::{FutureExt, StreamExt, stream};
 use swarm_archive::pack::{Packer, Source};
 use swarm_archive::transfer::{Archive, Transfer};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_docker_values::copy::{ExtractOptions, PathStat};
 use swarm_events::EventBus;
 use swarm_files::root::Root;
@@ -179,8 +180,8 @@ impl ContainerFiles {
         let _copy = container.copies.begin();
         let mut layout = self.mount_root(container, &record)?;
         if let Scope::WithMounts = scope {
-            self.volumes.mount_plugin_volumes(record.id.as_str(), &record.mounts).await?;
-            layout.mounts = self.mount_sources(container, &record)?;
+            self.mounts.reach(&record).await?;
+            layout.mounts = aside(|| self.mount_sources(container, &record))?;
         }
         drop(operation);
         let (report, result) = oneshot::channel();

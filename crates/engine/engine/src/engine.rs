@@ -67,6 +67,7 @@ struct Inner {
     health: HealthChecks,
     files: ContainerFiles,
     listing: Listing,
+    data_root_warning: Option<String>,
     /// Set once the machine shuts down.
     is_shutting_down: AtomicBool,
 }
@@ -94,6 +95,11 @@ impl Engine {
         config.check()?;
         self.inner.machine.set_current_config(config);
         Ok(())
+    }
+
+    /// The warning for `docker info` if the data root was copied while containers ran.
+    pub fn data_root_warning(&self) -> Option<String> {
+        self.inner.data_root_warning.as_ref().map(|warning| format!("WARNING: {warning}"))
     }
 
     /// The images.

@@ -19,7 +19,7 @@
 //! | `mounts` | plans a container's mounts, and mounts their sources on the host |
 //! | `networking` | connects containers to the networks of `network`, and gives the containers their names |
 //! | `namespaces` | lets containers share their IPC and PID namespaces |
-//! | `config_check` | checks the engine's settings |
+//! | `config_check`, `data_root` | check the engine's settings, and whether its data root has been copied |
 //! | `container` | has the records of containers, and their state in memory |
 //! | `volume` | keeps local volumes and those of plugins. Plugins are called before mounts are planned or resolved. |
 //! | `network` | keeps the node's networks by name: definitions, subnets and options |
@@ -34,6 +34,10 @@
 //!
 //! # Invariants
 //!
+//! - A change of a container's state ends or is undone, whoever stops waiting for it.
+//! - Every wait for a shim has a time limit.
+//! - A path that a user has chosen may be on a file server that is away. `mounts::reach` waits for such paths first, with
+//!   a time limit and without a thread of the runtime.
 //! - Only the kernel records that a container is paused.
 //! - If a shim dies during a launch, this daemon or the next one ends what the shim had created.
 //! - A copy (`docker cp`, `export`) reaches files through descriptors only, and holds no lock while it waits for its
@@ -50,6 +54,7 @@ mod config_check;
 mod container;
 mod container_id;
 mod copy;
+mod data_root;
 mod defaults;
 mod engine;
 mod exec;

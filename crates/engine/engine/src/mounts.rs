@@ -3,12 +3,16 @@
 //! They are planned once, at creation, as mount points of the API, and anonymous volumes get their names then. Each
 //! start resolves them to paths. Mirrors moby's `daemon/volumes.go` and the messages of its mount parser.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod bind_mode;
 pub(crate) mod destination;
 mod image_mounts;
+#[allow(clippy::disallowed_methods, reason = "the files are the daemon's own")]
 pub(crate) mod memory_files;
 pub(crate) mod mount_options;
 mod plan;
+pub(crate) mod reach;
 mod resolve;
 pub(crate) mod subpath;
 mod volumes_from;

@@ -9,6 +9,7 @@ mod dependencies;
 mod describe;
 pub(crate) mod files;
 mod gateway;
+mod host_dns;
 mod ipv6;
 mod lease;
 mod link_env;

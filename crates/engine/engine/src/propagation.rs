@@ -2,11 +2,13 @@
 //!
 //! Mirrors `ensureShared` and `ensureSharedOrSlave` in moby's `daemon/oci_linux.go`.
 
-use std::fs;
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 use std::path::{Path, PathBuf};
 
 use swarm_base::error::{Error, Result, io as io_error};
 use swarm_base::mount_table::{self, Mount};
+use swarm_blocking::user_path;
 
 /// Rejects a propagation that the source's own mount does not support.
 pub(crate) fn check(source: &Path, propagation: &str) -> Result<()> {
@@ -16,7 +18,7 @@ pub(crate) fn check(source: &Path, propagation: &str) -> Result<()> {
         _ => return Ok(()),
     };
     let shown = source.display();
-    let real = fs::canonicalize(source).map_err(io_error(source.display()))?;
+    let real = user_path::canonicalize(source).map_err(io_error(source.display()))?;
     let table = mount_table::read().map_err(io_error("mount table"))?;
     let mount = mount_of(&table, &real)
         .ok_or_else(|| Error::system(format!("Can't find mount point of {shown}")))?;
@@ -36,7 +38,7 @@ pub(crate) fn default_for(source: &Path, daemon_root: &Path) -> &'static str {
 
 /// The mount points at and below a directory, in the order in which they were mounted.
 pub(crate) fn mounts_below(directory: &Path) -> Result<Vec<PathBuf>> {
-    let real = fs::canonicalize(directory).map_err(io_error(directory.display()))?;
+    let real = user_path::canonicalize(directory).map_err(io_error(directory.display()))?;
     let table = mount_table::read().map_err(io_error("mount table"))?;
     Ok(table
         .into_iter()

@@ -12,6 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use swarm_shim::{ExitRecord, SOCKET_FILE, receive_file, send_file};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -25,6 +27,8 @@ const READ_BYTES: usize = 256;
 /// How often the daemon checks that a shim which has not answered yet still exists.
 const LIFE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A shim answers at once, unless a signal has stopped it or it waits for a stuck disk.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// How long a shim may take to pass a socket. One that was stopped by a signal must not block the daemon's start.
 const PASSING_MAX: Duration = Duration::from_secs(15);
 
@@ -40,6 +44,25 @@ pub(crate) struct ShimClient {
 struct Exchange {
     requests: OwnedWriteHalf,
     answers: mpsc::Receiver<String>,
+    /// The caller of the last request has stopped waiting, so the next answer is not for the next request.
+    is_answer_due: bool,
+}
+
+impl Exchange {
+    async fn ask(&mut self, request: &str) -> io::Result<String> {
+        if self.is_answer_due {
+            self.answer().await?;
+        }
+        self.requests.write_all(request.as_bytes()).await?;
+        self.is_answer_due = true;
+        self.answer().await
+    }
+
+    async fn answer(&mut self) -> io::Result<String> {
+        let answer = self.answers.recv().await;
+        self.is_answer_due = false;
+        answer.ok_or_else(|| io::Error::new(io::ErrorKind::BrokenPipe, "the container ended"))
+    }
 }
 
 /// Resolves when the shim closes its socket.
@@ -55,7 +78,7 @@ impl ShimClient {
         let process = connection.peer_cred()?.pid().filter(|pid| *pid > 0);
         let (read, requests) = connection.into_split();
         let (sender, answers) = mpsc::channel(ANSWERS_MAX);
-        let exchange = Arc::new(Mutex::new(Exchange { requests, answers }));
+        let exchange = Arc::new(Mutex::new(Exchange { requests, answers, is_answer_due: false }));
         let lines = BufReader::with_capacity(READ_BYTES, read);
         Ok((Self { exchange, process }, ShimEnd { lines, answers: sender }))
     }
@@ -80,6 +103,13 @@ impl ShimClient {
         pid.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, answer))
     }
 
+    /// Kills the shim itself. Its container then counts as lost.
+    pub(crate) fn abandon(&self) {
+        if let Some(process) = self.process {
+            let _ = kill(Pid::from_raw(process), Signal::SIGKILL);
+        }
+    }
+
     async fn process_ended(&self) {
         let Some(process) = self.process else { return std::future::pending().await };
         loop {
@@ -93,11 +123,19 @@ impl ShimClient {
     }
 
     async fn ask(&self, request: &str) -> io::Result<String> {
-        let mut exchange = self.exchange.lock().await;
-        exchange.requests.write_all(request.as_bytes()).await?;
-        let gone = || io::Error::new(io::ErrorKind::BrokenPipe, "the container ended");
-        exchange.answers.recv().await.ok_or_else(gone)
+        in_time(async { self.exchange.lock().await.ask(request).await }).await
     }
+}
+
+async fn in_time<T>(answer: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let silent =
+        |_| io::Error::new(io::ErrorKind::TimedOut, "the container's shim does not answer");
+    tokio::time::timeout(ANSWER_MAX, answer).await.map_err(silent)?
+}
+
+/// Whether a request has failed because the shim exists but does not answer.
+pub(crate) fn is_silence(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::TimedOut
 }
 
 async fn connect(bundle: &Path) -> io::Result<UnixStream> {
@@ -149,7 +187,7 @@ pub(crate) async fn connect_with_request(bundle: &Path, request: &str) -> io::Re
     let mut answer = String::new();
     // Whatever follows the newline is not part of the answer.
     while !answer.ends_with('\n') {
-        answer.push(char::from(connection.read_u8().await?));
+        answer.push(char::from(in_time(connection.read_u8()).await?));
     }
     check(&answer).map(|()| connection)
 }
@@ -167,7 +205,7 @@ impl ShimEnd {
             if let Some(record) = line.strip_prefix("exit ") {
                 return serde_json::from_str(record).ok();
             }
-            // The answer is dropped if the caller gave up.
+            // The client may be gone.
             let _ = self.answers.try_send(line.trim_end().to_owned());
         }
     }

@@ -5,6 +5,8 @@
 
 #![expect(clippy::print_stderr, reason = "tests print what they measured")]
 
+#[path = "engine/cancellation.rs"]
+mod cancellation;
 #[path = "engine/full_log.rs"]
 mod full_log;
 #[path = "engine/records.rs"]

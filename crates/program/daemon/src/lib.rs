@@ -32,6 +32,7 @@ mod root_lock;
 mod runtimes;
 mod shutdown;
 mod systemd;
+mod threads;
 
 mod task_changes;
 
@@ -91,8 +92,7 @@ pub fn run(flags: Flags, arguments: &[String]) -> anyhow::Result<()> {
         bail!("swarm daemon needs to be started with root privileges");
     }
     swarm_oci::kernel::check_kernel()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(serve(flags, command_line, arguments, level))
+    threads::run(serve(flags, command_line, arguments, level))?
 }
 
 /// Checks what can be checked without creating anything.

@@ -32,6 +32,13 @@ pub async fn blocking<T: Send + 'static>(
     on_thread(work).await?
 }
 
+/// Runs a change that must not be left halfway. It runs to its end even if the future is dropped or no longer polled.
+pub async fn to_completion<T: Send + 'static>(
+    change: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::spawn(change).await.map_err(Interrupted)?
+}
+
 /// Runs blocking work without holding up the runtime's other tasks. Unlike a spawned task, the work can't outlive a
 /// caller that is cancelled, or that caller's locks.
 pub fn aside<T>(work: impl FnOnce() -> T) -> T {

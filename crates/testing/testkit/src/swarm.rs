@@ -81,6 +81,11 @@ impl Daemon {
         self.launch();
     }
 
+    /// Starts the daemon again, expects it to refuse, and returns its message.
+    pub fn refusal_to_restart(&self) -> String {
+        crate::Output::of(&mut self.command()).refused()
+    }
+
     /// Like [`Daemon::restart`], but runs this executable from now on.
     pub fn restart_from(&mut self, executable: PathBuf) {
         self.executable = executable;

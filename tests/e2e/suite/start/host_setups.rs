@@ -1,9 +1,11 @@
 //! Machines that are set up differently from the one that runs the tests. `./dev machines` boots real ones.
 
 use std::fs;
+use std::net::UdpSocket;
+use std::time::Duration;
 
-use swarm_e2e::{IMAGE, await_output, can_run, load_image, single, swarm};
-use swarm_testkit::{Daemon, Engine, Lab, Output, require_command, swarm_binary};
+use swarm_e2e::{IMAGE, PATIENCE, await_output, can_run, load_image, single, swarm};
+use swarm_testkit::{Daemon, Engine, Lab, Output, require_command, swarm_binary, wait_until};
 
 /// Gives a host the files of systemd-resolved.
 const RESOLVED: &str = "
@@ -27,6 +29,37 @@ fn the_default_bridge_gets_the_servers_behind_systemd_resolved() {
         let file = daemon.docker(&["run", "--network", network, IMAGE, "cat", "/etc/resolv.conf"]);
         assert_eq!(file.ok(), format!("nameserver {server}\nsearch corp.test"));
     }
+}
+
+#[test]
+fn running_containers_follow_the_name_server_of_the_host() {
+    if !can_run() {
+        return;
+    }
+    let host = Lab::new().host("node");
+    let file = host.directory().join("resolv.conf");
+    fs::write(&file, "nameserver 127.0.0.77\nsearch old.test\n").expect("write the file");
+    let daemon = Daemon::start(host, &["--resolv-conf", &file.to_string_lossy()]);
+    load_image(&daemon);
+    daemon.docker_line("network create own").ok();
+    for (name, network) in [("direct", "host"), ("edited", "host"), ("embedded", "own")] {
+        daemon
+            .docker_line(&format!("run -d --name {name} --network {network} {IMAGE} sleep 600"))
+            .ok();
+    }
+    daemon.docker(&["exec", "edited", "sh", "-c", "echo '# mine' >/etc/resolv.conf"]).ok();
+
+    let server = daemon.host().in_network(|| UdpSocket::bind("127.0.0.78:53")).expect("bind");
+    server.set_read_timeout(Some(Duration::from_millis(500))).expect("set a timeout");
+    fs::write(&file, "nameserver 127.0.0.78\nsearch new.test\n").expect("write the file");
+    let show = |name| ["exec", name, "cat", "/etc/resolv.conf"];
+    await_output(&daemon, &show("direct"), |text| text.contains("127.0.0.78"));
+    await_output(&daemon, &show("embedded"), |text| text.contains("new.test"));
+    wait_until(PATIENCE, "a query to the new server", || {
+        daemon.docker_line("exec -d embedded nslookup mail.example.test").ok();
+        server.recv(&mut [0; 512]).ok()
+    });
+    assert_eq!(daemon.docker(&show("edited")).ok(), "# mine");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard_stubs::models::{ContainerCreateBody, ContainerInspectResponse, ContainerState};
 use swarm_base::ErrorClass;
+use swarm_blocking::user_path::is_unanswered;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, MemoryFile, Need, StopOptions, TaskNeeds, Verdict, WaitCondition};
 use swarm_mixed_overlay::MixedOverlays;
@@ -140,6 +141,7 @@ async fn create(
         Err(error) if error.class() == ErrorClass::Conflict && engine.inspect(&name).is_ok() => {
             Ok(())
         }
+        Err(error) if is_unanswered(&error) => Err(ControllerError::Temporary(error.to_string())),
         Err(error) => Err(fatal(&error)),
     }
 }
@@ -155,9 +157,10 @@ async fn start(
     for (id, request) in networks::required(&task) {
         engine.networks().ensure_for_swarm(&id, request).await.map_err(|error| fatal(&error))?;
     }
-    match engine.start_with(&name, &files).await {
+    match engine.start_with(&name, files).await {
         Ok(()) => Ok(()),
         Err(error) if error.class() == ErrorClass::NotModified => Ok(()),
+        Err(error) if is_unanswered(&error) => Err(ControllerError::Temporary(error.to_string())),
         Err(error) => Err(ControllerError::Fatal(format!("starting container failed: {error}"))),
     }
 }
@@ -242,6 +245,8 @@ impl Controller for ContainerController {
     }
 
     async fn remove(&self) -> Result<(), ControllerError> {
+        // An earlier stop may still be in its grace period, and the removal would wait for that.
+        let _ = self.engine.kill(&self.name, None).await;
         let engine = self.engine.clone();
         let name = self.name.clone();
         self.run_to_completion(async move {

@@ -2,6 +2,8 @@
 //!
 //! As with runc, such a node becomes a file of the container's layer, or of the directory that is bound at its path.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +14,7 @@ use nix::unistd::{UnlinkatFlags, fchownat, unlinkat};
 use oci_spec::runtime::{LinuxDevice, LinuxDeviceType, Spec};
 use swarm_archive::tarball::inside;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::user_path;
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::has_bound_dev;
 
@@ -43,7 +46,8 @@ pub(super) fn create(specification: &mut Spec, root: &Root) -> Result<()> {
 fn create_in_binds(specification: &mut Spec) -> Result<()> {
     let binds = specification.mounts().iter().flatten().filter_map(|mount| {
         let is_bind = mount.typ().as_deref() == Some("bind");
-        let source = mount.source().clone().filter(|source| is_bind && source.is_dir())?;
+        let source =
+            mount.source().clone().filter(|source| is_bind && user_path::is_dir(source))?;
         mount.destination().starts_with("/dev").then(|| (mount.destination().clone(), source))
     });
     let binds: Vec<_> = binds.collect();

@@ -13,9 +13,11 @@ use crate::shim_client::fetch_socket;
 impl Container {
     /// Gives the shim of a container that has just started the sockets that the container mounts.
     pub(crate) async fn share_api_sockets(&self, served: &[ApiSocket]) {
-        let mut sockets = served.to_vec();
-        sockets.retain(|socket| self.read(|record| socket.is_among(&record.mounts)));
-        for socket in sockets {
+        for socket in served {
+            if !socket.is_among(self.read(|record| record.mounts.clone())).await {
+                continue;
+            }
+            let socket = socket.clone();
             let bundle = self.bundle.clone();
             if let Ok(Err(error)) =
                 tokio::task::spawn_blocking(move || socket.give_to(&bundle)).await
@@ -42,13 +44,17 @@ impl Container {
     }
 
     /// Whether an adopted container has mounted a socket of the API that has died with an earlier daemon.
-    pub(crate) fn finds_dead_socket(&self, served: &[ApiSocket], pid: i32) -> bool {
+    pub(crate) async fn finds_dead_socket(&self, served: &[ApiSocket], pid: i32) -> bool {
         let mounts = mount_table::of_process(pid).unwrap_or_default();
         // The sources of mounts are looked at last, since they may be on a file server that is away.
-        served.iter().any(|socket| {
-            socket.has_deleted_namesake(&mounts)
+        for socket in served {
+            if socket.has_deleted_namesake(&mounts)
                 && !self.bundle.join(socket.inode.key()).exists()
-                && self.read(|record| socket.is_among(&record.mounts))
-        })
+                && socket.is_among(self.read(|record| record.mounts.clone())).await
+            {
+                return true;
+            }
+        }
+        false
     }
 }

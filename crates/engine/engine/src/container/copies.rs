@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use swarm_blocking::user_path::ANSWER_MAX;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -33,11 +34,12 @@ impl Copies {
         self.active.is_empty()
     }
 
-    /// Ends all copies, and waits until none of them touches the container's files.
+    /// Ends all copies, and waits until none of them touches the container's files. A copy that waits for a lost file
+    /// server is left behind.
     pub(crate) async fn end(&self) {
         self.active.close();
         let _ = tokio::time::timeout(REMOVAL_GRACE, self.active.wait()).await;
         self.removal.cancel();
-        self.active.wait().await;
+        let _ = tokio::time::timeout(ANSWER_MAX, self.active.wait()).await;
     }
 }

@@ -3,9 +3,12 @@
 //! These are the mounts of a running container, so `Mounts::unmount_files` removes them, and so does the next daemon
 //! after a crash.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 use std::path::{Path, PathBuf};
 
 use swarm_base::error::Result;
+use swarm_blocking::user_path;
 use swarm_files::root::through_proc;
 use swarm_oci::spec::mounts::MountSource;
 
@@ -72,7 +75,7 @@ impl ContainerFiles {
             });
         }
         // A tmpfs has no source, and `/etc/hosts` has none before the first start.
-        mounts.retain(|mount| mount.source.exists());
+        mounts.retain(|mount| user_path::exists(&mount.source));
         mounts.sort_by_key(|mount| mount.destination.components().count());
         Ok(mounts)
     }

@@ -12,7 +12,7 @@ use swarm_archive::pack::{Source, pack_directory};
 use swarm_archive::tarball::COPY_BYTES;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_blocking::{Cancellable, blocking};
+use swarm_blocking::{Cancellable, blocking, to_completion};
 use swarm_files::root::Root;
 use swarm_image::{Child, Digest, Image, Reference, StagedLayer};
 
@@ -40,8 +40,19 @@ pub struct CommitOptions {
 
 impl Engine {
     /// Makes an image of a container's files and settings, without its mounts. `change` has the last word on the
-    /// settings. The future must run to its end.
+    /// settings.
     pub async fn commit(
+        &self,
+        reference: &str,
+        options: CommitOptions,
+        change: impl FnOnce(ImageConfig) -> Result<ImageConfig> + Send + 'static,
+    ) -> Result<Arc<Image>> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        to_completion(async move { engine.run_commit(&reference, options, change).await }).await
+    }
+
+    async fn run_commit(
         &self,
         reference: &str,
         options: CommitOptions,
@@ -71,6 +82,7 @@ impl Engine {
         let parent = images.hold_image(&Digest::parse(&record.image_id)?)?;
         let layer = self.stage_changes(&container, parent.image.clone(), options.pause).await?;
         let image = blocking(move || images.add_child(parent, layer, child)).await?;
+        self.inner.images.await_report().await;
         let attributes =
             [("comment", comment), ("imageID", image.id.to_string()), ("imageRef", name)];
         container.publish(&self.inner.events, "commit", &attributes);

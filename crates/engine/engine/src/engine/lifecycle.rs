@@ -1,6 +1,7 @@
 //! The operations that change a container's state, from its creation to its removal. One file per operation.
 //!
-//! `load`, `adopt` and `incomplete` continue where the previous daemon has ended.
+//! An operation that awaits anything after its first change runs as a task of its own, so that no caller can leave it
+//! halfway. `load`, `adopt` and `incomplete` continue where the previous daemon has ended.
 
 mod adopt;
 mod announce;
@@ -17,5 +18,6 @@ mod restart_policy;
 mod shutdown;
 mod start;
 pub(crate) mod stop;
+mod survivor;
 mod update;
 pub(crate) mod wait;

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use swarm_base::error::{Error, Result, io as io_error};
@@ -15,6 +16,9 @@ use tokio::task::JoinHandle;
 
 use super::Machine;
 
+/// A launch holds its container's lock. It includes the hooks of devices, and hundreds may share a small machine.
+const LAUNCH_MAX: Duration = Duration::from_secs(300);
+
 /// The daemon's end of a spawner's socket. The spawner ends when this is dropped.
 pub(super) struct Spawner {
     socket: UnixDatagram,
@@ -25,6 +29,13 @@ pub(super) struct Spawner {
 impl Machine {
     /// Launches a shim, and waits for its reply.
     pub(crate) async fn launch_shim(&self, request: ShimRequest) -> Result<LaunchReply> {
+        let launched = tokio::time::timeout(LAUNCH_MAX, self.await_launch(request)).await;
+        launched.map_err(|_| {
+            Error::system(format!("the shim did not answer in {} seconds", LAUNCH_MAX.as_secs()))
+        })?
+    }
+
+    async fn await_launch(&self, request: ShimRequest) -> Result<LaunchReply> {
         let log = request.directory().join(SHIM_LOG_FILE);
         File::create(&log).map_err(io_error(log.display()))?;
         let reply = self.request_shim(&request).await;

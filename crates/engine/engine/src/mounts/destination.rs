@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use nix::sys::statfs::{PROC_SUPER_MAGIC, statfs};
+use swarm_blocking::user_path;
 use swarm_files::root::Root;
 
 /// The kernel's limit on links in a path.
@@ -47,7 +48,8 @@ impl<'a> Destinations<'a> {
     /// Adds a mount (of a path on the host, or a tmpfs) and returns its real destination.
     pub(super) fn add(&mut self, destination: &Path, source: Option<&Path>) -> io::Result<PathBuf> {
         let resolved = self.resolve(destination)?;
-        let source = source.filter(|source| source.is_dir()).map(Root::open).transpose()?;
+        let source =
+            source.filter(|source| user_path::is_dir(source)).map(Root::open).transpose()?;
         self.mounts.push((resolved.clone(), source));
         Ok(resolved)
     }

@@ -1,11 +1,11 @@
 //! Plans the mounts of a new container as mount points of the API, and creates the volumes that they need.
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::Path;
 
 use bollard_stubs::models::{Mount, MountPoint, MountType};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::user_path;
 
 use super::{
     BIND, IMAGE, Mounts, TMPFS, VOLUME, bind_mode, destination, invalid_mount, mount_options,
@@ -96,8 +96,8 @@ impl Mounts {
         let bind_mode::BindMode { writable, propagation } = bind_mode::parse(mode)?;
         let mut point = if kind == BIND {
             // Docker creates the directory of a bind if it does not exist.
-            if !Path::new(source).exists() {
-                fs::create_dir_all(source).map_err(io_error(source))?;
+            if !user_path::exists(source) {
+                user_path::create_dir_all(source).map_err(io_error(source))?;
             }
             self.bind_point(source, &target, writable)
         } else if !propagation.is_empty() {
@@ -143,12 +143,12 @@ impl Mounts {
                 }
 
                 let options = mount.bind_options.as_ref();
-                if !Path::new(source).exists() {
+                if !user_path::exists(source) {
                     if options.and_then(|o| o.create_mountpoint) != Some(true) {
                         let why = format!("bind source path does not exist: {source}");
                         return Err(invalid(&name, &why));
                     }
-                    fs::create_dir_all(source).map_err(io_error(source))?;
+                    user_path::create_dir_all(source).map_err(io_error(source))?;
                 }
 
                 let mut point = self.bind_point(source, &target, writable);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bollard_stubs::models::MountPoint;
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, user_path};
 use swarm_files::root::Root;
 use swarm_oci::spec::mounts::{MountSource, ResolvedMount};
 
@@ -69,7 +69,7 @@ impl Mounts {
             let wanted = mount.destination.display().to_string();
             // With a subpath, the source of a volume may be a file too.
             if is_volume(record, &mount.destination)
-                && source.is_some_and(Path::is_dir)
+                && source.is_some_and(user_path::is_dir)
                 && destinations.is_file(&mount.destination).map_err(io_error(&wanted))?
             {
                 return Err(Error::invalid(format!(
@@ -188,7 +188,7 @@ impl Mounts {
 /// The source of a bind, which must exist and allow the bind's propagation.
 fn bind_source(point: &MountPoint) -> Result<PathBuf> {
     let path = PathBuf::from(point.source.clone().unwrap_or_default());
-    if !path.exists() {
+    if !user_path::exists(&path) {
         let why = format!("bind source path does not exist: {}", path.display());
         return Err(Error::invalid(invalid_mount(BIND, &why)));
     }

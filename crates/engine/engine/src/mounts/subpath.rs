@@ -13,6 +13,7 @@ use std::path::{Component, Path, PathBuf};
 use nix::fcntl::{OFlag, ResolveFlag};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::{aside, user_path};
 use swarm_files::root::{open_resolved, through_proc};
 
 use super::Mounts;
@@ -31,7 +32,7 @@ pub(super) fn is_local(path: &Path) -> bool {
 
 /// Opens a path in a volume's directory. Links are followed as long as they stay in the volume.
 pub(crate) fn open(volume: &Path, subpath: &Path) -> Result<OwnedFd> {
-    let base = File::open(volume).map_err(io_error(volume.display()))?;
+    let base = user_path::open(volume).map_err(io_error(volume.display()))?;
     open_resolved(&base, subpath, OFlag::O_PATH, ResolveFlag::RESOLVE_BENEATH).map_err(|error| {
         let path = volume.join(subpath);
         Error::invalid(match error.raw_os_error() {
@@ -61,8 +62,9 @@ impl Mounts {
     /// Removes the container's pins. A container that has started no longer needs them.
     pub(crate) fn unpin_subpaths(&self, id: &ContainerId) {
         let directory = self.pin_directory(id);
+        #[allow(clippy::disallowed_methods, reason = "the directory is the daemon's own")]
         let Ok(mut pins) = fs::read_dir(&directory) else { return };
-        let removed = pins.try_for_each(|pin| unbind(&pin?.path()));
+        let removed = aside(|| pins.try_for_each(|pin| unbind(&pin?.path())));
         if let Err(error) = removed.and_then(|()| fs::remove_dir(&directory)) {
             tracing::warn!(container.id = %id, %error, "unmounting a subpath failed");
         }
@@ -75,11 +77,11 @@ impl Mounts {
 
 fn bind(source: &OwnedFd, pin: &Path) -> io::Result<()> {
     // A daemon that was killed during a start has left its pin.
-    if pin.exists() {
+    if user_path::exists(pin) {
         unbind(pin)?;
     }
     let source = through_proc(source);
-    if source.is_dir() {
+    if user_path::is_dir(&source) {
         fs::create_dir(pin)?
     } else {
         drop(File::create_new(pin)?)
@@ -90,7 +92,7 @@ fn bind(source: &OwnedFd, pin: &Path) -> io::Result<()> {
 /// Never removes recursively: a pin that is still mounted has the volume's data.
 fn unbind(pin: &Path) -> io::Result<()> {
     let _ = umount2(pin, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
-    if pin.is_dir() { fs::remove_dir(pin) } else { fs::remove_file(pin) }
+    if user_path::is_dir(pin) { fs::remove_dir(pin) } else { fs::remove_file(pin) }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use swarm_base::error::{Error, Result, io as io_error};
 use swarm_network::hosts::Hosts;
 use swarm_network::{Attachment, resolv};
 
+use super::host_dns::HostDns;
 use super::{Networking, ipv6};
 use crate::config::EngineConfig;
 use crate::container::network::sandbox::Sandbox;
@@ -28,7 +29,8 @@ impl Networking {
             _ => hosts.text().map_err(|e| Error::invalid(e.to_string()).with_source(e)),
         })?;
         let hostname = format!("{}\n", record.config.hostname.as_deref().unwrap_or_default());
-        for (name, text) in NAMES.into_iter().zip([self.resolv_conf(record), hostname, hosts]) {
+        let resolv_conf = self.resolv_conf(record, &self.host_dns());
+        for (name, text) in NAMES.into_iter().zip([resolv_conf, hostname, hosts]) {
             let path = container.directory.join(name);
             overwrite(&path, &text).map_err(io_error(path.display()))?;
         }
@@ -40,7 +42,10 @@ impl Networking {
         let record = container.record();
         let update = || {
             if record.sandbox.has_resolver != before.has_resolver {
-                overwrite(&container.directory.join("resolv.conf"), &self.resolv_conf(&record))?;
+                overwrite(
+                    &container.directory.join("resolv.conf"),
+                    &self.resolv_conf(&record, &self.host_dns()),
+                )?;
             }
             let path = container.directory.join("hosts");
             let present = io::read_to_string(File::open(&path)?.take(HOSTS_BYTES_MAX))?;
@@ -59,17 +64,26 @@ impl Networking {
 
     /// Completes a container's first connection to a user-defined network, if a killed daemon left the files behind.
     pub(super) fn repair_files(&self, container: &Container, record: &Record) {
-        let outdated = resolv::text(
-            &upstream_resolv_conf(&self.machine.config),
-            &overrides(record, &self.machine.config),
-            false,
-        );
-        let file = File::open(container.directory.join("resolv.conf"));
-        let present =
-            file.and_then(|file| io::read_to_string(file.take(outdated.len() as u64 + 1)));
-        if present.is_ok_and(|present| present == outdated) {
+        let config = &self.machine.config;
+        let outdated = resolv::text(&self.host_dns().upstream, &overrides(record, config), false);
+        if has_resolv_conf(container, &outdated) {
             self.update_files(container, &Sandbox::default());
         }
+    }
+
+    /// Gives a running container the host's new settings, unless the container has edited its file.
+    pub(super) fn renew_resolv_conf(
+        &self,
+        container: &Container,
+        record: &Record,
+        old: &HostDns,
+    ) -> Result<()> {
+        if !has_resolv_conf(container, &self.resolv_conf(record, old)) {
+            return Ok(());
+        }
+        let path = container.directory.join("resolv.conf");
+        overwrite(&path, &self.resolv_conf(record, &self.host_dns()))
+            .map_err(io_error(path.display()))
     }
 
     fn with_hosts<T>(&self, record: &Record, work: impl FnOnce(Hosts<'_>) -> T) -> T {
@@ -99,17 +113,24 @@ impl Networking {
         addresses
     }
 
-    fn resolv_conf(&self, record: &Record) -> String {
+    fn resolv_conf(&self, record: &Record, host: &HostDns) -> String {
         let config = &self.machine.config;
         let overrides = overrides(record, config);
         if record.sandbox.has_resolver {
-            resolv::embedded_text(&host_resolv_conf(config), &overrides, swarm_dns::ADDRESS)
+            resolv::embedded_text(&host.own, &overrides, swarm_dns::ADDRESS)
         } else if record.network_mode() == HOST {
-            resolv::text(&host_resolv_conf(config), &overrides, true)
+            resolv::text(&host.own, &overrides, true)
         } else {
-            resolv::text(&upstream_resolv_conf(config), &overrides, false)
+            resolv::text(&host.upstream, &overrides, false)
         }
     }
+}
+
+/// Whether the container's `resolv.conf` has exactly this text.
+fn has_resolv_conf(container: &Container, text: &str) -> bool {
+    let file = File::open(container.directory.join("resolv.conf"));
+    let present = file.and_then(|file| io::read_to_string(file.take(text.len() as u64 + 1)));
+    present.is_ok_and(|present| present == text)
 }
 
 /// The host name, followed by the domain if the container has one.
@@ -148,16 +169,6 @@ pub(super) fn overrides<'a>(record: &'a Record, engine: &'a EngineConfig) -> res
             .filter(|own| !own.is_empty())
             .unwrap_or(&engine.dns_options),
     }
-}
-
-pub(super) fn host_resolv_conf(engine: &EngineConfig) -> String {
-    fs::read_to_string(&engine.resolv_conf).unwrap_or_default()
-}
-
-/// The host's settings for a container that can't reach a resolver on the host's loopback address.
-fn upstream_resolv_conf(engine: &EngineConfig) -> String {
-    let host = host_resolv_conf(engine);
-    resolv::upstream_file(&host).and_then(|path| fs::read_to_string(path).ok()).unwrap_or(host)
 }
 
 /// In the order of the interfaces. Other containers can't use an address on the gateway bridge or on the ingress network.

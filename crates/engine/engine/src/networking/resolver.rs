@@ -61,7 +61,7 @@ impl Networking {
             })
         };
         let chosen = files::overrides(record, &self.machine.config).servers;
-        let of_host = resolv::host_servers(&files::host_resolv_conf(&self.machine.config));
+        let of_host = resolv::host_servers(&self.host_dns().own);
         let mut networks = self.ordered_networks(record);
         networks.sort_by_key(|name| !self.is_of_own_project(record, name));
         Sandbox {

@@ -22,12 +22,16 @@ impl VolumeStore {
     pub fn disk_usage(&self, users: VolumeUsers<'_>) -> Vec<Volume> {
         let mut volumes = self.all();
         for volume in &mut volumes {
-            let size = size_of(&self.data(&volume.name))
-                .map_or(-1, |size| i64::try_from(size).unwrap_or(i64::MAX));
+            let size = self.size(volume).map_or(-1, |size| i64::try_from(size).unwrap_or(i64::MAX));
             let ref_count = i64::try_from(users(&volume.name).len()).unwrap_or(i64::MAX);
             volume.usage_data = Some(VolumeUsageData { size, ref_count });
         }
         volumes
+    }
+
+    /// The size of a volume's files. As in Docker, a volume with mount options has none: its server may be slow or away.
+    pub(super) fn size(&self, volume: &Volume) -> Option<u64> {
+        volume.options.is_empty().then(|| size_of(&self.data(&volume.name)).ok())?
     }
 
     pub(super) fn all(&self) -> Vec<Volume> {
@@ -58,7 +62,7 @@ pub(super) fn select(
 }
 
 /// The total size of all regular files below a directory. Files that disappear in the meantime don't count.
-pub(super) fn size_of(directory: &Path) -> io::Result<u64> {
+fn size_of(directory: &Path) -> io::Result<u64> {
     let mut total = 0;
     let mut directories = vec![directory.to_owned()];
     while let Some(directory) = directories.pop() {

@@ -3,19 +3,45 @@
 //! Such a mount is made for the volume's first user and removed after the last. It survives a restart of the daemon:
 //! the new daemon calls [`VolumeStore::mount`] again for every running container, which leaves existing mounts alone.
 
-use std::fs;
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_base::error::{Error, Result, io};
 use swarm_base::mount_table;
-use swarm_blocking::aside;
+use swarm_blocking::{aside, user_path};
 
 use super::mount_options::MountOptions;
 use super::store::{VolumeStore, no_such_volume};
 
+/// How long a server may take for a mount. Docker gives a volume plugin as long.
+const MOUNT_MAX: Duration = Duration::from_secs(120);
+/// Stands among a volume's users while a thread mounts the volume, since the thread may outlast its container.
+const MOUNTING: &str = "a mount in progress";
+
 impl VolumeStore {
+    /// Mounts the volume for a container if the volume has mount options, and waits until it answers. The container must
+    /// release the volume even after an error.
+    pub(crate) async fn reach(&self, name: &str, container: &str) -> Result<()> {
+        match self.volumes().get_mut(name).filter(|entry| !entry.record.options.is_empty()) {
+            Some(entry) => entry.mounted_by.insert(container.to_owned()),
+            None => return Ok(()),
+        };
+        let store = self.clone();
+        let own = name.to_owned();
+        let mount = move || store.mount(&own, MOUNTING).and_then(|_| store.unmount(&own, MOUNTING));
+        let data = self.data(name);
+        // A call that is stuck in the mounted file system must not delay this one, so this one has another path.
+        user_path::call(&self.directory(name), MOUNT_MAX, mount).await?.map_err(|error| {
+            let message = format!("error while mounting volume '{}': {error}", data.display());
+            Error::new(error.class(), message).with_source(error)
+        })?;
+        user_path::reach(&data).await
+    }
+
     /// Prepares the volume for a container; returns the directory to bind. Repeated calls for the same container are
     /// harmless.
     pub fn mount(&self, name: &str, container: &str) -> Result<PathBuf> {
@@ -54,23 +80,38 @@ impl VolumeStore {
     pub fn unmount(&self, name: &str, container: &str) -> Result<()> {
         let mut volumes = self.volumes();
         let Some(entry) = volumes.get_mut(name) else { return Ok(()) };
-        if entry.mounted_by.remove(container) {
+        if entry.mounted_by.remove(container) && container != MOUNTING {
             self.publish("unmount", name, &[("container", container.to_owned())]);
         }
-        if entry.mounted_by.is_empty() && !entry.record.options.is_empty() {
-            self.release_mount(name)?;
-        }
-        Ok(())
+        let has_options = !entry.record.options.is_empty();
+        drop(volumes);
+        if has_options { self.release_mount(name) } else { Ok(()) }
     }
 
-    /// Unmounts the volume if it is mounted.
+    /// Unmounts the volume if it is mounted and has no user. The store must not be locked, since the kernel may wait for
+    /// the volume's server.
     pub(super) fn release_mount(&self, name: &str) -> Result<()> {
-        let data = self.data(name);
-        if !is_mount_point(&data)? {
+        if !self.is_mounted_in_vain(name)? {
             return Ok(());
         }
-        umount2(&data, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)
+        let store = self.clone();
+        let own = name.to_owned();
+        let release = move || store.prepare(&own, || store.detach(&own));
+        user_path::call_once(&self.data(name), release)?
+    }
+
+    fn detach(&self, name: &str) -> Result<()> {
+        // A user that comes after this check waits for its turn, and mounts the volume again.
+        if !self.is_mounted_in_vain(name)? {
+            return Ok(());
+        }
+        umount2(&self.data(name), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)
             .map_err(|e| io(format!("unmount volume {name}"))(e.into()))
+    }
+
+    fn is_mounted_in_vain(&self, name: &str) -> Result<bool> {
+        let is_unused = self.volumes().get(name).is_some_and(|entry| entry.mounted_by.is_empty());
+        Ok(is_unused && is_mount_point(&self.data(name))?)
     }
 }
 
@@ -104,9 +145,9 @@ fn attach(options: &MountOptions, data: &Path) -> Result<()> {
 
 /// Checks this process's mount table, since comparing devices would miss bind mounts of the same file system. Does not
 /// touch the mount itself, whose server may be away.
-fn is_mount_point(path: &Path) -> Result<bool> {
+pub(super) fn is_mount_point(path: &Path) -> Result<bool> {
     let table = mount_table::read().map_err(io("read mount table"))?;
-    let parent = fs::canonicalize(path.parent().unwrap_or(path));
+    let parent = user_path::canonicalize(path.parent().unwrap_or(path));
     let parent = parent.map_err(io(format!("find {}", path.display())))?;
     let path = parent.join(path.file_name().unwrap_or_default());
     Ok(table.iter().any(|mount| mount.point == path))

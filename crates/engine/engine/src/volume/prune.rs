@@ -6,7 +6,6 @@ use swarm_base::error::Result;
 use swarm_docker_values::filter::{Filters, boolean, check_keys, has_label, values};
 use swarm_docker_values::filter_keys as filters;
 
-use super::list::size_of;
 use super::store::{ANONYMOUS_LABEL, VolumeStore, VolumeUsers};
 
 impl VolumeStore {
@@ -30,7 +29,7 @@ impl VolumeStore {
             if !wanted || self.is_marked(&volume.name) || !known(&volume.name).is_empty() {
                 continue;
             }
-            let size = size_of(&self.data(&volume.name)).unwrap_or(0);
+            let size = self.size(&volume).unwrap_or(0);
             match self.remove(&volume.name, false, users) {
                 Ok(()) => {
                     reclaimed += size;

@@ -18,6 +18,7 @@ use swarm_files::durable::{self, ScratchDirectory};
 use swarm_files::rename;
 
 use super::marks::SlotMark;
+use super::mount::is_mount_point;
 use super::mount_options::MountOptions;
 use super::name;
 
@@ -234,6 +235,9 @@ impl VolumeStore {
     pub fn remove(&self, name: &str, force: bool, users: VolumeUsers<'_>) -> Result<()> {
         // `users` takes locks of its own, so call it while the store is not locked.
         let mut users: BTreeSet<String> = users(name).into_iter().collect();
+        if users.is_empty() {
+            self.release_mount(name)?;
+        }
         let changing = self.lock_for_change();
         let mut volumes = self.volumes();
         let Some(entry) = volumes.get(name) else {
@@ -244,7 +248,10 @@ impl VolumeStore {
             let users = users.into_iter().collect::<Vec<_>>().join(", ");
             return Err(Error::conflict(format!("remove {name}: volume is in use - [{users}]")));
         }
-        self.release_mount(name)?;
+        // The removal would delete the files of whatever is mounted.
+        if is_mount_point(&self.data(name))? {
+            return Err(Error::conflict(format!("remove {name}: volume is still mounted")));
+        }
         let files = durable::move_to_scratch(&self.scratch(), &self.directory(name))
             .map_err(io(format!("remove {name}")))?;
         volumes.remove(name);

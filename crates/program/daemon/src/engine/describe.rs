@@ -69,6 +69,7 @@ pub(crate) fn info(engine: &Engine, registry: &RegistryConfig) -> EngineResult<S
     let (devices, mut warnings) = engine.cdi_devices();
     let limits = engine.limit_support();
     warnings.extend(limits.warnings());
+    warnings.extend(engine.data_root_warning());
     warnings.extend(engine.dead_socket_warning());
     warnings.extend(
         engine

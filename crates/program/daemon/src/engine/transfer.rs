@@ -21,7 +21,7 @@ impl ImageTransfer for EmbeddedEngine {
         let name = (!reference.is_empty()).then(|| Reference::parse(&reference));
         let name = name.transpose().map_err(refused)?;
         let options = CommitOptions { name, author, comment, config, pause };
-        let image = self.engine.commit(id, options, |config| apply_changes(config, &changes));
+        let image = self.engine.commit(id, options, move |config| apply_changes(config, &changes));
         Ok(image.await.map_err(refused)?.id.to_string())
     }
 

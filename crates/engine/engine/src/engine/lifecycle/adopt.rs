@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result};
 use swarm_docker_values::timestamp;
@@ -10,6 +11,7 @@ use swarm_files::set_aside::set_aside;
 
 use super::load::{Found, load_all};
 use super::restart_policy;
+use super::survivor::Survivor;
 use crate::container::health::{Health, HealthCheck};
 use crate::container::{Container, ContainerId, Status};
 use crate::engine::Engine;
@@ -36,11 +38,15 @@ impl Engine {
 
         let mut running = Vec::new();
         let mut ended = Vec::new();
-        for container in &adopted {
-            if !self.adopt(container).await {
+        // All shims are asked at once, so that the waits for stuck ones don't add up.
+        let sockets = &self.inner.machine.config.api_sockets;
+        let survivors = join_all(adopted.iter().map(|it| Survivor::find(it, sockets))).await;
+        for (container, survivor) in adopted.iter().zip(survivors) {
+            let Some(survivor) = survivor else {
                 ended.push(container.clone());
                 continue;
-            }
+            };
+            self.adopt(container, survivor);
             self.inner.execs.adopt(container).await;
             running.push(container.clone());
         }
@@ -119,7 +125,17 @@ impl Engine {
         true
     }
 
-    fn register(&self, found: Found) -> Arc<Container> {
+    fn register(&self, mut found: Found) -> Arc<Container> {
+        // The data root may have moved.
+        for mount in
+            found.record.mounts.iter_mut().filter(|it| it.driver.as_deref() == Some("local"))
+        {
+            if let Ok(volume) =
+                self.volumes().local().inspect(mount.name.as_deref().unwrap_or_default())
+            {
+                mount.source = Some(volume.mountpoint);
+            }
+        }
         let container = Arc::new(Container::new(found.record, &self.inner.machine.config));
         let name = container.read(|record| record.name.clone());
         if let Err(error) = self.inner.containers.reserve_name(&name, &container.id) {
@@ -132,25 +148,11 @@ impl Engine {
         container
     }
 
-    /// Connects to the shim of a running container; false if the shim is gone.
-    async fn adopt(&self, container: &Arc<Container>) -> bool {
-        let connected = match ShimClient::connect(&container.bundle).await {
-            Ok((client, end)) => {
-                // The answer arrives through the reader that `end.wait()` drives.
-                let answers = tokio::spawn(end.wait());
-                match client.status().await {
-                    Ok(pid) => Some((client, answers, pid)),
-                    Err(_) => None,
-                }
-            }
-            Err(_) => None,
-        };
-        let Some((client, end, pid)) = connected else { return false };
-
+    /// Takes over a container that still runs.
+    fn adopt(&self, container: &Arc<Container>, survivor: Survivor) {
+        let Survivor { client, end, pid, has_dead_socket } = survivor;
         container.set_shim(Some(client));
         container.close_abandoned_sockets(&self.inner.machine.config.api_sockets);
-        let has_dead_socket =
-            container.finds_dead_socket(&self.inner.machine.config.api_sockets, pid);
         container.update_or_retry(false, |record| {
             record.state.has_dead_socket = has_dead_socket;
             // If a shutdown had begun, the container has outlived it.
@@ -183,7 +185,6 @@ impl Engine {
             let reported = end.await.ok().flatten();
             Box::pin(engine.ended(container, pid, reported)).await;
         });
-        true
     }
 
     fn start_with_daemon(&self, container: Arc<Container>) {
@@ -206,7 +207,7 @@ impl Engine {
         });
     }
 
-    /// Repeats a start by a restart policy that failed because the cluster did not answer, such as after a power cut.
+    /// Repeats a start by a restart policy that failed because the cluster or a file server did not answer, such as after a power cut.
     pub(super) fn start_again_if_unavailable(&self, container: Arc<Container>, error: &Error) {
         /// The start itself has waited for seconds already.
         const DELAY: Duration = Duration::from_secs(2);

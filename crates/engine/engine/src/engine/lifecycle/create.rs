@@ -12,12 +12,13 @@ use bollard_stubs::models::{
     ImageConfig,
 };
 use swarm_base::error::{Result, io as io_error};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, to_completion};
 use swarm_image::Platform;
 
 use crate::container::settings::{names, unsupported_limits, validate};
 use crate::container::{Container, ContainerId, Record, health};
 use crate::engine::Engine;
+use crate::mounts::reach::reach_binds;
 
 /// Maximum number of attempts to generate a name that is not taken.
 const NAME_ATTEMPTS_MAX: u32 = 6;
@@ -51,18 +52,37 @@ impl Engine {
         name: Option<String>,
         body: ContainerCreateBody,
     ) -> Result<ContainerCreateResponse> {
+        let engine = self.clone();
+        let image_id = image_id.map(str::to_owned);
+        let platform = platform.cloned();
+        to_completion(async move {
+            engine.run_creation(image_id.as_deref(), platform.as_ref(), name, body).await
+        })
+        .await
+    }
+
+    async fn run_creation(
+        &self,
+        image_id: Option<&str>,
+        platform: Option<&Platform>,
+        name: Option<String>,
+        body: ContainerCreateBody,
+    ) -> Result<ContainerCreateResponse> {
         let name = name.filter(|name| !name.is_empty());
         let name = name.as_deref().map(names::validate).transpose()?.map(str::to_owned);
         let (mut config, mut host, networks) = split(body);
         validate::check_network_mode(&config, &host)?;
         normalize(&mut config, &mut host);
 
+        reach_binds(&host).await?;
+
         let reference = config.image.clone().unwrap_or_default();
         let image = self.inner.images.find(image_id.unwrap_or(&reference), platform)?;
         merge(&mut config, image.config());
 
         self.fill_defaults(&mut host);
-        let mut warnings = validate::check(&config, &host, &self.current_config())?;
+        // The options of log drivers name sockets and certificates.
+        let mut warnings = aside(|| validate::check(&config, &host, &self.current_config()))?;
         self.inner.log_plugins.check(&host).await?;
         self.inner.namespaces.resolve_owners(&mut host)?;
         let selinux = self.inner.bundles.choose_labels(&host)?;

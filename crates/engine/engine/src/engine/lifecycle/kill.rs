@@ -1,16 +1,25 @@
 //! Sends signals to a container (`docker kill`).
 
 use swarm_base::error::{Error, Result};
+use swarm_blocking::to_completion;
 
 use super::stop::await_auto_removal;
 use crate::container::stopping::stop_signal;
 use crate::container::{Record, signal};
 use crate::engine::Engine;
+use crate::shim_client::is_silence;
 
 impl Engine {
     /// Sends a signal to the container's init process (`SIGKILL` by default). A container that is killed this way
     /// counts as stopped by the user, so `unless-stopped` does not start it again.
     pub async fn kill(&self, reference: &str, signal: Option<&str>) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        let signal = signal.map(str::to_owned);
+        to_completion(async move { engine.run_kill(&reference, signal.as_deref()).await }).await
+    }
+
+    async fn run_kill(&self, reference: &str, signal: Option<&str>) -> Result<()> {
         let number = match signal.filter(|s| !s.is_empty()) {
             Some(signal) => signal::parse(signal)?,
             None => libc::SIGKILL,
@@ -41,6 +50,10 @@ impl Engine {
         match shim.kill(number).await {
             Ok(()) => {}
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Err(not_running()),
+            Err(error) if number == libc::SIGKILL && is_silence(&error) => {
+                self.resume(&container).await?;
+                self.kill_without_shim(&container).await?;
+            }
             Err(error) => {
                 let message = format!("cannot kill container: {reference}: {error}");
                 return Err(Error::system(message).with_source(error));

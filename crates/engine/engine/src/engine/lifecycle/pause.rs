@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::to_completion;
 use swarm_oci::cgroup::Freezer;
 
 use crate::container::{Container, Record};
@@ -22,6 +23,12 @@ const POLLS_MAX: u32 = 4000;
 impl Engine {
     /// Freezes all processes of a running container. A container that is paused already is a conflict.
     pub async fn pause(&self, reference: &str) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        to_completion(async move { engine.run_pause(&reference).await }).await
+    }
+
+    async fn run_pause(&self, reference: &str) -> Result<()> {
         let container = self.container(reference)?;
         let _operation = container.operation.lock().await;
         let _freezing = container.freezing.lock().await;
@@ -46,6 +53,12 @@ impl Engine {
 
     /// Lets the processes of a paused container continue.
     pub async fn unpause(&self, reference: &str) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        to_completion(async move { engine.run_unpause(&reference).await }).await
+    }
+
+    async fn run_unpause(&self, reference: &str) -> Result<()> {
         let container = self.container(reference)?;
         if self.resume(&container).await? {
             Ok(())

@@ -2,6 +2,7 @@
 
 use bollard_stubs::models::EventMessageTypeEnum;
 use swarm_base::error::Result;
+use swarm_blocking::aside;
 use swarm_docker_values::filter::PruneSelection;
 
 use crate::container::Status;
@@ -35,7 +36,7 @@ impl Engine {
             {
                 continue;
             }
-            let size = directory_size(&container.overlay.upper());
+            let size = aside(|| directory_size(&container.overlay.upper()));
             if self.remove(container.id.as_str(), false, false).await.is_ok() {
                 report.deleted.push(container.id.to_string());
                 report.space_reclaimed_bytes += size;

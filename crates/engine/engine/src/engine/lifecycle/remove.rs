@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, to_completion};
 
 use crate::container::record::FILE;
 use crate::container::{Container, Record, Status};
@@ -14,6 +14,12 @@ use crate::engine::Engine;
 impl Engine {
     /// Removes a container; a running one only with `force`. `volumes` removes its anonymous volumes as well.
     pub async fn remove(&self, reference: &str, force: bool, volumes: bool) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        to_completion(async move { engine.run_removal(&reference, force, volumes).await }).await
+    }
+
+    async fn run_removal(&self, reference: &str, force: bool, volumes: bool) -> Result<()> {
         let container = self.container(reference)?;
         let in_progress =
             || Error::conflict(format!("removal of container {reference} is already in progress"));

@@ -1,6 +1,7 @@
 //! `docker rename`.
 
 use swarm_base::error::{Error, Result};
+use swarm_blocking::to_completion;
 
 use crate::container::settings::names;
 use crate::engine::Engine;
@@ -8,6 +9,13 @@ use crate::engine::Engine;
 impl Engine {
     /// Renames a container.
     pub async fn rename(&self, reference: &str, name: &str) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        let name = name.to_owned();
+        to_completion(async move { engine.run_rename(&reference, &name).await }).await
+    }
+
+    async fn run_rename(&self, reference: &str, name: &str) -> Result<()> {
         if name.is_empty() {
             return Err(Error::invalid("Neither old nor new names may be empty"));
         }

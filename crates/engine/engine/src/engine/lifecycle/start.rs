@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, to_completion};
 use swarm_docker_values::timestamp;
 use swarm_shim::{LaunchReply, ShimRequest};
 
@@ -23,11 +23,17 @@ use crate::shim_client::ShimClient;
 impl Engine {
     /// Starts a container. Returns [`ErrorClass::NotModified`] if it runs already.
     pub async fn start(&self, reference: &str) -> Result<()> {
-        self.start_with(reference, &[]).await
+        self.start_with(reference, Vec::new()).await
     }
 
     /// Like [`start`](Self::start), with a file for each [declared](Self::declare_memory_files) target.
-    pub async fn start_with(&self, reference: &str, files: &[MemoryFile]) -> Result<()> {
+    pub async fn start_with(&self, reference: &str, files: Vec<MemoryFile>) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        to_completion(async move { engine.run_start(&reference, &files).await }).await
+    }
+
+    async fn run_start(&self, reference: &str, files: &[MemoryFile]) -> Result<()> {
         let container = self.container(reference)?;
         if container.read(|record| record.state.status) == Status::Restarting {
             self.cancel_restart(&container);
@@ -162,7 +168,7 @@ impl Engine {
         self.inner.machine.config.defaults.fill_at_start(&mut record.host);
         let layers = self.inner.mounts.lower_dirs(&record.image_id)?;
         let rootfs = container.overlay.mount(&layers)?;
-        self.volumes().mount_plugin_volumes(record.id.as_str(), &record.mounts).await?;
+        self.inner.mounts.reach(&record).await?;
         self.inner.log_plugins.start_logging(&record).await?;
         let network = self.inner.networking.attach(container, &mut record).await?;
         aside(|| {

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result};
+use swarm_blocking::to_completion;
 
 use crate::container::stopping::{stop_settings, timeout};
 use crate::container::{Container, Record, Status, signal};
 use crate::engine::Engine;
+use crate::shim_client::is_silence;
 
 /// How long a killed container may take to end. The kernel may be busy freeing its memory.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,6 +70,13 @@ impl Engine {
     /// Asks a container to stop, and kills it after its grace period. Returns [`ErrorClass::NotModified`] if it does
     /// not run.
     pub async fn stop(&self, reference: &str, options: &StopOptions) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        let options = options.clone();
+        to_completion(async move { engine.run_stop(&reference, &options).await }).await
+    }
+
+    async fn run_stop(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let container = self.container(reference)?;
         options.check()?;
         container.update_or_retry(true, |record| record.manually_stopped = true);
@@ -87,6 +96,13 @@ impl Engine {
 
     /// Stops the container if it runs, then starts it. For a task this counts as the same run.
     pub async fn restart(&self, reference: &str, options: &StopOptions) -> Result<()> {
+        let engine = self.clone();
+        let reference = reference.to_owned();
+        let options = options.clone();
+        to_completion(async move { engine.run_restart(&reference, &options).await }).await
+    }
+
+    async fn run_restart(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let container = self.container(reference)?;
         options.check()?;
         let files = self.inner.mounts.read_memory_files(&container).await?;
@@ -96,7 +112,7 @@ impl Engine {
             self.stop_running(&container, options).await?;
             container.publish(&self.inner.events, "stop", &[]);
         }
-        match self.start_with(container.id.as_str(), &files).await {
+        match self.start_with(container.id.as_str(), files).await {
             // A restart policy has already started it.
             Err(error) if error.class() == ErrorClass::NotModified => {}
             other => other?,
@@ -121,12 +137,22 @@ impl Engine {
 
     /// Kills a running container and waits until it has ended.
     pub(crate) async fn kill_running(&self, container: &Arc<Container>) -> Result<()> {
-        self.signal(container, libc::SIGKILL).await;
-        if self.ended_within(container, Some(KILL_TIMEOUT)).await {
+        if self.signal(container, libc::SIGKILL).await
+            && self.ended_within(container, Some(KILL_TIMEOUT)).await
+        {
             return Ok(());
         }
-        // The shim may be stuck and unable to forward signals. The cgroup lists every process.
+        self.kill_without_shim(container).await
+    }
+
+    /// Kills a container whose shim may be stuck. If the shim does not report the end, kills the shim too.
+    pub(super) async fn kill_without_shim(&self, container: &Container) -> Result<()> {
         self.inner.machine.cgroups.kill(&container.cgroup);
+        if let Some(shim) = container.shim()
+            && shim.status().await.is_err_and(|error| is_silence(&error))
+        {
+            shim.abandon();
+        }
         if self.ended_within(container, Some(KILL_TIMEOUT)).await {
             return Ok(());
         }
@@ -135,14 +161,14 @@ impl Engine {
         Err(Error::system(message))
     }
 
-    /// Sends a signal to a container. It may have just ended, which is not an error.
-    async fn signal(&self, container: &Arc<Container>, number: i32) {
-        if let Some(shim) = container.shim() {
-            let _ = shim.kill(number).await;
-            container.publish(&self.inner.events, "kill", &[("signal", number.to_string())]);
-            // A frozen process does not handle signals. If this fails, the container does not end, which is reported.
-            let _ = self.resume(container).await;
-        }
+    /// Sends a signal to a container, which may have just ended. Returns false if its shim is stuck.
+    async fn signal(&self, container: &Arc<Container>, number: i32) -> bool {
+        let Some(shim) = container.shim() else { return true };
+        let sent = shim.kill(number).await;
+        container.publish(&self.inner.events, "kill", &[("signal", number.to_string())]);
+        // A frozen process does not handle signals. If this fails, the container does not end, which is reported.
+        let _ = self.resume(container).await;
+        !sent.is_err_and(|error| is_silence(&error))
     }
 
     async fn ended_within(&self, container: &Container, timeout: Option<Duration>) -> bool {

@@ -7,6 +7,7 @@ use std::fs;
 
 use bollard_stubs::models::{ContainerUpdateBody, HostConfig, RestartPolicyNameEnum};
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_blocking::aside;
 use swarm_oci::spec::resources;
 
 use crate::container::settings::effective::PIDS_LIMIT_LIFTED;
@@ -41,7 +42,7 @@ impl Engine {
         validate::check_limits(&host)?;
 
         if record.is_running() {
-            self.update_running(&container, &record.host, host).map_err(failed)?;
+            aside(|| self.update_running(&container, &record.host, host)).map_err(failed)?;
         } else {
             container.update(true, |record| record.host = host).map_err(failed)?;
         }

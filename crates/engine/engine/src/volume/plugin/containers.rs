@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bollard_stubs::models::{ContainerConfig, HostConfig, MountPoint, MountType, Volume};
 use swarm_archive::tarball::inside;
 use swarm_base::error::{Error, Result};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, user_path};
 use swarm_image::Digest;
 
 use super::driver::{Driver, Reported};
@@ -94,6 +94,14 @@ impl Volumes {
             }
             let attributes = [("container", container.to_owned()), ("driver", driver)];
             self.local.publish("unmount", &name, &attributes);
+        }
+    }
+
+    /// Waits until a volume of any driver is mounted and answers, so that [`mount`](Self::mount) does not block.
+    pub(crate) async fn reach(&self, name: &str, container: &str) -> Result<()> {
+        match self.of_plugins.directory(name, container) {
+            Some(directory) => user_path::reach(&directory).await,
+            None => self.local.reach(name, container).await,
         }
     }
 
