@@ -24,6 +24,9 @@ use crate::search_order::{PAUSE_FIRST, PAUSE_MAX};
 use crate::session::{End, Session};
 use crate::worker::Worker;
 
+/// How long a node that leaves waits for the removal of its tasks. A container that is stuck is removed later.
+const LEAVE_MAX: Duration = Duration::from_secs(20);
+
 /// A running agent.
 pub struct Agent {
     config: AgentConfig,
@@ -79,6 +82,13 @@ impl Agent {
             Announcement::DaemonRestarts
         };
         self.announcer.announce(announcement, self.last_error()).await;
+    }
+
+    /// Removes all tasks, since the node leaves its swarm. No session may be running.
+    pub async fn leave(&self) {
+        if tokio::time::timeout(LEAVE_MAX, self.worker.leave()).await.is_err() {
+            warn!("some tasks are stuck; their containers are removed as soon as possible");
+        }
     }
 
     /// Runs sessions until the node has announced its end. Dropping the future ends the session but leaves the containers running.

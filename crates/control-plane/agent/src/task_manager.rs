@@ -13,7 +13,8 @@ use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::task_status::RuntimeStatus;
 use swarm_proto::v1::{Task, TaskState, TaskStatus};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
 
 use crate::controller::{Controller, ControllerError, Progress};
@@ -35,7 +36,7 @@ const REMARKS_PAUSE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct TaskManager {
     assigned: watch::Sender<Task>,
-    driver: JoinHandle<()>,
+    driver: AbortOnDropHandle<()>,
     remover: Arc<RemoveOnce>,
     next_image: NextImage,
 }
@@ -73,7 +74,8 @@ impl TaskManager {
         };
         next_image.follow(&task, &controller);
         let remover = Arc::new(RemoveOnce { controller });
-        Self { assigned, driver: tokio::spawn(driver.run()), remover, next_image }
+        let driver = AbortOnDropHandle::new(tokio::spawn(driver.run()));
+        Self { assigned, driver, remover, next_image }
     }
 
     /// Applies the manager's new version of the task. The node keeps its own status of it.
@@ -101,15 +103,15 @@ impl TaskManager {
         self.driver.abort();
     }
 
-    /// Stops managing the task, then stops and removes its container.
-    pub(crate) async fn remove(mut self) {
+    /// Stops managing the task, then stops and removes its container. `hurry` ends the grace period.
+    pub(crate) async fn remove(mut self, hurry: &CancellationToken) {
         self.next_image.stop();
         self.driver.abort();
         // The driver was cancelled or had already ended. Both are fine.
         let _ = self.driver.await;
         let task_id = self.assigned.borrow().id.clone();
         let controller = &self.remover.controller;
-        if let Err(error) = controller.shutdown().await {
+        if let Some(Err(error)) = hurry.run_until_cancelled(controller.shutdown()).await {
             // Removing the container also stops it and frees its resources.
             debug!(task.id = task_id, %error, "removing an unassigned task that failed to shut down");
         }
@@ -180,11 +182,8 @@ impl Driver {
                         self.reporter.report(&self.id, self.status.clone());
                     }
                 }
-                changed = self.updates.changed() => match changed {
-                    Ok(()) => return None,
-                    // The worker dropped the task. `remove` or a restart handles it.
-                    Err(_) => std::future::pending().await,
-                },
+                // No branch may wait: `work` would keep its locks, and its places in their queues.
+                Ok(()) = self.updates.changed() => return None,
             }
         }
     }

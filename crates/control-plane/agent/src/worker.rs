@@ -14,6 +14,8 @@ use swarm_proto::v1::{
     AssignmentChange, AssignmentsMessage, LogSelector, Task, TaskState, TaskStatus,
 };
 use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::info;
 
 use crate::controller::{Controller, Executor};
@@ -32,6 +34,9 @@ pub(crate) struct Worker {
     managers: Mutex<BTreeMap<TaskId, TaskManager>>,
     /// Set once the machine shuts down. Assignments are ignored from then on.
     is_halted: AtomicBool,
+    /// Cancelled when the node leaves its swarm.
+    leaving: CancellationToken,
+    removals: TaskTracker,
     pub(crate) measured: Measured,
 }
 
@@ -50,6 +55,8 @@ impl Worker {
             reporter,
             managers: Mutex::default(),
             is_halted: AtomicBool::new(false),
+            leaving: CancellationToken::new(),
+            removals: TaskTracker::new(),
             measured: Measured::default(),
         };
         if let Some(volumes) = worker.executor.cluster_volumes() {
@@ -132,6 +139,19 @@ impl Worker {
         }
     }
 
+    /// Drops all tasks without a grace period, and waits until their containers are gone, even those that were just being
+    /// created. The removals continue if the future is dropped.
+    pub(crate) async fn leave(self: &Arc<Self>) {
+        self.leaving.cancel();
+        let mut managers = self.managers.lock().await;
+        for id in managers.keys().cloned().collect::<Vec<_>>() {
+            self.drop_task(&mut managers, &id);
+        }
+        drop(managers);
+        self.removals.close();
+        self.removals.wait().await;
+    }
+
     pub(crate) fn is_halted(&self) -> bool {
         self.is_halted.load(Ordering::SeqCst)
     }
@@ -163,8 +183,8 @@ impl Worker {
         self.executor.mixed_overlays().inspect(|overlays| overlays.unassign(id));
         let worker = self.clone();
         let id = id.to_owned();
-        tokio::spawn(async move {
-            manager.remove().await;
+        self.removals.spawn(async move {
+            manager.remove(&worker.leaving).await;
             // Restored managers may have assigned the task again meanwhile.
             let managers = worker.managers.lock().await;
             if !managers.contains_key(&id) {

@@ -232,9 +232,11 @@ impl Membership {
         self.end(false).await;
     }
 
-    /// As [`Membership::stop`], but leaves the Raft group first.
+    /// As [`Membership::stop`], but leaves the Raft group first, and removes the tasks.
     pub(crate) async fn leave(self) {
+        let agent = self.agent();
         self.end(true).await;
+        agent.leave().await;
     }
 
     async fn end(mut self, leaves: bool) {

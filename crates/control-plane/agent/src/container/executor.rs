@@ -3,8 +3,10 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::join_all;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
 use swarm_mixed_overlay::MixedOverlays;
@@ -35,6 +37,9 @@ use super::spec::LABEL_PREFIX;
 use crate::controller::{Controller, Executor};
 use crate::dependencies::Dependencies;
 use crate::tunnels::{self, PeerService, Receivers, TunnelSink};
+
+/// How long a node that leaves waits for the removal of containers that no agent has removed.
+const REMOVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The drivers that this engine always has, by kind.
 const DRIVERS: [(&str, &str); 12] = [
@@ -135,11 +140,14 @@ impl ContainerExecutor {
             Ok(containers) => containers,
             Err(error) => return warn!(%error, "failed to list the tasks' containers"),
         };
-        for id in containers.into_iter().filter_map(|container| container.id) {
+        let remove = |id: String| async move {
             if let Err(error) = self.engine.remove(&id, true, true).await {
                 warn!(container.id = id, %error, "failed to remove a task's container");
             }
-        }
+        };
+        let removals = containers.into_iter().filter_map(|container| container.id).map(remove);
+        // The engine completes the removals that take longer.
+        let _ = tokio::time::timeout(REMOVAL_MAX, join_all(removals)).await;
     }
 
     fn peer_service(&self) -> PeerService {
