@@ -17,6 +17,8 @@ use crate::container::record::FILE as RECORD_FILE;
 use crate::shim_client::ShimClient;
 
 const FILE: &str = "place.json";
+/// Has the path of the original. The daemon warns until the operator deletes this file.
+const OUTDATED_FILE: &str = "outdated-copy";
 
 /// Identifies the directory of the volumes, whatever its path. It may be on another disk than the rest of the data root.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,6 +29,8 @@ struct Place {
     device: u64,
     inode: u64,
     created: Option<SystemTime>,
+    /// Tells one start of the daemon from another.
+    start_id: u64,
 }
 
 impl Place {
@@ -38,6 +42,7 @@ impl Place {
             device: status.dev(),
             inode: status.ino(),
             created: status.created().ok(),
+            start_id: rand::random(),
         })
     }
 
@@ -49,9 +54,7 @@ impl Place {
     fn note_in(&self, root: &Path) {
         let path = root.join(FILE);
         let text = serde_json::to_vec(self).unwrap_or_default();
-        if fs::read(&path).ok().as_ref() != Some(&text)
-            && let Err(error) = fs::write(&path, text)
-        {
+        if let Err(error) = fs::write(&path, text) {
             tracing::warn!(path = %path.display(), %error, "a copy of the data root would go unnoticed");
         }
     }
@@ -61,31 +64,59 @@ impl Place {
     }
 }
 
-/// Refuses the data root if containers run on another copy of it. Returns a warning if they did so earlier.
-pub(crate) async fn claim(config: &EngineConfig) -> Result<Option<String>> {
+/// Refuses the data root if containers run on another copy of it. Marks it if the original has been used since the copy.
+pub(crate) async fn claim(config: &EngineConfig) -> Result<()> {
     let own = Place::of(&config.data_root)?;
     let origin = Place::noted_in(&config.data_root);
-    if origin.is_some()
-        && let Some(used) = Place::noted_in(&config.exec_root)
+    if let Some(used) = Place::noted_in(&config.exec_root)
         && !(used.has_inode_of(&own) && used.device == own.device)
         && has_shims(config).await
     {
-        return Err(Error::conflict(format!(
-            "the data root is a copy, and lacks what the running containers write to the directory that was {}: \
-             start the daemon on that directory, stop it with SIGPWR, and copy again. To use the copy as it is, reboot",
-            used.data_root
-        )));
+        if origin.is_some() {
+            return Err(refusal(&used));
+        }
+        tracing::warn!(
+            previous = used.data_root,
+            "the data root is new, and the containers of the previous one run until a reboot"
+        );
     }
-    let outdated =
-        origin.filter(|origin| !origin.has_inode_of(&own) && has_unfinished_runs(config));
+    if let Some(origin) = origin.filter(|origin| !origin.has_inode_of(&own))
+        && (has_unfinished_runs(config) || was_used_again(&origin, config))
+    {
+        let mark = config.data_root.join(OUTDATED_FILE);
+        fs::write(&mark, origin.data_root).map_err(io_error(mark.display()))?;
+    }
+    warning(config).iter().for_each(|warning| tracing::warn!("{warning}"));
     own.note_in(&config.data_root);
     own.note_in(&config.exec_root);
-    Ok(outdated.map(|origin| {
-        format!(
-            "The data root was copied from {} while containers were running. What they wrote afterwards is only in the original.",
-            origin.data_root
-        )
-    }))
+    Ok(())
+}
+
+/// The warning for a data root that is marked as an outdated copy.
+pub(crate) fn warning(config: &EngineConfig) -> Option<String> {
+    let mark = config.data_root.join(OUTDATED_FILE);
+    let original = fs::read_to_string(&mark).ok()?;
+    Some(format!(
+        "The data root was copied from {original}, which stayed in use, so it may lack the last writes. Check your volumes, and then delete {}.",
+        mark.display()
+    ))
+}
+
+fn refusal(used: &Place) -> Error {
+    Error::conflict(format!(
+        "the data root is a copy, or its directory `volumes` is. If the original ({}) is no longer complete, as after `mv`, \
+         keep the copy and reboot. Otherwise save what the running containers still write there: start the daemon on \
+         the original, stop it with SIGPWR, and copy to a new directory",
+        used.data_root
+    ))
+}
+
+/// Whether a daemon has started on the original since the copy was made.
+fn was_used_again(origin: &Place, config: &EngineConfig) -> bool {
+    let mut notes = [config.exec_root.as_path(), Path::new(&origin.data_root)]
+        .into_iter()
+        .filter_map(Place::noted_in);
+    notes.any(|note| note.has_inode_of(origin) && note.start_id != origin.start_id)
 }
 
 async fn has_shims(config: &EngineConfig) -> bool {

@@ -67,7 +67,6 @@ struct Inner {
     health: HealthChecks,
     files: ContainerFiles,
     listing: Listing,
-    data_root_warning: Option<String>,
     /// Set once the machine shuts down.
     is_shutting_down: AtomicBool,
 }
@@ -97,9 +96,9 @@ impl Engine {
         Ok(())
     }
 
-    /// The warning for `docker info` if the data root was copied while containers ran.
+    /// The warning for `docker info` if the data root is an outdated copy.
     pub fn data_root_warning(&self) -> Option<String> {
-        self.inner.data_root_warning.as_ref().map(|warning| format!("WARNING: {warning}"))
+        crate::data_root::warning(self.config()).map(|warning| format!("WARNING: {warning}"))
     }
 
     /// The images.

@@ -39,7 +39,7 @@ fn running_containers_follow_the_name_server_of_the_host() {
     let host = Lab::new().host("node");
     let file = host.directory().join("resolv.conf");
     fs::write(&file, "nameserver 127.0.0.77\nsearch old.test\n").expect("write the file");
-    let daemon = Daemon::start(host, &["--resolv-conf", &file.to_string_lossy()]);
+    let mut daemon = Daemon::start(host, &["--resolv-conf", &file.to_string_lossy()]);
     load_image(&daemon);
     daemon.docker_line("network create own").ok();
     for (name, network) in [("direct", "host"), ("edited", "host"), ("embedded", "own")] {
@@ -60,6 +60,11 @@ fn running_containers_follow_the_name_server_of_the_host() {
         server.recv(&mut [0; 512]).ok()
     });
     assert_eq!(daemon.docker(&show("edited")).ok(), "# mine");
+
+    daemon.stop();
+    fs::write(&file, "nameserver 127.0.0.79\n").expect("write the file");
+    daemon.restart();
+    await_output(&daemon, &show("direct"), |text| text.contains("127.0.0.79"));
 }
 
 #[test]

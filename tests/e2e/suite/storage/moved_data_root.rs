@@ -44,4 +44,18 @@ fn no_write_stays_in_the_original_unnoticed() {
     beside_data_root(&daemon, "mv data complete; mv early data");
     daemon.restart();
     assert!(warns_of_copy(&daemon));
+    daemon.shut_down();
+    daemon.restart();
+    assert!(warns_of_copy(&daemon));
+    beside_data_root(&daemon, "rm data/outdated-copy");
+    assert!(!warns_of_copy(&daemon));
+
+    // The copy is complete, but the operator starts the daemon on the original once more.
+    daemon.shut_down();
+    beside_data_root(&daemon, "cp -ax data stale");
+    daemon.restart();
+    daemon.shut_down();
+    beside_data_root(&daemon, "mv data newer; mv stale data");
+    daemon.restart();
+    assert!(warns_of_copy(&daemon));
 }

@@ -50,17 +50,15 @@ impl Engine {
         ] {
             create_directory(&directory, mode)?;
         }
-        let data_root_warning = data_root::claim(&config).await?;
-        data_root_warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+        data_root::claim(&config).await?;
         let base_layer = config.base_layer();
         base_layer::create(&base_layer).map_err(io_error(base_layer.display()))?;
-        let inner = Inner::open(Machine::open(config)?, bridge).await?;
-        let engine = Self { inner: Arc::new(Inner { data_root_warning, ..inner }) };
+        let engine = Self { inner: Arc::new(Inner::open(Machine::open(config)?, bridge).await?) };
         engine.remove_steps();
         engine.scratch().remove_leftovers();
         engine.inner.plugin_manager.start_all().await;
-        engine.inner.networking.follow_host_dns();
         engine.adopt_all().await?;
+        engine.inner.networking.follow_host_dns();
         engine.resume_after_commits().await;
         engine.inner.log_plugins.watch_sockets();
         engine.drop_removed_images();
@@ -132,7 +130,6 @@ impl Inner {
                 networking.clone(),
             ),
             scratch: ScratchSpace::new(config.builder_directory().join("tmp")),
-            data_root_warning: None,
             is_shutting_down: false.into(),
             machine,
             events,

@@ -1,9 +1,11 @@
 //! Reads the host's `resolv.conf`, and lets running containers follow its changes.
 
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use swarm_blocking::on_thread;
 use swarm_network::resolv;
 
@@ -12,9 +14,11 @@ use crate::container::Container;
 
 /// The file is polled, since its writers replace it, or the target of a link, or a whole directory.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Has the settings that the running containers got last, since the host's may change while no daemon runs.
+const FILE: &str = "host-dns.json";
 
 /// The host's settings, each as the text of a `resolv.conf`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostDns {
     pub(super) own: String,
     /// The settings for a container that can't reach a resolver on the host's loopback address.
@@ -22,6 +26,16 @@ pub(super) struct HostDns {
 }
 
 impl HostDns {
+    fn load(path: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(path).ok()?).ok()
+    }
+
+    fn save(&self, path: &Path) {
+        if let Err(error) = fs::write(path, serde_json::to_vec(self).unwrap_or_default()) {
+            tracing::debug!(%error, "the host's DNS settings are not saved");
+        }
+    }
+
     fn has_servers(&self) -> bool {
         self.upstream.lines().any(|line| line.trim_start().starts_with("nameserver"))
     }
@@ -36,7 +50,9 @@ impl Networking {
 
     /// Passes the host's changes on for as long as the engine exists.
     pub(crate) fn follow_host_dns(self: &Arc<Self>) {
-        let mut known = self.host_dns();
+        let path = self.machine.config.exec_root.join(FILE);
+        let mut known = HostDns::load(&path).unwrap_or_else(|| self.host_dns());
+        known.save(&path);
         let networking = Arc::downgrade(self);
         tokio::spawn(async move {
             loop {
@@ -52,6 +68,7 @@ impl Networking {
                 for container in networking.containers.all() {
                     tokio::spawn(networking.clone().renew_dns(container, known.clone()));
                 }
+                new.save(&path);
                 known = new;
             }
         });

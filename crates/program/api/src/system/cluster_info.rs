@@ -24,7 +24,7 @@ const TWO_MANAGERS: &str =
 const NO_LEADER: &str =
     "The swarm does not have a leader. This manager shows its last state, which may be outdated.";
 
-const OLD_SNAPSHOTS: &str = "WARNING: --max-snapshots has no effect on this manager. Its daemon keeps earlier states with --backup-dir.";
+const OLD_SNAPSHOTS: &str = "WARNING: --max-snapshots has no effect on this manager. To keep earlier states, start its daemon with --backup-dir.";
 
 /// The largest number of nodes that a warning names.
 const NAMED_MAX: usize = 10;
