@@ -86,6 +86,8 @@ impl Agent {
 
     /// Removes all tasks, since the node leaves its swarm. No session may be running.
     pub async fn leave(&self) {
+        // Otherwise a container would ask for its address again when its attachment is removed.
+        self.config.executor.detach().await;
         if tokio::time::timeout(LEAVE_MAX, self.worker.leave()).await.is_err() {
             warn!("some tasks are stuck; their containers are removed as soon as possible");
         }

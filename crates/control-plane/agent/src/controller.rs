@@ -202,6 +202,9 @@ pub trait Executor: Send + Sync {
     /// Removes what remains of the cluster's tasks when the node leaves.
     async fn leave(&self);
 
+    /// Gives up the addresses of containers that are not tasks. This is the first step of leaving.
+    async fn detach(&self) {}
+
     /// Creates a controller for a task.
     fn controller(&self, task: &Task, dependencies: Arc<Dependencies>) -> Arc<dyn Controller>;
 }

@@ -180,7 +180,7 @@ impl ContainerFiles {
         let _copy = container.copies.begin();
         let mut layout = self.mount_root(container, &record)?;
         if let Scope::WithMounts = scope {
-            self.mounts.reach(&record).await?;
+            self.mounts.reach(container, &record).await?;
             layout.mounts = aside(|| self.mount_sources(container, &record))?;
         }
         drop(operation);

@@ -13,6 +13,7 @@ mod transfer;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard_stubs::models::{
@@ -29,14 +30,14 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use swarm_api::Filters;
 use swarm_api::engine_backend::lookup::LookupError;
 use swarm_api::engine_backend::{
     AttachContainer, BodyReader, ContainerInput, EngineBackend, EngineResult, ImageUsage,
     ImportImage, ListContainers, ListImages, LogLine, LogSource, LogStream, NameCheck,
     OutputStream, ProgressStream, ReadLogs, WaitUntil,
 };
-use swarm_api::{ApiError, Filters};
-use swarm_blocking::aside;
+use swarm_blocking::{aside, user_path};
 use swarm_builder::apply_changes;
 use swarm_engine::volume::CreateVolume;
 use swarm_engine::{
@@ -527,8 +528,9 @@ impl EngineBackend for EmbeddedEngine {
     async fn volume_usage(&self) -> EngineResult<Vec<Volume>> {
         let engine = self.engine.clone();
         let measure = move || engine.volumes().disk_usage();
-        let volumes = tokio::task::spawn_blocking(measure).await;
-        volumes.map_err(|error| ApiError::system(error.to_string()))
+        // Large volumes take any time. If one is stuck, a monitor that keeps asking still takes only one thread.
+        let directory = self.engine.config().data_root.join("volumes/*");
+        user_path::call(&directory, Duration::MAX, measure).await.map_err(refused)
     }
 
     async fn remove_volume(&self, name: &str, force: bool) -> EngineResult<()> {

@@ -4,7 +4,8 @@ use std::process::{Child, Command};
 use std::thread;
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_running, await_task_error, can_run, create_replicas, load_image,
+    IMAGE, PATIENCE, await_output, await_running, await_task_error, can_run, create_replicas,
+    load_image,
 };
 use swarm_testkit::{Daemon, Engine, Host, Lab, require, wait_until};
 
@@ -58,14 +59,21 @@ fn a_silent_server_holds_up_only_those_that_need_it() {
     create_replicas(&daemon, "volumes", 4, &[&volume]);
     let reason = format!("the file system of {share}/app does not answer");
     let create = format!("create -v {share}/app:/data {IMAGE} true");
+    let parent = daemon.host().directory().display();
+    let nested = format!("run -v {parent}:/host -w /host/share/app {IMAGE} true");
     thread::scope(|scope| {
-        for line in ["start stopped", "cp running:/data -", &create] {
+        for line in ["start stopped", "cp running:/data -", &create, &nested] {
             scope.spawn(|| {
                 let refusal = daemon.docker_line(line).refused();
                 assert!(refusal.contains(&reason), "{refusal}");
             });
         }
-        create_replicas(&daemon, "other", 1, &["--mount=src=near,dst=/data"]);
+        // The operator repairs a service whose task waits for its mount.
+        create_replicas(&daemon, "other", 1, &["--mount=src=near,dst=/near", &volume]);
+        await_output(&daemon, &["service", "ps", "other"], |tasks| tasks.contains("Starting"));
+        daemon
+            .docker_line("service update --detach --no-resolve-image --mount-rm /data other")
+            .ok();
         await_running(&daemon, "other", 1);
         for line in ["ps --all", "system df", "volume prune --force", "exec running true"] {
             daemon.docker_line(line).ok();

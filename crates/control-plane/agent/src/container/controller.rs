@@ -232,6 +232,7 @@ impl Controller for ContainerController {
     async fn shutdown(&self) -> Result<(), ControllerError> {
         self.set_ready(false).await?;
         self.overlays.await_withdrawal(&self.task.id).await;
+        self.engine.interrupt_start(&self.name);
         let engine = self.engine.clone();
         let name = self.name.clone();
         self.run_to_completion(async move {
@@ -245,7 +246,8 @@ impl Controller for ContainerController {
     }
 
     async fn remove(&self) -> Result<(), ControllerError> {
-        // An earlier stop may still be in its grace period, and the removal would wait for that.
+        // The removal would wait for a start that is stuck, or for a stop that is in its grace period.
+        self.engine.interrupt_start(&self.name);
         let _ = self.engine.kill(&self.name, None).await;
         let engine = self.engine.clone();
         let name = self.name.clone();

@@ -286,10 +286,14 @@ impl Executor for ContainerExecutor {
         Some(&self.volumes)
     }
 
-    async fn leave(&self) {
-        self.peers.leave();
+    async fn detach(&self) {
         self.engine.networking().set_lessor(None);
         self.attachments.detach_all().await;
+    }
+
+    async fn leave(&self) {
+        self.peers.leave();
+        self.detach().await;
         self.remove_tasks().await;
         self.images.release().await;
         self.volumes.leave().await;

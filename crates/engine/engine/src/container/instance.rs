@@ -15,7 +15,7 @@ use swarm_blocking::aside;
 use swarm_events::EventBus;
 use swarm_files::overlay::Overlay;
 use swarm_shim::ExitRecord;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::attacher::Attacher;
 use super::copies::Copies;
@@ -49,6 +49,8 @@ pub(crate) struct Container {
     list_entry: Mutex<Weak<ListedJson>>,
     /// Held by everything that changes the container's lifecycle.
     pub(crate) operation: tokio::sync::Mutex<()>,
+    /// Tells an operation that waits for a file server to give up.
+    pub(crate) interruption: Notify,
     /// Held while the container is frozen or thawed.
     pub(crate) freezing: tokio::sync::Mutex<()>,
     pub(crate) progress: watch::Sender<Progress>,
@@ -86,6 +88,7 @@ impl Container {
                 "" => config.cgroup(id.as_str()),
                 parent => PathBuf::from("/").join(parent).join(id.as_str()),
             },
+            interruption: Notify::new(),
             freezing: tokio::sync::Mutex::new(()),
             progress: watch::Sender::new(Progress::of(&record)),
             created: created(&record),
@@ -130,16 +133,14 @@ impl Container {
     /// Changes the record on disk, then in memory, then notifies everything that waits for it. After an error nothing
     /// has changed.
     pub(crate) fn update(&self, durable: bool, change: impl FnOnce(&mut Record)) -> Result<Record> {
-        let changed = self.in_turn(durable, || {
+        self.in_turn(durable, || {
             let mut changed = self.record();
             change(&mut changed);
             changed.save(&self.directory, durable).map(|()| {
-                self.lock_for_change().clone_from(&changed);
+                self.show(&changed);
                 changed
             })
-        })?;
-        self.progress.send_modify(|progress| progress.apply(&changed));
-        Ok(changed)
+        })
     }
 
     /// Records a fact that holds whether or not it can be saved: that a container ended, or must stay stopped. Saving
@@ -166,10 +167,9 @@ impl Container {
             let mut changed = self.record();
             let must_save = change(&mut changed);
             let saved = if must_save { changed.save(&self.directory, durable) } else { Ok(()) };
-            self.lock_for_change().clone_from(&changed);
+            self.show(&changed);
             (changed, saved)
         });
-        self.progress.send_modify(|progress| progress.apply(&changed));
         if let Err(error) = saved {
             tracing::warn!(container.id = %self.id, %error, "saving the container's record failed; retrying");
             if !self.is_retrying_save.swap(true, Ordering::AcqRel) {
@@ -241,6 +241,12 @@ impl Container {
             let _turn = self.changing.lock();
             work()
         })
+    }
+
+    /// Makes a change visible to readers and waiters. The caller has the turn, so that both see changes in one order.
+    fn show(&self, changed: &Record) {
+        self.lock_for_change().clone_from(changed);
+        self.progress.send_modify(|progress| progress.apply(changed));
     }
 
     /// Locks the record, and discards what was made from it.

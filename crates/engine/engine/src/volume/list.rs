@@ -29,9 +29,10 @@ impl VolumeStore {
         volumes
     }
 
-    /// The size of a volume's files. As in Docker, a volume with mount options has none: its server may be slow or away.
+    /// The size of a volume's files. A volume with mount options or behind a link has none: its server may be slow or away.
     pub(super) fn size(&self, volume: &Volume) -> Option<u64> {
-        volume.options.is_empty().then(|| size_of(&self.data(&volume.name)).ok())?
+        let data = self.data(&volume.name);
+        (volume.options.is_empty() && !data.is_symlink()).then(|| size_of(&data).ok())?
     }
 
     pub(super) fn all(&self) -> Vec<Volume> {

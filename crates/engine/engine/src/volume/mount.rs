@@ -26,10 +26,14 @@ impl VolumeStore {
     /// Mounts the volume for a container if the volume has mount options, and waits until it answers. The container must
     /// release the volume even after an error.
     pub(crate) async fn reach(&self, name: &str, container: &str) -> Result<()> {
-        match self.volumes().get_mut(name).filter(|entry| !entry.record.options.is_empty()) {
-            Some(entry) => entry.mounted_by.insert(container.to_owned()),
-            None => return Ok(()),
-        };
+        let has_options = self.volumes().get_mut(name).is_some_and(|entry| {
+            entry.mounted_by.insert(container.to_owned());
+            !entry.record.options.is_empty()
+        });
+        if !has_options {
+            // An operator may have replaced the directory with a link or a mount.
+            return user_path::reach(&self.data(name)).await;
+        }
         let store = self.clone();
         let own = name.to_owned();
         let mount = move || store.mount(&own, MOUNTING).and_then(|_| store.unmount(&own, MOUNTING));

@@ -1,5 +1,7 @@
 //! `docker container prune`.
 
+use std::time::Duration;
+
 use bollard_stubs::models::EventMessageTypeEnum;
 use swarm_base::error::Result;
 use swarm_blocking::aside;
@@ -10,6 +12,9 @@ use crate::engine::Engine;
 use crate::listing::selection::ListOptions;
 use crate::listing::sizes::directory_size;
 use crate::needs::Need;
+
+/// Enough for the last steps of a container that has just ended.
+const BUSY_MAX: Duration = Duration::from_millis(500);
 
 /// The result of pruning containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,6 +39,10 @@ impl Engine {
                 || self.inner.needs.contains(&need)
                 || !selection.admits(&record.created, &record.config.labels.unwrap_or_default())
             {
+                continue;
+            }
+            // A container whose lock stays taken is starting, and may be waiting for a file server.
+            if tokio::time::timeout(BUSY_MAX, container.operation.lock()).await.is_err() {
                 continue;
             }
             let size = aside(|| directory_size(&container.overlay.upper()));

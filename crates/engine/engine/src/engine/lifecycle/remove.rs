@@ -24,6 +24,7 @@ impl Engine {
         let in_progress =
             || Error::conflict(format!("removal of container {reference} is already in progress"));
         let _mark = container.mark_for_removal().ok_or_else(in_progress)?;
+        container.interruption.notify_waiters();
 
         // The container is killed without the operation lock, since the handler of its end needs that lock.
         let operation = loop {

@@ -56,6 +56,13 @@ impl Engine {
         self.start_locked(&container).await
     }
 
+    /// Makes a start give up that waits for a file server.
+    pub fn interrupt_start(&self, reference: &str) {
+        if let Ok(container) = self.container(reference) {
+            container.interruption.notify_waiters();
+        }
+    }
+
     /// Starts a container. The caller holds its operation lock.
     pub(crate) async fn start_locked(&self, container: &Arc<Container>) -> Result<()> {
         if container.read(Record::is_running) {
@@ -168,7 +175,7 @@ impl Engine {
         self.inner.machine.config.defaults.fill_at_start(&mut record.host);
         let layers = self.inner.mounts.lower_dirs(&record.image_id)?;
         let rootfs = container.overlay.mount(&layers)?;
-        self.inner.mounts.reach(&record).await?;
+        self.inner.mounts.reach(container, &record).await?;
         self.inner.log_plugins.start_logging(&record).await?;
         let network = self.inner.networking.attach(container, &mut record).await?;
         aside(|| {

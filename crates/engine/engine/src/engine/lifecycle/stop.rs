@@ -79,6 +79,11 @@ impl Engine {
     async fn run_stop(&self, reference: &str, options: &StopOptions) -> Result<()> {
         let container = self.container(reference)?;
         options.check()?;
+        container.interruption.notify_waiters();
+        if !container.read(Record::is_running) {
+            // A start that is in progress would otherwise outlast the stop.
+            drop(container.operation.lock().await);
+        }
         container.update_or_retry(true, |record| record.manually_stopped = true);
         if container.read(|record| record.state.status == Status::Restarting) {
             self.cancel_restart(&container);
