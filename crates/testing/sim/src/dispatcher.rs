@@ -2,7 +2,9 @@
 //! gRPC. It does the same things in the same order as `swarm_dispatcher`'s service, leadership and writer.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use swarm_dispatcher::{
     AffectedNodes, AssignmentSet, Batch, Command, Core, Event, KnownNode, NodeUpdate, Registration,
     Sequence, SessionError, Timing,
@@ -24,6 +26,8 @@ use crate::options::Bug;
 use crate::publishing::Publishing;
 use crate::worker::{address_of, machine_of_node};
 
+/// How long a returning node waits for the control loops, as in the real dispatcher.
+const RETURN_MAX: Duration = Duration::from_secs(2);
 /// The same limit as in `swarm_dispatcher`.
 const CHANGES_PER_TRANSACTION_MAX: usize = 200;
 
@@ -35,6 +39,7 @@ pub(crate) struct Dispatcher {
     publishing: Publishing,
     batch: Batch,
     waiters: Vec<Waiter>,
+    returns: Vec<Return>,
     writing: Option<Writing>,
     /// Statuses that the injected bug writes without using the batch.
     raw: Vec<TaskStatusUpdate>,
@@ -52,6 +57,15 @@ struct Session {
 struct Waiter {
     conn: ConnId,
     answer: Answer,
+    /// The answer begins the session of a node that was down.
+    is_return: bool,
+}
+
+/// A returning node, whose session begins once the control loops have decided which of its tasks go on.
+struct Return {
+    answer: Effect,
+    version: u64,
+    deadline: Duration,
 }
 
 struct Writing {
@@ -69,6 +83,7 @@ impl Dispatcher {
             publishing: Publishing::begin(env, &store.view()),
             batch: Batch::default(),
             waiters: Vec::new(),
+            returns: Vec::new(),
             writing: None,
             raw: Vec::new(),
         };
@@ -247,7 +262,8 @@ impl Dispatcher {
             is_touched: false,
         };
         self.sessions.insert(conn, session);
-        self.waiters.push(Waiter { conn, answer: Answer::Session { session_id } });
+        let is_return = store.view().get::<Node>(node_id).is_some_and(|node| node.is_down());
+        self.waiters.push(Waiter { conn, answer: Answer::Session { session_id }, is_return });
         None
     }
 
@@ -275,7 +291,7 @@ impl Dispatcher {
             }
             self.batch.report_task(update.task_id.into(), status);
         }
-        self.waiters.push(Waiter { conn, answer: Answer::StatusesTaken });
+        self.waiters.push(Waiter { conn, answer: Answer::StatusesTaken, is_return: false });
         None
     }
 
@@ -292,6 +308,10 @@ impl Dispatcher {
             self.step(env, Event::Tick);
         }
         let proposed = self.write(env, store);
+        let is_due = |it: &mut Return| {
+            it.deadline <= env.now || store.settled(it.version).now_or_never().is_some()
+        };
+        env.effects.extend(self.returns.extract_if(.., is_due).map(|it| it.answer));
         self.serve(env, store);
         proposed
     }
@@ -302,8 +322,18 @@ impl Dispatcher {
             match writing.committed.as_mut().map_or(Ok(Ok(())), oneshot::Receiver::try_recv) {
                 Err(TryRecvError::Empty) => return false,
                 Ok(Ok(())) => {
-                    for Waiter { conn, answer } in std::mem::take(&mut writing.waiters) {
-                        env.effects.push(Effect::Answer { conn, answer });
+                    for Waiter { conn, answer, is_return } in std::mem::take(&mut writing.waiters) {
+                        let answer = Effect::Answer { conn, answer };
+                        if is_return {
+                            let version = store.view().version();
+                            self.returns.push(Return {
+                                answer,
+                                version,
+                                deadline: env.now + RETURN_MAX,
+                            });
+                        } else {
+                            env.effects.push(answer);
+                        }
                     }
                     self.writing = None;
                 }

@@ -26,6 +26,8 @@ pub(crate) struct Term {
     rest: Pause,
     followed: watch::Receiver<u64>,
     written: Option<oneshot::Receiver<Result<(), Error>>>,
+    /// The version up to which the control loops have handled everything, once `written` is committed.
+    settled: u64,
     pub(crate) dispatcher: Dispatcher,
     authority: Authority,
     /// Whether the control loops noticed the loss of leadership.
@@ -67,6 +69,7 @@ impl Term {
             rest: Pause { until: Some(env.now), ignores_changes: false },
             followed: store.followed(),
             written: None,
+            settled: 0,
             dispatcher: Dispatcher::begin(env, manager, store),
             authority: Authority::default(),
             is_over: false,
@@ -85,6 +88,9 @@ impl Term {
     /// Does everything that is possible now. Returns whether something was proposed.
     pub(crate) fn work(&mut self, env: &mut Env, store: &Store, peers: &Peers<'_>) -> bool {
         let cycled = self.cycle(env, store);
+        if self.written.is_none() {
+            store.note_settled(self.settled);
+        }
         let corrected = self.authority.work(env, store, peers);
         self.dispatcher.work(env, store) || cycled || corrected
     }
@@ -94,7 +100,10 @@ impl Term {
         if let Some(written) = &mut self.written {
             match written.try_recv() {
                 Err(TryRecvError::Empty) => return false,
-                Ok(Ok(())) => self.written = None,
+                Ok(Ok(())) => {
+                    self.written = None;
+                    store.note_settled(self.settled);
+                }
                 _ => self.is_over = true,
             }
         }
@@ -111,9 +120,14 @@ impl Term {
         }
         let version = *self.followed.borrow_and_update();
         loops.iter_mut().for_each(|control_loop| control_loop.observe_followers(version));
-        let cycle = store.propose(|transaction| Ok::<_, Error>(driver.cycle(loops, transaction)));
+        let cycle = store.propose(|transaction| {
+            Ok::<_, Error>((driver.cycle(loops, transaction), transaction.version()))
+        });
         let rest = match cycle {
-            Ok((rest, written)) => {
+            Ok(((rest, version), written)) => {
+                if rest != Rest::AT_ONCE && rest != Rest::Unsettled {
+                    self.settled = version;
+                }
                 self.written = written;
                 rest
             }
