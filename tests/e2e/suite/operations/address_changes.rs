@@ -4,7 +4,7 @@ use swarm_testkit::{
     Cluster, Daemon, Engine, Lab, StockEngine, busybox_image_tar, require_command, wait_until,
 };
 
-use crate::operations::managers::try_create_empty_service;
+use crate::operations::managers::await_write;
 use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, processes};
 
 /// Changes the address of the machine's only interface.
@@ -95,12 +95,12 @@ fn a_stock_manager_finds_a_manager_that_moved_and_was_elected() {
     let (stock, mut ours) = mixed_managers(&lab);
     // The second manager gets the longer log, and so wins the election.
     assert_eq!(ours[0].stop(), 0);
-    wait_until(PATIENCE, "a write", || try_create_empty_service(&ours[1], "before").then_some(()));
+    await_write(&ours[1], "before");
     stock.host().cut_off();
     ours[1].kill();
     change_address(&ours[1], "10.77.0.3/24", "10.77.0.33/24");
     ours.iter_mut().for_each(Daemon::restart);
-    wait_until(PATIENCE, "a leader", || try_create_empty_service(&ours[1], "after").then_some(()));
+    await_write(&ours[1], "after");
     stock.host().reconnect();
     await_address(&stock, "node2", "10.77.0.33:2377", 3);
 }
@@ -117,14 +117,10 @@ fn a_manager_that_moved_under_a_stock_leader_still_votes() {
     change_address(&ours[1], "10.77.0.3/24", "10.77.0.33/24");
     ours[1].restart();
     await_address(&stock, "node2", "10.77.0.33:2377", 3);
-    assert!(
-        try_create_empty_service(&ours[0], "before"),
-        "the moved manager must have this log entry"
-    );
+    // Our two managers are a majority now, so one of them may take the lead during this write.
+    await_write(&ours[0], "before");
     stock.kill_machine();
-    wait_until(PATIENCE, "a write by the two that are left", || {
-        try_create_empty_service(&ours[0], "after").then_some(())
-    });
+    await_write(&ours[0], "after");
 }
 
 #[test]

@@ -25,6 +25,15 @@ pub(crate) fn try_create_empty_service(daemon: &impl Engine, name: &str) -> bool
     create_service(daemon, name, &["--replicas", "0"], &["true"]).success()
 }
 
+/// Creates an empty service across changes of the leader. An attempt that failed may have been carried out.
+#[track_caller]
+pub(crate) fn await_write(daemon: &impl Engine, name: &str) {
+    wait_until(PATIENCE, &format!("the creation of the service {name}"), || {
+        let output = create_service(daemon, name, &["--replicas", "0"], &["true"]);
+        (output.success() || output.stderr.contains("AlreadyExists")).then_some(())
+    });
+}
+
 /// Returns the index of the leader, as one of the daemons reports it.
 pub(crate) fn leader(cluster: &Cluster, through: usize) -> usize {
     wait_until(PATIENCE, "a leader", || {
@@ -70,9 +79,7 @@ fn a_lost_leader_is_replaced_and_comes_back() {
     allow_slow_restarts(&cluster[0]);
     cluster[0].kill();
     let start = Instant::now();
-    wait_until(PATIENCE, "a write without the old leader", || {
-        try_create_empty_service(&cluster[1], "after").then_some(())
-    });
+    await_write(&cluster[1], "after");
     let failover = start.elapsed();
     println!("first write {failover:?} after the leader's death");
     assert!(failover < stretched(FAILOVER_MAX), "{failover:?}");
@@ -189,9 +196,7 @@ fn roles_change_on_running_nodes() {
     let output = cluster[1].docker(&["swarm", "leave"]).refused();
     assert!(output.contains("leaves 1 managers out of 2"), "{output}");
     cluster[2].docker(&["swarm", "leave", "--force"]).ok();
-    wait_until(PATIENCE, "the other manager to be the only one", || {
-        try_create_empty_service(&cluster[1], "alone").then_some(())
-    });
+    await_write(&cluster[1], "alone");
     let info = cluster[1].docker(&["info", "--format", "{{.Swarm.Managers}}"]).ok();
     assert_eq!(info, "1");
 }
@@ -243,9 +248,7 @@ fn a_lost_quorum_is_reported_and_recovers() {
         }
     }
     cluster[1].restart();
-    wait_until(PATIENCE, "writes to succeed again", || {
-        try_create_empty_service(&cluster[0], "again").then_some(())
-    });
+    await_write(&cluster[0], "again");
     assert_eq!(services(&cluster[1]), ["again"]);
 }
 
@@ -299,9 +302,7 @@ fn five_managers_survive_the_loss_of_two() {
     cluster[0].kill();
     cluster[3].kill();
     let start = Instant::now();
-    wait_until(PATIENCE, "a write without the two", || {
-        try_create_empty_service(&cluster[1], "after").then_some(())
-    });
+    await_write(&cluster[1], "after");
     let failover = start.elapsed();
     println!("first write {failover:?} after two of five died, the leader among them");
     assert!(failover < stretched(FAILOVER_MAX), "{failover:?}");
@@ -339,9 +340,7 @@ fn an_unreachable_leader_is_replaced_and_its_calls_end() {
     );
     cluster[0].host().cut_off();
     let start = Instant::now();
-    wait_until(PATIENCE, "a write without the old leader", || {
-        try_create_empty_service(&cluster[1], "after").then_some(())
-    });
+    await_write(&cluster[1], "after");
     println!("first write {:?} after the leader's cable was pulled", start.elapsed());
     // The isolated manager reports the missing leader instead of answering from stale state.
     wait_until(PATIENCE, "the old leader to notice", || {

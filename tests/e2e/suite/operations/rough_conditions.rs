@@ -15,7 +15,7 @@ use swarm_testkit::{
     optional, require_command, require_rough_hosts, swarm_binary, wait_until,
 };
 
-use super::managers::{leader, try_create_empty_service};
+use super::managers::{await_write, leader, try_create_empty_service};
 use crate::support::calm::{Manager, assert_calm, start_witnesses, witnesses, write};
 
 /// About the round trip across the Atlantic.
@@ -180,9 +180,7 @@ fn status_names_a_stuck_disk_that_the_majority_needs() {
     });
     assert!(report.contains("node2") && !report.contains("--force-new-cluster"), "{report}");
     drop(stuck);
-    wait_until(PATIENCE, "a write", || {
-        try_create_empty_service(&cluster[0], "after").then_some(())
-    });
+    await_write(&cluster[0], "after");
 }
 
 #[test]
