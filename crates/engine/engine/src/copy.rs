@@ -172,7 +172,7 @@ impl ContainerFiles {
         scope: Scope,
         work: impl FnOnce(&MountView) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let operation = container.operation.lock().await;
+        let operation = container.begin_operation().await?;
         let record = container.record();
         if record.state.status == Status::Removing {
             return Err(Error::conflict(format!("container {} is being removed", container.id)));

@@ -84,7 +84,12 @@ pub(crate) async fn claim(config: &EngineConfig) -> Result<()> {
         && (has_unfinished_runs(config) || was_used_again(&origin, config))
     {
         let mark = config.data_root.join(OUTDATED_FILE);
-        fs::write(&mark, origin.data_root).map_err(io_error(mark.display()))?;
+        if let Err(error) = fs::write(&mark, &origin.data_root) {
+            // The copied note stays, so that the next start tries again.
+            tracing::warn!(original = origin.data_root, %error, "the data root is an outdated copy, and can't be marked");
+            own.note_in(&config.exec_root);
+            return Ok(());
+        }
     }
     warning(config).iter().for_each(|warning| tracing::warn!("{warning}"));
     own.note_in(&config.data_root);

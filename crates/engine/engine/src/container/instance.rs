@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bollard_stubs::models::EventMessageTypeEnum;
 use parking_lot::{Mutex, MutexGuard};
-use swarm_base::error::Result;
+use swarm_base::ErrorClass;
+use swarm_base::error::{Error, Result};
 use swarm_blocking::aside;
 use swarm_events::EventBus;
 use swarm_files::overlay::Overlay;
@@ -28,6 +29,8 @@ use crate::shim_client::ShimClient;
 
 /// How long to wait before retrying to save a record that could not be written.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How long a request waits for another operation on its container. Plugins and new mounts get two minutes.
+const OPERATION_WAIT_MAX: Duration = Duration::from_secs(150);
 
 /// One container, in memory.
 #[derive(Debug)]
@@ -76,6 +79,17 @@ impl Drop for RemovalMark<'_> {
 }
 
 impl Container {
+    /// Takes the operation lock for a request. Its holder may be in a call that a silent file server never answers.
+    pub(crate) async fn begin_operation(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        tokio::time::timeout(OPERATION_WAIT_MAX, self.operation.lock()).await.map_err(|_| {
+            let message = format!(
+                "container {} is busy: an earlier operation still waits for its mounts or copies files into them",
+                self.id
+            );
+            Error::new(ErrorClass::Unavailable, message)
+        })
+    }
+
     /// Creates a container from its record.
     pub(crate) fn new(record: Record, config: &EngineConfig) -> Self {
         let id = record.id.clone();

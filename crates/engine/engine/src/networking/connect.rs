@@ -39,7 +39,7 @@ impl Networking {
                 "network-scoped alias is supported only for containers in user defined networks",
             ));
         }
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         let mut record = container.record();
         known.as_ref().map(|network| check_attachable(&record, network)).transpose()?;
         let is_running = record.is_running();
@@ -68,7 +68,7 @@ impl Networking {
     /// Disconnects a container from a network, even if that no longer exists.
     pub async fn disconnect(&self, network: &str, container: &str) -> Result<()> {
         let container = self.containers.get(container)?;
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         let mut record = container.record();
         let name = if record.networks.contains_key(network) {
             network.to_owned()

@@ -30,7 +30,7 @@ impl Engine {
 
     async fn run_pause(&self, reference: &str) -> Result<()> {
         let container = self.container(reference)?;
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         let _freezing = container.freezing.lock().await;
         require_running(&container)?;
         let id = &container.id;

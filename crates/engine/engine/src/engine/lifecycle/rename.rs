@@ -28,7 +28,7 @@ impl Engine {
         let path = format!("/{}", name.trim_start_matches('/'));
         let name = names::validate(&path).map_err(refused)?.to_owned();
 
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         let old = container.read(|record| record.name.clone());
         if old == name {
             let message = "Renaming a container with the same name as its current name";

@@ -45,7 +45,7 @@ impl Engine {
 
     async fn stop_for_shutdown(&self, container: &Arc<Container>) {
         // Wait for a start that is in progress.
-        drop(container.operation.lock().await);
+        drop(container.begin_operation().await);
         if !container.read(Record::is_running) {
             return;
         }

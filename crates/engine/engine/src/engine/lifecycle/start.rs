@@ -38,7 +38,7 @@ impl Engine {
         if container.read(|record| record.state.status) == Status::Restarting {
             self.cancel_restart(&container);
         }
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         check_not_removed(&container)?;
         if container.is_paused() {
             return Err(Error::conflict("cannot start a paused container, try unpause instead"));

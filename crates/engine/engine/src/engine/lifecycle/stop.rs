@@ -82,7 +82,7 @@ impl Engine {
         container.interruption.notify_waiters();
         if !container.read(Record::is_running) {
             // A start that is in progress would otherwise outlast the stop.
-            drop(container.operation.lock().await);
+            drop(container.begin_operation().await?);
         }
         container.update_or_retry(true, |record| record.manually_stopped = true);
         if container.read(|record| record.state.status == Status::Restarting) {

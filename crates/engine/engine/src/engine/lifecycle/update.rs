@@ -27,7 +27,7 @@ impl Engine {
             Error::new(error.class(), message).with_source(error)
         };
 
-        let _operation = container.operation.lock().await;
+        let _operation = container.begin_operation().await?;
         let record = container.record();
         if record.state.status == Status::Removing {
             return Err(failed(Error::conflict(
