@@ -21,12 +21,14 @@ drives it, and stock Docker Engines can be in the same swarm. It is standalone S
 %install
 cp -a %{tree}/. %{buildroot}
 mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site-functions
+install -D -m 644 /dev/null %{buildroot}/etc/swarm/daemon.json
 
 %files
 /usr/bin/swarm
 /usr/lib/systemd/system/swarm.service
 %dir /etc/swarm
-%config(noreplace) /etc/swarm/daemon.json
+# Only a new installation gets the default settings.
+%ghost %config(noreplace) /etc/swarm/daemon.json
 %config(noreplace) /etc/needrestart/conf.d/swarm.conf
 /usr/share/swarm-orchestrator
 %doc /usr/share/doc/swarm-orchestrator
@@ -37,6 +39,7 @@ mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site
 
 # Like the Debian package, this one starts and enables nothing, and restarts the daemon after an upgrade.
 %post
+[ -e /etc/swarm/daemon.json ] || cp /usr/share/swarm-orchestrator/daemon.json /etc/swarm
 getent group docker >/dev/null || groupadd --system docker
 /usr/share/swarm-orchestrator/label-files
 if [ -d /run/systemd/system ]; then
@@ -47,6 +50,9 @@ if [ -d /run/systemd/system ]; then
 fi || true
 
 %preun
+if [ "$1" = 0 ] && ! cmp -s /etc/swarm/daemon.json /usr/share/swarm-orchestrator/daemon.json; then
+  mv /etc/swarm/daemon.json /etc/swarm/daemon.json.rpmsave || true
+fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
   systemctl disable --now swarm.service || true
 fi
