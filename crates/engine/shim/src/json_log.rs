@@ -11,7 +11,7 @@ mod entry;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 pub(super) use self::entry::Stream;
@@ -130,6 +130,7 @@ impl JsonLog {
     /// Writes entries, and rotates the files between them as needed. After an error, `entries` has the unwritten ones.
     fn write(&mut self, entries: &mut &[u8]) -> io::Result<()> {
         while !entries.is_empty() {
+            self.follow_file()?;
             if self.is_torn {
                 self.size_bytes += write_whole(&mut self.file, b"\n")? as u64;
                 self.is_torn = false;
@@ -143,6 +144,20 @@ impl JsonLog {
             let written = write_whole(&mut self.file, part)?;
             self.size_bytes += written as u64;
             *entries = &entries[written..];
+        }
+        Ok(())
+    }
+
+    /// Notices that somebody has truncated or deleted the file to make room.
+    fn follow_file(&mut self) -> io::Result<()> {
+        let status = self.file.metadata()?;
+        self.size_bytes = status.len();
+        if status.nlink() == 0 {
+            // A reader may still have the file open, which would keep its blocks in use.
+            let _ = self.file.set_len(0);
+            self.file = append(&self.path)?;
+            self.size_bytes = self.file.metadata()?.len();
+            self.is_torn = false;
         }
         Ok(())
     }
@@ -246,6 +261,20 @@ fn append(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_deleted_log_comes_back_with_the_next_line() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("log");
+        let mut log = JsonLog::open(&path, 0, 1).expect("a log");
+        for line in ["first", "second"] {
+            log.push(Stream::Stdout, line.as_bytes(), 1);
+            log.flush();
+            let text = fs::read_to_string(&path).expect("the file");
+            assert!(text.lines().count() == 1 && text.contains(line), "{text}");
+            fs::remove_file(&path).expect("delete it");
+        }
+    }
 
     #[test]
     fn lost_lines_are_reported_where_they_are_missing() {
