@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "swarmkit/types.proto",
     "swarmkit/specs.proto",
     "swarmkit/objects.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 19] = [
     "swarm/images.proto",
     "swarm/liveness.proto",
     "swarm/load.proto",
+    "swarm/reports.proto",
     "swarm/tunnels.proto",
     "swarm/users.proto",
 ];
@@ -54,6 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".docker.swarmkit.v1.NodeDescription.data_path")
         .boxed(".docker.swarmkit.v1.NodeDescription.task_policy")
         .boxed(".docker.swarmkit.v1.NodeDescription.volume_census")
+        .boxed(".docker.swarmkit.v1.NodeDescription.disk")
         .boxed(".docker.swarmkit.v1.Service.scale_status")
         .boxed(".docker.swarmkit.v1.ContainerSpec.image_lookup")
         .boxed(".swarm.tunnels.v1.Chunk.peer")

@@ -8,6 +8,7 @@ mod dashboard;
 mod events;
 mod failure_detection;
 mod full_disks;
+mod housekeeping;
 mod leaving;
 mod locking_and_rotation;
 mod lost_managers;

@@ -96,6 +96,19 @@ impl Builder {
         blocking(move || cache.prune(&rule)).await
     }
 
+    /// Removes the least recently used quarter of the cache, but leaves `kept_bytes` and what the settings reserve.
+    /// Returns whether it has removed anything.
+    pub async fn shrink(&self, kept_bytes: u64) -> Result<bool> {
+        let mut entries = self.usage().await?;
+        entries.retain(|entry| !entry.is_shared);
+        if entries.is_empty() {
+            return Ok(false);
+        }
+        let bytes: u64 = entries.iter().map(|entry| entry.size_bytes).sum();
+        let reserved_bytes = (bytes / 4 * 3).max(kept_bytes).max(self.0.settings.reserved_bytes());
+        Ok(!self.prune(Prune { reserved_bytes, ..Prune::default() }).await?.is_empty())
+    }
+
     /// The rules that are applied after each build.
     pub fn gc_rules(&self) -> Vec<Prune> {
         let disk = Space::at(&self.0.engine.config().data_root);

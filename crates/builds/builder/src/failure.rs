@@ -34,6 +34,20 @@ impl From<Error> for Failure {
     }
 }
 
+impl Failure {
+    /// Whether the disk had no room for the step.
+    pub(crate) fn is_full_disk(&self) -> bool {
+        let cause = std::error::Error::source(&self.error).and_then(|cause| cause.downcast_ref());
+        cause.map(std::io::Error::kind) == Some(std::io::ErrorKind::StorageFull)
+            || (self.exit.is_none() && names_full_disk(&self.to_string()))
+    }
+}
+
+/// Whether a text has the words for `ENOSPC`, which programs begin in either case.
+pub(crate) fn names_full_disk(text: &str) -> bool {
+    text.contains("o space left on device")
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.error.fmt(f)

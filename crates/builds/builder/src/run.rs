@@ -5,10 +5,12 @@ mod mounts;
 mod secrets;
 mod stubs;
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use bollard_stubs::models::{ContainerConfig, DeviceRequest, HostConfig};
+use bytes::Bytes;
 use swarm_base::error::Error;
 use swarm_blocking::blocking;
 use swarm_dockerfile::graph::{Network, Run};
@@ -20,7 +22,7 @@ pub(crate) use self::agent::Agent;
 use self::mounts::Mounts;
 pub(crate) use self::mounts::cache_mount_key;
 use self::stubs::Stubs;
-use crate::failure::cancelled;
+use crate::failure::{cancelled, names_full_disk};
 use crate::files::Stack;
 use crate::job::Job;
 use crate::{DirectoryView, Failure, Reporter};
@@ -57,9 +59,13 @@ impl Job {
             host: HostConfig { tmpfs: Some(mounts.tmpfs.clone()), ..self.host_config(run) },
             mounts: mounts.points.clone(),
         };
-        let (output, mut pieces) = mpsc::channel(PIECES_MAX);
+        let (output, mut pieces) = mpsc::channel::<(LogSource, Bytes)>(PIECES_MAX);
+        let room = self.engine.images().room();
+        let times_full = room.times_full();
+        let mut has_named_full_disk = false;
         let forward = async {
             while let Some((source, data)) = pieces.recv().await {
+                has_named_full_disk |= names_full_disk(&String::from_utf8_lossy(&data));
                 reporter.output(source == LogSource::Stderr, data).await;
             }
         };
@@ -76,8 +82,14 @@ impl Job {
                 format!("exit code: {}", exit.code)
             };
             let command = run.arguments.join(" ");
-            let error =
+            let mut error =
                 Error::system(format!("process {command:?} did not complete successfully: {why}"));
+            // The command may have removed its partial files. On a half-empty disk, it has rather filled a tmpfs.
+            let space = room.space();
+            if room.times_full() > times_full || (has_named_full_disk && space.used_percent() >= 50)
+            {
+                error = error.with_source(io::Error::from(io::ErrorKind::StorageFull));
+            }
             return Err(Failure { exit: Some((run.arguments.clone(), exit.code)), ..error.into() });
         }
         let layer = layer.to_owned();

@@ -116,6 +116,16 @@ impl Settings {
         Ok(Self { entitlements: entitlements.granted(), gc })
     }
 
+    /// The size that the administrator has granted the cache in any case. Without rules, it has no limit.
+    pub(crate) fn reserved_bytes(&self) -> u64 {
+        match &self.gc {
+            Gc::Default(given) => given.reserved_bytes,
+            Gc::Rules(rules) => {
+                rules.iter().map(|rule| rule.reserved_bytes).max().unwrap_or(u64::MAX)
+            }
+        }
+    }
+
     /// The rules for a disk of this size.
     pub(crate) fn gc_rules(&self, disk_bytes: u64) -> Vec<Prune> {
         let sizes = match &self.gc {

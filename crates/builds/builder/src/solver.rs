@@ -4,6 +4,7 @@
 //! imported.
 
 mod node;
+mod room;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};

@@ -179,6 +179,16 @@ pub trait Executor: Send + Sync {
         std::future::pending().await
     }
 
+    /// Tells the leader when the disk differs from its description, for the length of a session.
+    async fn report_disk(
+        &self,
+        _channel: Channel,
+        _session_id: &str,
+        _described: &NodeDescription,
+    ) -> Result<(), Status> {
+        std::future::pending().await
+    }
+
     /// Tells the leader which images the node has, and keeps those that it asks for, for the length of a session.
     async fn share_images(&self, _channel: Channel) -> std::convert::Infallible {
         std::future::pending().await

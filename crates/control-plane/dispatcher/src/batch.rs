@@ -13,7 +13,7 @@ use swarm_proto::timestamp::from_system_time;
 use swarm_proto::v1::node_status::{Absence, State};
 use swarm_proto::v1::update_volume_status_request::VolumeStatusUpdate;
 use swarm_proto::v1::volume_publish_status::State as PublishState;
-use swarm_proto::v1::{Node, NodeDescription, Task, TaskState, TaskStatus, Volume};
+use swarm_proto::v1::{DiskReport, Node, NodeDescription, Task, TaskState, TaskStatus, Volume};
 use swarm_store::{Error, Transaction};
 
 use crate::config::{DNS_NAME_BYTES_MAX, DNS_NAMES_MAX};
@@ -44,6 +44,7 @@ pub struct Batch {
     tasks: BTreeMap<TaskId, TaskStatus>,
     nodes: BTreeMap<NodeId, NodeUpdate>,
     absences: BTreeMap<NodeId, Absence>,
+    disks: BTreeMap<NodeId, Option<DiskReport>>,
     /// By volume and node.
     unpublished: BTreeMap<(VolumeId, NodeId), VolumeStatusUpdate>,
     orphaned_nodes: BTreeSet<NodeId>,
@@ -66,6 +67,9 @@ impl Batch {
 
     /// Adds a node's state. Keeps a pending description or address if this update has none.
     pub fn set_node(&mut self, node_id: NodeId, mut update: NodeUpdate) {
+        if update.description.is_some() {
+            self.disks.remove(&node_id);
+        }
         if let Some(pending) = self.nodes.remove(&node_id) {
             update.description = update.description.or(pending.description);
             update.addr = update.addr.or(pending.addr);
@@ -81,6 +85,11 @@ impl Batch {
     /// Adds what a node has announced. That holds until the node registers again or is down.
     pub fn set_absence(&mut self, node_id: NodeId, absence: Absence) {
         self.absences.insert(node_id, absence);
+    }
+
+    /// Replaces the disk in a node's description.
+    pub fn set_disk(&mut self, node_id: NodeId, disk: Option<DiskReport>) {
+        self.disks.insert(node_id, disk);
     }
 
     /// Records that the node has unpublished a volume, or why it has not.
@@ -99,6 +108,7 @@ impl Batch {
         self.tasks.is_empty()
             && self.nodes.is_empty()
             && self.absences.is_empty()
+            && self.disks.is_empty()
             && self.unpublished.is_empty()
             && self.orphaned_nodes.is_empty()
     }
@@ -117,8 +127,10 @@ impl Batch {
         self.tasks.extend(rest.tasks);
         let newer = std::mem::replace(&mut self.nodes, rest.nodes);
         let newer_absences = std::mem::replace(&mut self.absences, rest.absences);
+        let newer_disks = std::mem::replace(&mut self.disks, rest.disks);
         newer.into_iter().for_each(|(node_id, update)| self.set_node(node_id, update));
         self.absences.extend(newer_absences);
+        self.disks.extend(newer_disks);
         self.orphaned_nodes.extend(rest.orphaned_nodes);
     }
 
@@ -144,6 +156,13 @@ impl Batch {
                 rest.absences.insert(node_id.clone(), *absence);
             } else {
                 apply_absence(transaction, node_id, *absence)?;
+            }
+        }
+        for (node_id, disk) in &self.disks {
+            if transaction.is_full() {
+                rest.disks.insert(node_id.clone(), disk.clone());
+            } else {
+                apply_disk(transaction, node_id, disk.clone())?;
             }
         }
         for ((_, node_id), update) in &self.unpublished {
@@ -257,6 +276,17 @@ fn apply_absence(
         Absence::ShuttingDown => "the machine is shutting down".to_owned(),
     };
     transaction.update(node)
+}
+
+fn apply_disk(
+    transaction: &mut Transaction<'_>,
+    node_id: &str,
+    disk: Option<DiskReport>,
+) -> Result<(), Error> {
+    let Some(old) = transaction.get::<Node>(node_id).cloned() else { return Ok(()) };
+    let mut node = Node::clone(&old);
+    node.description.get_or_insert_default().set_disk(disk);
+    if node == *old { Ok(()) } else { transaction.update(node) }
 }
 
 fn apply_unpublished(

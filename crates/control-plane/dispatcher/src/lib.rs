@@ -74,6 +74,7 @@ mod hub;
 mod leadership;
 mod messages;
 mod publishing;
+mod reports_service;
 mod service;
 mod stream;
 mod writer;

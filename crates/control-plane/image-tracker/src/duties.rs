@@ -88,7 +88,8 @@ impl Spares {
             for image in images {
                 if named.local_ids.contains(&image.id) {
                     duties.kept_ids.push(image.id.clone());
-                } else if image.is_fetched && !keys(image).any(|key| named.references.contains(key))
+                } else if (image.is_fetched || image.is_surplus)
+                    && !keys(image).any(|key| named.references.contains(key))
                 {
                     duties.unnamed_ids.push(image.id.clone());
                 }

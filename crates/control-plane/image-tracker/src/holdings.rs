@@ -2,7 +2,7 @@
 //!
 //! A worker's inventory is only a claim. A false one costs the reader an attempt, since it checks what it gets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarm_proto::id::NodeId;
@@ -22,8 +22,11 @@ pub(crate) struct Holdings {
 
 impl Holdings {
     pub(crate) fn replace(&mut self, node_id: &str, inventory: Inventory) {
-        self.remove(node_id);
-        let images: Vec<_> = inventory.images.into_iter().map(Arc::new).collect();
+        let mut images = self.remove(node_id);
+        let changed_ids = inventory.images.iter().map(|image| &image.id);
+        let outdated: BTreeSet<_> = changed_ids.chain(&inventory.removed_ids).collect();
+        images.retain(|image| inventory.is_delta && !outdated.contains(&image.id));
+        images.extend(inventory.images.into_iter().map(Arc::new));
         for image in &images {
             for key in keys(image) {
                 self.index.entry(key.clone()).or_default().insert(node_id.into(), image.clone());

@@ -51,7 +51,7 @@ impl World {
     }
 
     fn has(&mut self, node: &str, image: StoredImage) {
-        self.tracker.report(node, Inventory { images: vec![image], revision: 0 });
+        self.tracker.report(node, Inventory { images: vec![image], ..Inventory::default() });
     }
 
     fn ask_for(&mut self, node: &str, request: LocateRequest) -> Result<Ticket, Refusal> {

@@ -39,6 +39,7 @@ fn code(error: &Error) -> Code {
     match error {
         Error::NotLeader | Error::LeadershipLost | Error::Log(_) => Code::Unavailable,
         Error::TooLarge { .. } => Code::InvalidArgument,
+        Error::DiskFull => Code::ResourceExhausted,
         Error::Undecodable { .. } => Code::Internal,
         Error::Exists { .. }
         | Error::NotFound { .. }

@@ -53,6 +53,7 @@ const LEADER_SERVICES: &[&str] = &[
     "swarm.images.v1.Images",
     "swarm.load.v1.Load",
     "swarm.absences.v1.Absences",
+    "swarm.reports.v1.Reports",
     "swarm.users.v1.Users",
 ];
 /// Reads that every manager answers from its own replica, once it has caught up with the leader. Nodes are not among

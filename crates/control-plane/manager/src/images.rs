@@ -62,7 +62,11 @@ struct Follower {
 
 impl Follower {
     fn assign(&self, duties: Duties, is_manager: bool) {
-        let duties = Duties { confirmed_revision: is_manager.then_some(self.revision), ..duties };
+        let duties = Duties {
+            confirmed_revision: is_manager.then_some(self.revision),
+            accepts_deltas: is_manager,
+            ..duties
+        };
         if self.duties.borrow().as_ref() != Some(&duties) {
             self.duties.send_replace(Some(duties));
         }
@@ -198,7 +202,9 @@ impl Shared {
             let newest = state.followers.get_mut(&node_id);
             let Some(follower) = newest.filter(|it| it.duties.same_channel(&own)) else { return };
             self.note_inventory();
-            let Some(inventory) = inventory else {
+            // The size of a message is all that bounds the inventory of a worker.
+            let accepts_deltas = own.borrow().as_ref().is_some_and(|duties| duties.accepts_deltas);
+            let Some(inventory) = inventory.filter(|it| accepts_deltas || !it.is_delta) else {
                 state.followers.remove(&node_id);
                 return state.tracker.forget(&node_id);
             };
@@ -227,7 +233,7 @@ impl images_server::Images for Images {
             let mut state = self.shared.state.lock();
             let follower = Follower { duties: sender.clone(), revision: first.revision };
             state.followers.insert(node_id.clone(), follower);
-            state.tracker.report(&node_id, first);
+            state.tracker.report(&node_id, Inventory { is_delta: false, ..first });
         }
         self.shared.note_inventory();
         tokio::spawn(self.shared.clone().read(node_id, sender, inventories));

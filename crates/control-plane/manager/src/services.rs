@@ -9,6 +9,7 @@ use swarm_orchestrator::Reports;
 use swarm_proto::absences::absences_server::AbsencesServer;
 use swarm_proto::images::images_server::ImagesServer;
 use swarm_proto::load::load_server::LoadServer;
+use swarm_proto::reports::reports_server::ReportsServer;
 use swarm_proto::tunnels::tunnels_server::TunnelsServer;
 use swarm_proto::users::records_server::RecordsServer;
 use swarm_proto::users::users_server::UsersServer;
@@ -118,6 +119,7 @@ impl Services {
             .add_service(control.max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(DispatcherServer::new(self.dispatcher.clone()))
             .add_service(AbsencesServer::new(self.dispatcher.clone()))
+            .add_service(ReportsServer::new(self.dispatcher.clone()))
             .add_service(EndpointsService::new(self.dispatcher.clone()))
             .add_service(ImagesServer::new(self.images.clone()))
             .add_service(LoadServer::new(self.load.clone()))

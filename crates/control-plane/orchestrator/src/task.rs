@@ -7,6 +7,8 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{
     Cluster, Driver, Endpoint, Node, Service, ServiceSpec, Task, TaskState, TaskStatus,
 };
+use swarm_scheduler::disk;
+use swarm_store::Tables;
 use swarm_task_rules::lifecycle::Interruption;
 
 use crate::slot::SlotKey;
@@ -137,4 +139,9 @@ fn log_driver(cluster: Option<&Cluster>, spec: &ServiceSpec) -> Option<Driver> {
     let own = spec.task.as_ref().and_then(|task| task.log_driver.as_ref());
     let default = || cluster?.spec.as_ref()?.task_defaults.as_ref()?.log_driver.as_ref();
     own.or_else(default).cloned()
+}
+
+/// Whether the disk of a task's node is full.
+pub(crate) fn is_on_full_node(tables: &Tables, task: &Task) -> bool {
+    tables.get::<Node>(&task.node_id).is_some_and(|node| disk::is_full(node))
 }

@@ -15,6 +15,7 @@ mod frame;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod recovery;
+mod reserve;
 mod segment;
 mod segment_index;
 mod snapshot_file;
@@ -30,6 +31,7 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 pub use disk::DiskLog;
 pub use error::LogError;
 pub use memory::MemoryLog;
+pub use reserve::Reserve;
 
 /// Whether `dir` contains a log.
 pub fn has_log(dir: &Path) -> bool {
@@ -134,6 +136,11 @@ pub trait LogStore: Send {
     /// [`LogError`] if the copy cannot be written.
     fn back_up(&mut self) -> Result<Option<PathBuf>, LogError> {
         Ok(None)
+    }
+
+    /// The log's reserve for a full disk, if it has one.
+    fn reserve(&self) -> Option<Arc<Reserve>> {
+        None
     }
 
     /// Returns a function that writes a snapshot on another thread, before the batch that refers to it. This keeps the

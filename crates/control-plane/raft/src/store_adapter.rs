@@ -40,6 +40,10 @@ impl Proposer for RaftProposer {
         node.submit(proposal.body, proposal.ticket)
             .map_err(|error| ProposeError::Closed(error.to_string()))
     }
+
+    fn has_room_for(&self, bytes: usize) -> bool {
+        self.node.get().is_none_or(|node| node.has_room_for(bytes as u64))
+    }
 }
 
 /// The current and removed members of the group, according to the log. Shared with everything that needs their

@@ -14,6 +14,7 @@ use swarm_store::Tables;
 
 use crate::constraint::Label;
 use crate::demand::Demand;
+use crate::disk;
 use crate::failures::Failures;
 use crate::filter;
 use crate::image;
@@ -115,6 +116,7 @@ impl CapacityCache<'_> {
         let info = load(self.tables, node);
         // The answers to probes are not in the tables, so only tasks show that a node has its own image.
         let has_room = filter::check(self.demand, self.affinity, &info).is_ok()
+            && !disk::is_last_resort(node)
             && image::is_available(self.tables, self.demand, node);
         self.known.insert(node.node_id(), has_room);
         has_room

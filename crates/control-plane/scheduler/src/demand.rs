@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use swarm_proto::v1::disk_report::Level;
 use swarm_proto::v1::generic_resource::Resource;
 use swarm_proto::v1::placement_preference::Preference;
 use swarm_proto::v1::port_config::PublishMode;
@@ -12,6 +13,7 @@ use swarm_proto::v1::{Endpoint, Mount, Placement, Resources, Task, TaskSpec, mou
 
 use crate::affinity::Affinity;
 use crate::constraint::{self, Constraint, Label};
+use crate::disk;
 use crate::failures::VersionedService;
 use crate::image::LocalImageNeeds;
 use crate::node::NodeInfo;
@@ -43,6 +45,8 @@ pub(crate) struct Demand {
     /// (operating system, architecture); empty means any.
     pub(crate) platforms: Vec<(String, String)>,
     pub(crate) local_image: Option<LocalImageNeeds>,
+    /// A node whose disk has reached this level is refused.
+    pub(crate) disk_limit: Level,
     pub(crate) host_ports: BTreeSet<HostPort>,
     pub(crate) max_replicas: u64,
     pub(crate) spread: Vec<Label>,
@@ -128,6 +132,7 @@ impl Demand {
             affinity,
             platforms: placement.map(platforms).unwrap_or_default(),
             local_image: LocalImageNeeds::of(task),
+            disk_limit: disk::limit(task),
             host_ports: task.endpoint.as_ref().map(host_ports).unwrap_or_default(),
             max_replicas,
             spread: placement.map(spread).unwrap_or_default(),

@@ -46,6 +46,9 @@ pub(crate) fn check(
         return Err(Refusal::Platform);
     }
     image::check(demand, node)?;
+    if node.node.disk_level() >= demand.disk_limit {
+        return Err(Refusal::DiskFull);
+    }
     if demand.host_ports.iter().any(|port| node.uses_port(*port)) {
         return Err(Refusal::HostPort);
     }
@@ -60,6 +63,7 @@ pub(crate) fn check(
 pub(crate) fn check_again(demand: &Demand, affinity: &ResolvedAffinity, node: &NodeInfo) -> bool {
     has_resources(demand, node)
         && image::check(demand, node).is_ok()
+        && node.node.disk_level() < demand.disk_limit
         && !demand.host_ports.iter().any(|port| node.uses_port(*port))
         && (demand.max_replicas == 0 || demand.rivals_on(node) < demand.max_replicas)
         && affinity.refusal(demand, node).is_none()

@@ -11,6 +11,7 @@
 pub mod affinity;
 pub mod balance;
 pub mod constraint;
+pub mod disk;
 pub mod generic;
 pub mod local_volumes;
 pub mod reason;

@@ -11,10 +11,14 @@ use swarm_store::{PORTION, Tables, Write};
 
 use crate::decision::{ASSIGNED, CONFIRMED, assign, no_suitable_node, refuse, shut_down};
 use crate::demand::Demand;
+use crate::disk;
 use crate::filter;
 use crate::local_volumes::Place;
+use crate::node::NodeInfo;
+use crate::node_filter::is_ready;
 use crate::scheduler::Scheduler;
 use crate::spread::Spread;
+use crate::successor;
 use crate::task::is_active;
 use crate::volumes;
 
@@ -161,7 +165,11 @@ impl Scheduler {
                         spread.discard(info);
                         continue;
                     };
-                    let assigned = Box::new(assign(now, task, demand, info, volumes, ASSIGNED));
+                    let mut assigned = Box::new(assign(now, task, demand, info, volumes, ASSIGNED));
+                    if let Some(other) = self.passed_over(task, &spread, info) {
+                        assigned.status.get_or_insert_default().notice =
+                            disk::passed_over(&other.node);
+                    }
                     // The tables lack the assignment until the plan ends, and no other task may get this capacity.
                     self.uses.add(&assigned);
                     self.nodes.count_at(index, counted(task, &assigned));
@@ -184,6 +192,20 @@ impl Scheduler {
             self.explain(now, tables, demand, writes);
         }
         PlaceResult { is_complete: true, checks }
+    }
+
+    /// The node on which a user would have expected the task, if its disk has kept the task away.
+    fn passed_over(
+        &self,
+        task: &Task,
+        spread: &Spread<'_>,
+        chosen: &NodeInfo,
+    ) -> Option<&NodeInfo> {
+        let previous = successor::link(task).and_then(|link| self.nodes.get(&link.node_id));
+        let previous =
+            previous.filter(|info| disk::is_last_resort(&info.node) && is_ready(&info.node));
+        let expected = previous.or_else(|| self.nodes.at(spread.passed_over(chosen)?));
+        expected.filter(|_| !disk::is_last_resort(&chosen.node))
     }
 
     /// Updates the reason why a group waits.

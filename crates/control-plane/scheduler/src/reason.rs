@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// Is in the reason if a node would suit the task but for its disk.
+pub const DISK_FULL: &str = "disk is full";
+
 /// A limited resource of a node, which one task may have to release before the next can use it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Conflict {

@@ -1,7 +1,7 @@
 //! Why a node cannot take a task, and the text for it. The order and texts are those of SwarmKit's filters; affinity to
 //! other services and cluster volumes come last.
 
-use crate::reason::Conflict;
+use crate::reason::{Conflict, DISK_FULL};
 use crate::volumes::Obstacle;
 
 /// Why a node lacks a feature that its `TaskPolicy` does not announce.
@@ -25,6 +25,7 @@ pub(crate) enum Refusal {
     Platform,
     /// The node has no image of this name, and can't be sent one for this reason.
     LocalImage(String, &'static str),
+    DiskFull,
     HostPort,
     MaxReplicas,
     /// The node runs tasks of these services, which the task must not run beside.
@@ -62,6 +63,7 @@ impl Refusal {
             Self::LocalImage(name, reason) => {
                 format!("image {name} is in no registry and can't be sent to {nodes}: {reason}")
             }
+            Self::DiskFull => format!("{DISK_FULL} on {nodes}"),
             Self::HostPort => format!("{} on {nodes}", Conflict::HostPort),
             Self::MaxReplicas => Conflict::MaxReplicas.to_string(),
             Self::Apart(services) => format!("kept apart from {services} on {nodes}"),

@@ -8,7 +8,7 @@
 //! service, then with the others by load, from an index that is always up to date. So a service with three tasks checks
 //! three nodes that fit, not a hundred thousand. A task that must run beside another service is only tried on the nodes
 //! of that service. Within a branch, affinity preferences come before the even spread. Nodes that a task avoids are not
-//! in the tree, and are chosen when the tree has none left.
+//! in the tree, and are chosen when the tree has none left. Nodes with nearly full disks come last, in a tree of their own.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,10 +16,12 @@ use std::time::SystemTime;
 
 use crate::constraint::Label;
 use crate::demand::Demand;
+use crate::disk;
 use crate::filter;
 use crate::neighbours::ResolvedAffinity;
 use crate::node::NodeInfo;
 use crate::nodes::{NodeIndex, Nodes};
+use crate::refusal::Refusal;
 
 /// The nodes that fit one demand, with their load.
 pub(crate) struct Spread<'a> {
@@ -29,6 +31,10 @@ pub(crate) struct Spread<'a> {
     root: Branch,
     /// The avoided nodes that fit, in the demand's order.
     avoided: BinaryHeap<Reverse<(usize, NodeIndex)>>,
+    /// The nodes that fit, but whose disks are nearly full.
+    last_resorts: Branch,
+    /// Of the nodes that only their disks hold back, the one with the fewest tasks of the service, and that number.
+    held_back: Option<(u64, NodeIndex)>,
     untried: Untried,
     checks: usize,
 }
@@ -75,6 +81,8 @@ impl<'a> Spread<'a> {
             affinity,
             root: Branch::default(),
             avoided: BinaryHeap::new(),
+            last_resorts: Branch::default(),
+            held_back: None,
             untried: Untried::None,
             checks: 0,
         };
@@ -116,6 +124,13 @@ impl<'a> Spread<'a> {
         }
         let best = self.root.pop().map(|Reverse(rank)| rank.index);
         best.or_else(|| self.avoided.pop().map(|Reverse((_, index))| index))
+            .or_else(|| self.last_resorts.pop().map(|Reverse(rank)| rank.index))
+    }
+
+    /// A node that has fewer tasks of the service than the `chosen` one, and was passed over for its disk.
+    pub(crate) fn passed_over(&self, chosen: &NodeInfo) -> Option<NodeIndex> {
+        let (tasks, index) = self.held_back?;
+        (tasks < chosen.staying_of(&self.demand.service.service_id)).then_some(index)
     }
 
     /// Makes a node available again after its task was placed, if it has capacity for another.
@@ -129,7 +144,7 @@ impl<'a> Spread<'a> {
 
     /// Gives up a node that was taken but got no task, so that its branch does not count one.
     pub(crate) fn discard(&mut self, info: &NodeInfo) {
-        if self.avoidance_rank(info).is_some() {
+        if self.avoidance_rank(info).is_some() || disk::is_last_resort(&info.node) {
             return;
         }
         let mut branch = &mut self.root;
@@ -156,6 +171,7 @@ impl<'a> Spread<'a> {
             }
             if info.failures.weight(self.now, &self.demand.service) > 0
                 || self.avoidance_rank(info).is_some()
+                || disk::is_last_resort(&info.node)
             {
                 self.try_node(index, info);
                 continue;
@@ -171,11 +187,15 @@ impl<'a> Spread<'a> {
     fn try_node(&mut self, index: NodeIndex, info: &NodeInfo) {
         self.checks += 1;
         let tasks = info.staying_of(&self.demand.service.service_id);
-        if filter::check(self.demand, self.affinity, info).is_ok() {
+        let checked = filter::check(self.demand, self.affinity, info);
+        if disk::is_last_resort(&info.node) && matches!(checked, Ok(()) | Err(Refusal::DiskFull)) {
+            self.held_back = self.held_back.into_iter().chain([(tasks, index)]).min();
+        }
+        if checked.is_ok() {
             self.offer(index, info, tasks);
         } else if !self.demand.spread.is_empty() {
             // Without preferences, nodes that don't fit have no influence on the choice.
-            self.leaf(info, tasks);
+            self.root.leaf(&self.demand.spread, info, tasks);
         }
     }
 
@@ -183,8 +203,11 @@ impl<'a> Spread<'a> {
     fn offer(&mut self, index: NodeIndex, info: &NodeInfo, tasks: u64) {
         let rank = self.rank(index, info);
         let avoidance_rank = self.avoidance_rank(info);
-        let leaf = self.leaf(info, tasks);
+        let leaf = self.root.leaf(&self.demand.spread, info, tasks);
         match avoidance_rank {
+            _ if disk::is_last_resort(&info.node) => {
+                self.last_resorts.leaf(&self.demand.spread, info, tasks).heap.push(Reverse(rank));
+            }
             None => leaf.heap.push(Reverse(rank)),
             Some(order) => self.avoided.push(Reverse((order, index))),
         }
@@ -193,17 +216,6 @@ impl<'a> Spread<'a> {
     /// The position of a node among those that the task avoids.
     fn avoidance_rank(&self, info: &NodeInfo) -> Option<usize> {
         self.demand.avoided.iter().position(|id| *id == info.node.id)
-    }
-
-    /// The leaf that a node belongs to; adds `tasks` to the branches on the way.
-    fn leaf(&mut self, info: &NodeInfo, tasks: u64) -> &mut Branch {
-        let mut branch = &mut self.root;
-        branch.tasks += tasks;
-        for label in &self.demand.spread {
-            branch = branch.next.entry(Label::value(label, &info.node).to_owned()).or_default();
-            branch.tasks += tasks;
-        }
-        branch
     }
 
     fn rank(&self, index: NodeIndex, info: &NodeInfo) -> Rank {
@@ -218,6 +230,17 @@ impl<'a> Spread<'a> {
 }
 
 impl Branch {
+    /// The leaf that a node belongs to; adds `tasks` to the branches on the way.
+    fn leaf(&mut self, labels: &[Label], info: &NodeInfo, tasks: u64) -> &mut Self {
+        let mut branch = self;
+        branch.tasks += tasks;
+        for label in labels {
+            branch = branch.next.entry(Label::value(label, &info.node).to_owned()).or_default();
+            branch.tasks += tasks;
+        }
+        branch
+    }
+
     /// Removes the best node, and counts one more task in the branches above it.
     fn pop(&mut self) -> Option<Reverse<Rank>> {
         let chosen = if self.next.is_empty() {

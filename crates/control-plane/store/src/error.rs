@@ -51,6 +51,11 @@ pub enum Error {
         /// Its size in bytes.
         bytes: usize,
     },
+    /// The rest of the log's reserve is kept for removals.
+    #[error(
+        "the disk of the leading manager is full, so the swarm accepts only removals: \"swarm status\" shows what takes the room"
+    )]
+    DiskFull,
     /// This member is not the leader, so it cannot write.
     #[error("node is not the leader")]
     NotLeader,

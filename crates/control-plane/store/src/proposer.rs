@@ -54,4 +54,9 @@ pub trait Proposer: Send + Sync {
     /// # Errors
     /// [`ProposeError`]; nothing is queued then.
     fn propose(&self, proposal: Proposal) -> Result<(), ProposeError>;
+
+    /// Whether the log can take an entry of this size, and still has room for removals.
+    fn has_room_for(&self, _bytes: usize) -> bool {
+        true
+    }
 }

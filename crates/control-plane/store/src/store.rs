@@ -167,14 +167,14 @@ impl Store {
     /// Like [`Store::transact_for_client`], but limits the size of the change, since requests have no limit of their own.
     ///
     /// # Errors
-    /// Those of [`Store::transact_for_client`], and [`Error::TooLarge`].
+    /// Those of [`Store::transact_for_client`], [`Error::TooLarge`] and [`Error::DiskFull`].
     pub async fn update_for_client<R, E: From<Error>>(
         &self,
         transact: impl FnOnce(&mut Transaction<'_>) -> Result<R, E>,
     ) -> Result<R, E> {
         let bounded = |transaction: &mut Transaction<'_>| {
             let result = transact(transaction)?;
-            transaction.check_client_limit()?;
+            transaction.check_client_limit(&*self.shared.proposer)?;
             Ok(result)
         };
         self.transact_for_client(bounded).await

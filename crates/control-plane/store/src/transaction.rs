@@ -11,6 +11,7 @@ use crate::error::{CLIENT_BYTES_MAX, Error};
 use crate::feed::{Feed, FeedBatch};
 use crate::object::Kind;
 use crate::outcome::Outcome;
+use crate::proposer::Proposer;
 use crate::tables::{Stored, Tables};
 
 /// A log entry of this many bytes takes no further object of a batch: tasks carry their specification, which may be
@@ -144,9 +145,10 @@ impl<'a> Transaction<'a> {
     }
 
     /// # Errors
-    /// [`Error::TooLarge`] if the transaction writes more than a client may.
-    pub(crate) fn check_client_limit(&self) -> Result<(), Error> {
+    /// [`Error::TooLarge`] if the transaction writes more than a client may, and [`Error::DiskFull`].
+    pub(crate) fn check_client_limit(&self, log: &dyn Proposer) -> Result<(), Error> {
         match self.outcome.bytes() {
+            bytes @ 1..=CLIENT_BYTES_MAX if !log.has_room_for(bytes) => Err(Error::DiskFull),
             ..=CLIENT_BYTES_MAX => Ok(()),
             bytes => Err(Error::TooLarge { bytes }),
         }

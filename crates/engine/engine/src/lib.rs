@@ -35,7 +35,7 @@
 //! # Invariants
 //!
 //! - A change of a container's state ends or is undone, whoever stops waiting for it.
-//! - Every wait for a shim has a time limit.
+//! - Every request to a shim has a time limit, and so has a request's wait for the operation lock of a container.
 //! - A path that a user has chosen may be on a file server that is away. `mounts::reach` waits for such paths first, with
 //!   a time limit and without a thread of the runtime.
 //! - Only the kernel records that a container is paused.
@@ -91,6 +91,7 @@ pub use engine::commit::CommitOptions;
 pub use engine::lifecycle::prune::PruneReport;
 pub use engine::lifecycle::stop::StopOptions;
 pub use engine::lifecycle::wait::WaitCondition;
+pub use engine::status::storage::ContainerStorage;
 pub use engine::status::usage::Usage;
 pub use exec::{ExecStreams, Execs};
 pub use health_checks::probe::ProbeError;

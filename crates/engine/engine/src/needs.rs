@@ -18,6 +18,8 @@ pub enum Need {
     Image(String),
     /// A volume, by its name.
     Volume(String),
+    /// The container of a task that has ended, by its name. Only its log is still of use, so a prune may remove it.
+    History(String),
 }
 
 /// The needs of one task. They end when this is dropped.
@@ -26,6 +28,8 @@ pub struct TaskNeeds {
     all: Needs,
     /// `None` once the task has ended.
     own: Mutex<Option<BTreeSet<Need>>>,
+    /// What is left of them afterwards.
+    history: Mutex<Vec<Need>>,
 }
 
 /// How many tasks have each need. Clones share the numbers.
@@ -38,42 +42,59 @@ impl TaskNeeds {
         // Held until the count is right, so that `end` does not come in between.
         let mut own = self.own.lock();
         if own.as_mut().is_some_and(|own| own.insert(need.clone())) {
-            *self.all.0.lock().entry(need).or_default() += 1;
+            self.all.add(need);
         }
     }
 
-    /// Ends all needs of the task.
+    /// Ends all needs of the task. Its container becomes [history](Need::History).
     pub fn end(&self) {
         let own = self.own.lock().take();
-        let mut all = self.all.0.lock();
         for need in own.into_iter().flatten() {
-            if let Some(count) = all.remove(&need).filter(|count| *count > 1) {
-                all.insert(need, count - 1);
+            if let Need::Container(name) = &need {
+                self.all.add(Need::History(name.clone()));
+                self.history.lock().push(Need::History(name.clone()));
             }
+            self.all.remove(need);
         }
     }
 }
 
 impl Drop for TaskNeeds {
     fn drop(&mut self) {
-        self.end();
+        let own = self.own.get_mut().take().into_iter().flatten();
+        own.chain(self.history.get_mut().drain(..)).for_each(|need| self.all.remove(need));
     }
 }
 
 impl Needs {
+    fn add(&self, need: Need) {
+        *self.0.lock().entry(need).or_default() += 1;
+    }
+
+    fn remove(&self, need: Need) {
+        let mut all = self.0.lock();
+        if let Some(count) = all.remove(&need).filter(|count| *count > 1) {
+            all.insert(need, count - 1);
+        }
+    }
+
     pub(crate) fn contains(&self, need: &Need) -> bool {
         self.0.lock().contains_key(need)
     }
 
     pub(crate) fn of_task(&self) -> TaskNeeds {
-        TaskNeeds { all: self.clone(), own: Mutex::new(Some(BTreeSet::new())) }
+        TaskNeeds {
+            all: self.clone(),
+            own: Mutex::new(Some(BTreeSet::new())),
+            history: Mutex::default(),
+        }
     }
 
     pub(crate) fn images(&self) -> Vec<String> {
         let all = self.0.lock();
         let names = all.keys().filter_map(|need| match need {
             Need::Image(name) => Some(name.clone()),
-            Need::Container(_) | Need::Volume(_) => None,
+            Need::Container(_) | Need::Volume(_) | Need::History(_) => None,
         });
         names.collect()
     }

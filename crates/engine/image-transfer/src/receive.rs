@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_base::ErrorClass;
 use swarm_base::error::{Error, Result, io as io_error};
+use swarm_files::footprint::Footprint;
 use swarm_files::space::Space;
 use swarm_image::{
     CONFIG_BYTES_MAX, Digest, Image, ImageStore, Lease, Platform, Reference, StagedLayer,
@@ -99,6 +100,7 @@ impl Receiver {
 
     /// A layer is known to be right only at its end, so a holder must not get to fill the disk with a wrong one.
     fn check_space(&self, bytes: u64) -> Result<()> {
+        self.store.room().make(Footprint { bytes, inodes: 0 });
         let free =
             Space::at(&self.store.scratch()).map_err(io_error("measuring the disk"))?.free_bytes;
         if bytes <= free {

@@ -93,7 +93,8 @@ impl ImageStore {
         archive: impl Read + Send,
         progress: &Progress,
     ) -> Result<Vec<Arc<Image>>> {
-        let spool = Spool::fill(&self.scratch(), decompress(archive).map_err(spool::unreadable)?)?;
+        let archive = self.room().ahead_of(decompress(archive).map_err(spool::unreadable)?);
+        let spool = Spool::fill(&self.scratch(), archive)?;
         let found = find(&spool, options.platform.as_ref())?;
         if let Some(check) = &options.check_names {
             for image in &found {

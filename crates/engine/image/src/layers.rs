@@ -75,7 +75,7 @@ impl ImageStore {
         expected: Option<&Digest>,
         tar: impl Read,
     ) -> Result<StagedLayer> {
-        self.stage(parent, expected, tar, |tar, diff, split| {
+        self.stage(parent, expected, self.room().ahead_of(tar), |tar, diff, split| {
             fs::create_dir(diff)?;
             // If the archive has no entry for the root directory, the directory gets the usual mode, whatever the
             // daemon's umask is.

@@ -32,6 +32,7 @@ mod platform;
 mod progress;
 mod remove;
 mod reports;
+mod retention;
 mod save;
 mod scan;
 mod sharing;

@@ -100,13 +100,15 @@ impl ImageStore {
         Ok(())
     }
 
-    /// Removes an image if it is a fetched one that neither the swarm nor a container needs; returns whether it did.
-    pub fn remove_fetched(&self, id: &Digest, users: ImageUsers<'_>) -> Result<bool> {
+    /// Removes a fetched image or a surplus build, unless the swarm or a container needs it; returns whether it did.
+    pub fn remove_expendable(&self, id: &Digest, users: ImageUsers<'_>) -> Result<bool> {
         if !users(id).is_empty() {
             return Ok(false);
         }
         let mut state = self.state_mut();
-        let is_spare = state.record(id).is_some_and(|record| record.is_fetched && !record.is_kept);
+        let is_spare = state.record(id).is_some_and(|record| {
+            !record.is_kept && (record.is_fetched || state.surplus_builds().contains(id))
+        });
         let Some(image) = state.images.get(id).filter(|_| is_spare).cloned() else {
             return Ok(false);
         };

@@ -24,6 +24,10 @@ pub struct Listed {
     pub is_fetched: bool,
     /// Whether the swarm counts on this copy.
     pub is_kept: bool,
+    /// Whether it was neither pulled nor fetched.
+    pub is_build: bool,
+    /// Whether it is a build that [`ImageStore::keep_builds`] does not keep.
+    pub is_surplus: bool,
     /// See [`ImageStore::note_grant`].
     pub grants: Vec<String>,
     /// The architecture that its config names.
@@ -49,11 +53,14 @@ impl ImageStore {
             names.entry(image).or_default().push(name.clone());
         }
         let present = state.index.images.iter().filter(|(id, _)| state.images.contains_key(id));
+        let surplus = state.surplus_builds();
         let listed = |(id, record): (&Digest, &Record)| Listed {
             id: id.clone(),
             names: names.remove(id).unwrap_or_default(),
             is_fetched: record.is_fetched,
             is_kept: record.is_kept,
+            is_build: record.is_build(),
+            is_surplus: surplus.contains(id),
             grants: record.grants.clone(),
             architecture: state.images[id].file.architecture.clone(),
             tagged_at_nanos: record.last_tagged.as_deref().and_then(timestamp::parse).unwrap_or(0),

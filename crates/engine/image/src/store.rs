@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
+use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use swarm_docker_values::reference::{AnyReference, Reference};
 use swarm_docker_values::timestamp;
 use swarm_events::{EventBus, Listener};
 use swarm_files::durable;
+use swarm_files::room::Room;
 
 use super::config::Image;
 use super::index::{Index, Record};
@@ -38,6 +40,7 @@ struct Inner {
     state: RwLock<StoreState>,
     events: Listener,
     reports: Reports,
+    room: Room,
 }
 
 /// The store's state in memory, which matches its files.
@@ -49,6 +52,8 @@ pub(crate) struct StoreState {
     pub(crate) layers: BTreeMap<Digest, LayerRecord>,
     pub(crate) leases: HashMap<Digest, usize>,
     pub(crate) pinned: BTreeSet<Digest>,
+    /// How many builds of each repository are kept; `None` for all.
+    pub(crate) builds_kept: Option<NonZeroUsize>,
     /// The files of layers that the holder of the lock has removed.
     pub(crate) discarded: Vec<durable::ScratchDirectory>,
 }
@@ -74,9 +79,11 @@ impl ImageStore {
             layers: BTreeMap::new(),
             leases: HashMap::new(),
             pinned: BTreeSet::new(),
+            builds_kept: None,
             discarded: Vec::new(),
         };
         let inner = Inner {
+            room: Room::new(root.clone()),
             root,
             state: RwLock::new(state),
             events: Listener::new(),
@@ -93,6 +100,11 @@ impl ImageStore {
     pub fn with_events(self, events: &EventBus) -> Self {
         let _ = self.inner.events.set(events.clone());
         self
+    }
+
+    /// The room on the store's disk.
+    pub fn room(&self) -> &Room {
+        &self.inner.room
     }
 
     pub(crate) fn reports(&self) -> &Reports {

@@ -13,6 +13,7 @@ use swarm_archive::{GZIP, decompress};
 use swarm_base::error::{Result, io};
 use swarm_blocking::{Cancellable, blocking};
 use swarm_files::durable::ScratchDirectory;
+use swarm_files::footprint::Footprint;
 use swarm_image::{
     Bar, Digest, ImageStore, Lease, Progress, Reference, StagedLayer, chain_ids, stagings_at_once,
 };
@@ -23,6 +24,9 @@ use super::download::Download;
 use super::known::KnownBlob;
 use super::manifest::Descriptor;
 use super::session::Session;
+
+/// The files of a layer seldom take more than this many times the size of its blob.
+const USUAL_COMPRESSION: u64 = 3;
 
 /// A layer to unpack.
 struct Extraction {
@@ -46,6 +50,13 @@ pub(super) async fn install_layers(
     progress: &Progress,
 ) -> Result<Lease> {
     let mut lease = Lease::new(images);
+    let chain = chain_ids(diff_ids);
+    let missing = layers.iter().zip(&chain).filter(|(_, id)| !images.hold_layer(id, &mut lease));
+    let blob_bytes = missing.fold(0_u64, |sum, (layer, _)| sum.saturating_add(layer.size));
+    // Some blobs are still being downloaded while others are unpacked.
+    let wanted = Footprint { bytes: blob_bytes.saturating_mul(1 + USUAL_COMPRESSION), inodes: 0 };
+    let room = images.room().clone();
+    blocking(move || Ok(room.make(wanted))).await?;
     let scratch = ScratchDirectory::new(&images.scratch()).map_err(io("create download folder"))?;
     let downloads = Arc::new(Semaphore::new(transfers.downloads_max));
     let threads = Semaphore::new(stagings_at_once());
@@ -53,7 +64,6 @@ pub(super) async fn install_layers(
     let stop = CancellationToken::new();
     let _stop_on_drop = stop.clone().drop_guard();
 
-    let chain = chain_ids(diff_ids);
     let mut extractions = FuturesOrdered::new();
     for (number, layer) in layers.iter().enumerate() {
         if images.hold_layer(&chain[number], &mut lease) {

@@ -190,5 +190,5 @@ fn read(file: &File, block: Range) -> io::Result<Vec<u8>> {
 fn check_space(file: &File) -> io::Result<()> {
     let disk = Space::of(file)?;
     let reserve = RESERVE_BYTES_MAX.min(disk.total_bytes / 20);
-    if disk.free_bytes < reserve { Err(Errno::ENOSPC.into()) } else { Ok(()) }
+    if disk.free_bytes < reserve || disk.is_full() { Err(Errno::ENOSPC.into()) } else { Ok(()) }
 }

@@ -89,6 +89,11 @@ impl BuildKit {
         }))
     }
 
+    /// The builder behind the protocols.
+    pub fn builder(&self) -> &Builder {
+        &self.0.builder
+    }
+
     /// Ends all builds, and refuses new ones.
     pub fn stop(&self) {
         self.0.stopping.cancel();

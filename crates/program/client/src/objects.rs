@@ -116,8 +116,29 @@ objects! {
         "Hostname" hostname: String,
         "Engine" engine: Engine,
         "DiskNearlyFull" disk_nearly_full: bool,
+        "Disk" disk: Option<Disk>,
         "Resources" resources: Resources,
         "Platform" platform: Platform,
+    }
+    struct Disk {
+        "Level" level: DiskLevel,
+        "UsedBytes" used_bytes: u64,
+        "FreeBytes" free_bytes: u64,
+        "UsedInodes" used_inodes: u64,
+        "FreeInodes" free_inodes: u64,
+        "LacksInodes" lacks_inodes: bool,
+        "SecondsUntilFull" seconds_until_full: u64,
+        "Consumers" consumers: Vec<DiskConsumer>,
+    }
+    struct DiskConsumer {
+        "Kind" kind: ConsumerKind,
+        "Name" name: String,
+        "Service" service: String,
+        "Path" path: String,
+        "Bytes" bytes: u64,
+        "Inodes" inodes: u64,
+        "InUse" is_in_use: bool,
+        "Unbounded" is_unbounded: bool,
     }
     struct Resources {
         "NanoCPUs" nano_cpus: i64,

@@ -7,6 +7,7 @@ mod foreign;
 mod networks;
 
 use std::collections::HashMap;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,9 +61,12 @@ pub struct Flags {
     /// Devices that services may ask for by label: paths, CDI names or "gpus"
     #[arg(long, value_name = "list", value_delimiter = ',', value_parser = device_pattern)]
     pub(crate) allow_service_devices: Vec<String>,
-    /// Remove images that were fetched for tasks and that no service names, while this percentage of the disk is in use
+    /// Remove build cache, containers of ended tasks and unneeded fetched images while this percentage of the disk is in use
     #[arg(long, value_name = "int", default_value_t = 85, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) image_gc_threshold: u8,
+    /// Keep only this many built or loaded images of each repository, besides those in use; 0 keeps all
+    #[arg(long, value_name = "int", default_value_t = 0)]
+    keep_builds: usize,
     /// Enable debug mode
     #[arg(short = 'D', long, value_name = "bool", default_value_t = false, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = boolean)]
     pub(crate) debug: bool,
@@ -320,6 +324,10 @@ impl Flags {
     /// The default log driver's options.
     pub(crate) fn log_options(&self) -> anyhow::Result<HashMap<String, String>> {
         pairs(&self.log_options, "log option")
+    }
+
+    pub(crate) fn builds_kept(&self) -> Option<NonZeroUsize> {
+        NonZeroUsize::new(self.keep_builds)
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod access;
 mod address;
+mod build_cache;
 mod client;
 mod cluster;
 mod cluster_store;
@@ -55,6 +56,7 @@ use swarm_api::{ApiState, DaemonInfo, Server, cluster_event};
 use swarm_build_api::BuildKit;
 use swarm_engine::{Engine, EngineConfig, LogDefaults};
 use swarm_events::EventBus;
+use swarm_housekeeping::Housekeeper;
 use swarm_kv_overlay::ClusterStore;
 use swarm_network::firewall::forwarding;
 use swarm_network::{Bridge, BridgeConfig};
@@ -166,6 +168,14 @@ async fn serve(
     let bridge = open_bridge(&flags, &id).await?;
     let engine_config = EngineConfig { id: id.clone(), expects_lessor: has_store, ..engine_config };
     let engine = Engine::open(engine_config, bridge).await.context("opening the engine")?;
+    engine.images().keep_builds(flags.builds_kept());
+    let backend = Arc::new(EmbeddedEngine::new(engine.clone(), &flags));
+    let prefers_buildkit = !flags.foreign.disables("buildkit");
+    let builder =
+        BuildKit::new(engine.clone(), backend.registry.clone(), build_settings, prefers_buildkit);
+    let cache = Arc::new(build_cache::BuilderCache(builder.builder().clone()));
+    let housekeeper = executor_config.housekeeper.clone();
+    tasks.spawn(housekeeper.run(engine.clone(), cache, flags.image_gc_threshold));
     let registries = registry_config(&flags);
     let generic_resources = executor_config.generic_resources.clone();
     let (tunnel_sink, tunnels) = mpsc::channel(1);
@@ -201,10 +211,6 @@ async fn serve(
     if let Some(store) = &store {
         tasks.spawn(store.clone().run());
     }
-    let backend = Arc::new(EmbeddedEngine::new(engine.clone(), &flags));
-    let prefers_buildkit = !flags.foreign.disables("buildkit");
-    let builder =
-        BuildKit::new(engine.clone(), backend.registry.clone(), build_settings, prefers_buildkit);
     let arguments = arguments.to_vec();
     let reloader = reload::Reloader {
         command_line,
@@ -216,7 +222,10 @@ async fn serve(
     };
     tasks.spawn(reloader.run(hangup));
     if let Some(listener) = metrics_listener {
-        tasks.spawn(metrics::Exporter::new(node.clone(), backend.clone())?.serve(listener));
+        tasks.spawn(
+            metrics::Exporter::new(node.clone(), backend.clone(), flags.data_root.clone())?
+                .serve(listener),
+        );
     }
     let daemon = DaemonInfo {
         generic_resources,
@@ -357,7 +366,7 @@ fn executor_config(flags: &Flags) -> anyhow::Result<ExecutorConfig> {
             delays_stops: true,
             ..TaskPolicy::default()
         },
-        image_gc_threshold: flags.image_gc_threshold,
+        housekeeper: Housekeeper::default(),
         tunnels: None,
     })
 }

@@ -3,6 +3,7 @@
 //!
 //! Gauges are set on each scrape. Each crate defines and records its own histograms.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -13,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus::{Encoder as _, Gauge, GaugeVec, Opts, Registry, TextEncoder};
 use swarm_api::EngineBackend;
+use swarm_files::space::Space;
 use swarm_manager::ManagerMetrics;
 use swarm_node::Node;
 use tokio::net::TcpListener;
@@ -48,6 +50,9 @@ pub(crate) struct Exporter {
     cpus: Gauge,
     memory: Gauge,
     containers: GaugeVec,
+    data_root: PathBuf,
+    disk_bytes: GaugeVec,
+    disk_inodes: GaugeVec,
 }
 
 impl Exporter {
@@ -55,10 +60,25 @@ impl Exporter {
     ///
     /// # Errors
     /// If two metrics have the same name.
-    pub(crate) fn new(node: Node, engine: Arc<dyn EngineBackend>) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        node: Node,
+        engine: Arc<dyn EngineBackend>,
+        data_root: PathBuf,
+    ) -> anyhow::Result<Self> {
         let exporter = Self {
             node,
             engine,
+            data_root,
+            disk_bytes: labelled(
+                "swarm_node_disk_bytes",
+                "The bytes of the data root's file system",
+                &["state"],
+            )?,
+            disk_inodes: labelled(
+                "swarm_node_disk_inodes",
+                "The inodes of the data root's file system",
+                &["state"],
+            )?,
             registry: Registry::new(),
             manager: ManagerMetrics::new()?,
             node_info: labelled(
@@ -92,7 +112,13 @@ impl Exporter {
         for gauge in [&exporter.is_manager, &exporter.cpus, &exporter.memory] {
             exporter.registry.register(Box::new(gauge.clone()))?;
         }
-        for gauges in [&exporter.node_info, &exporter.engine_info, &exporter.containers] {
+        for gauges in [
+            &exporter.node_info,
+            &exporter.engine_info,
+            &exporter.containers,
+            &exporter.disk_bytes,
+            &exporter.disk_inodes,
+        ] {
             exporter.registry.register(Box::new(gauges.clone()))?;
         }
         let process = prometheus::process_collector::ProcessCollector::for_self();
@@ -118,10 +144,22 @@ impl Exporter {
 
     async fn text(&self) -> anyhow::Result<Vec<u8>> {
         self.set_cluster().await;
+        self.set_disk();
         self.set_engine().await?;
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
+    }
+
+    fn set_disk(&self) {
+        let space = swarm_blocking::aside(|| Space::at(&self.data_root)).unwrap_or_default();
+        for (state, bytes, inodes) in [
+            ("used", space.used_bytes, space.used_inodes),
+            ("free", space.free_bytes, space.free_inodes),
+        ] {
+            self.disk_bytes.with_label_values(&[state]).set(bytes as f64);
+            self.disk_inodes.with_label_values(&[state]).set(inodes as f64);
+        }
     }
 
     async fn set_cluster(&self) {

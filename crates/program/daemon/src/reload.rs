@@ -55,6 +55,7 @@ impl Reloader {
         self.engine.reload(&config)?;
         self.level.reload(filter)?;
         self.executor.reload(labels, crate::registry_config(&flags));
+        self.engine.images().keep_builds(flags.builds_kept());
         self.backend.reload(&flags);
         flags.warnings().iter().for_each(|warning| warn!("{warning}"));
         let attributes = [

@@ -88,7 +88,7 @@ impl Finding {
 
 /// A name as one word for a shell, since people paste the commands.
 pub fn quoted(name: &str) -> String {
-    if name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it)) {
+    if name.chars().all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it)) {
         name.to_owned()
     } else {
         format!("'{}'", name.replace('\'', r"'\''"))

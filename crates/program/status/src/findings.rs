@@ -2,6 +2,7 @@
 
 mod certificates;
 mod delays;
+mod disks;
 mod managers;
 mod nodes;
 mod slots;
@@ -28,6 +29,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         findings.extend(managers::quorum(&lists.nodes));
         findings.extend(certificates::not_renewed(&lists.nodes));
         findings.extend(nodes::troubled(&lists.nodes));
+        findings.extend(disks::short_of_room(lists));
         findings.extend(subnets::nearly_full(lists));
         let mut by_service = BTreeMap::<&ServiceId, Vec<&Task>>::new();
         for task in &lists.tasks {

@@ -256,3 +256,25 @@ fn many_lost_nodes_are_abridged_and_their_names_stay_text() {
     assert_eq!(text.matches("WARNING: node a??[2J is down\n").count(), 10, "{text}");
     assert!(text.contains("docker node rm '$(x)'\n") && text.contains("and 2 more"), "{text}");
 }
+
+#[test]
+fn a_disk_is_described_by_what_it_lacks() {
+    let volume =
+        json!({ "Kind": "volume", "Name": "a'; reboot", "Bytes": 3_u64 << 30, "Inodes": 900 });
+    let builds = json!({ "Kind": "images", "Name": "shop", "Unbounded": true });
+    for (disk, expected) in [
+        (json!({ "Level": "exhausted" }), "CRITICAL: the disk of node n is full\n"),
+        (
+            json!({ "Level": "filling", "SecondsUntilFull": 108_000 }),
+            "will be full in about 30 hours",
+        ),
+        (json!({ "Consumers": [volume] }), "3 GiB in volume"),
+        (json!({ "Consumers": [volume] }), r"docker volume rm 'a'\''; reboot'"),
+        (json!({ "Consumers": [volume], "LacksInodes": true }), "900 inodes in volume"),
+        (json!({ "Consumers": [builds] }), "keep-builds"),
+    ] {
+        let nodes = json!([{ "ID": "n", "Description": { "Disk": disk } }]);
+        let text = Report::of(&snapshot(&json!({ "nodes": nodes }))).to_string();
+        assert!(text.contains(expected), "{text}");
+    }
+}

@@ -24,7 +24,14 @@ pub enum Durability {
 /// # Errors
 /// The I/O error; the old content is still there, and no partial file is left behind.
 pub fn replace(path: &Path, content: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
-    replace_in_steps(path, content, mode, durability, || Ok(()))
+    let is_unchanged = || fs::read(path).is_ok_and(|old| old == content);
+    match replace_in_steps(path, content, mode, durability, || Ok(())) {
+        // A daemon saves its state again when it starts, and must start on a full disk.
+        Err(error) if error.kind() == io::ErrorKind::StorageFull && is_unchanged() => {
+            File::open(path)?.sync_all().and_then(|()| sync_parent(path))
+        }
+        outcome => outcome,
+    }
 }
 
 /// [`replace`], with a hook before every change on the disk. Tests cut the power there by returning an error.

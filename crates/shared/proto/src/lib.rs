@@ -73,6 +73,11 @@ mod swarm {
         /// How often they report. A scale-out needs three reports, and must not take longer than 15 s.
         pub const REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
     }
+    pub mod reports {
+        pub mod v1 {
+            tonic::include_proto!("swarm.reports.v1");
+        }
+    }
     pub mod tunnels {
         pub mod v1 {
             tonic::include_proto!("swarm.tunnels.v1");
@@ -97,6 +102,9 @@ pub use swarm::liveness;
 
 /// Our own protocol for the load of tasks, package `swarm.load.v1`.
 pub use swarm::load;
+
+/// Our own protocol for what nodes see, package `swarm.reports.v1`.
+pub use swarm::reports::v1 as reports;
 
 /// Our own protocol for connections to tasks on other nodes, package `swarm.tunnels.v1`.
 pub use swarm::tunnels::v1 as tunnels;

@@ -4,11 +4,38 @@ use std::time::Duration;
 
 use std::net::IpAddr;
 
+use crate::v1::disk_report::Level;
 use crate::v1::node_spec::Availability;
 use crate::v1::node_status::{Absence, State};
-use crate::v1::{Annotations, DataPath, NetworkAttachment, Node, NodeRole, Resources, TaskPolicy};
+use crate::v1::{
+    Annotations, DataPath, DiskReport, NetworkAttachment, Node, NodeDescription, NodeRole,
+    Resources, TaskPolicy,
+};
+
+impl NodeDescription {
+    /// Sets the report, and the flag that older managers read.
+    pub fn set_disk(&mut self, disk: Option<DiskReport>) {
+        self.is_disk_nearly_full =
+            disk.as_ref().is_some_and(|disk| disk.level() >= Level::NearlyFull);
+        self.disk = disk.map(Box::new);
+    }
+
+    /// How full the disk is. Older nodes only tell whether it is nearly full.
+    pub fn disk_level(&self) -> Level {
+        match &self.disk {
+            Some(disk) => disk.level(),
+            None if self.is_disk_nearly_full => Level::NearlyFull,
+            None => Level::Roomy,
+        }
+    }
+}
 
 impl Node {
+    /// How full the node's disk is, as far as the node has told.
+    pub fn disk_level(&self) -> Level {
+        self.description.as_ref().map_or(Level::Roomy, NodeDescription::disk_level)
+    }
+
     /// What the leader knows of the node's heartbeats.
     pub fn state(&self) -> State {
         self.status.as_ref().map_or(State::Unknown, |status| status.state())

@@ -1,11 +1,14 @@
-//! Full disks. A manager loses no acknowledged write, reports the cause, and continues once there is free space. A
-//! service that filled a node's disk can be removed.
+//! Full disks. A manager works on in its reserve. Without one, it loses no acknowledged write, reports the cause, and
+//! continues once there is free space. A service that filled a node's disk can be removed.
 
 use std::path::Path;
 
 use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
 
-use swarm_e2e::{IMAGE, PATIENCE, await_running, can_run, create_idle_service, file, swarm};
+use swarm_e2e::{
+    IMAGE, PATIENCE, await_running, can_run, create_idle_service, create_service, file, load_image,
+    swarm,
+};
 
 /// Enough for several segments of the Raft log.
 const DISK: &str = "size=40m";
@@ -15,7 +18,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn a_full_disk_stops_a_manager_until_there_is_free_space() {
+fn a_full_disk_stops_a_manager_only_when_its_reserve_is_used_up() {
     if !can_run() {
         return;
     }
@@ -25,6 +28,21 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
     manager.host().run("mkdir", &["-p", text(&directory)]).ok();
     manager.host().run("mount", &["-t", "tmpfs", "-o", DISK, "tmpfs", text(&directory)]).ok();
     manager.docker(&["swarm", "init", "--advertise-addr", "10.77.0.1"]).ok();
+    load_image(manager);
+    let shared = manager.host().directory().join("shared");
+    std::fs::create_dir(&shared).expect("create a directory");
+    let trigger = shared.join("go");
+    let mount = format!("--mount=type=bind,src={},dst=/shared", text(&shared));
+    let ballast = format!("--env=BALLAST={}", "x".repeat(100_000));
+    let script = "until [ -e /shared/go ]; do sleep 0.1; done";
+    create_service(
+        manager,
+        "loop",
+        &[&mount, &ballast, "--restart-delay=1ms"],
+        &["sh", "-c", script],
+    )
+    .ok();
+    await_running(manager, "loop", 1);
     let filler = directory.join("filler");
     // Fills the remaining space. The last write is supposed to fail.
     let fill = format!("cat /dev/zero > {}", text(&filler));
@@ -41,10 +59,19 @@ fn a_full_disk_stops_a_manager_until_there_is_free_space() {
         }
         Some(output.stderr)
     });
-    assert!(!kept.is_empty(), "{error}");
+    assert!(kept.len() * 450_000 > 10 << 20 && error.contains("accepts only removals"), "{error}");
+    assert_eq!(cluster[0].stop(), 0);
+    cluster[0].restart();
+    let manager = &cluster[0];
+    let removed = kept.remove(0);
+    wait_until(PATIENCE, "a removal", || {
+        manager.docker(&["config", "rm", &removed]).success().then_some(())
+    });
+
+    // The leader's own writes take the rest: from now on, a large task ends again and again.
+    std::fs::write(&trigger, "").expect("write a file");
     let why = wait_until(PATIENCE, "the cause to be reported", || {
         let output = manager.docker(&["node", "ls"]);
-        assert!(!output.success());
         output.stderr.contains("The manager of this node has stopped").then_some(output.stderr)
     });
     for part in [text(&directory), "No space left on device", "starts again by itself"] {

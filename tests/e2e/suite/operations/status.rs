@@ -11,14 +11,14 @@ use swarm_testkit::{
 
 use crate::operations::remote_access::make_certificates;
 
-fn status(engine: &impl Engine, flags: &[&str]) -> Output {
+pub(super) fn status(engine: &impl Engine, flags: &[&str]) -> Output {
     let host = format!("unix://{}", engine.socket().display());
     Output::of(engine.host().command(swarm_binary()).args(["status", "-H", &host]).args(flags))
 }
 
 /// Waits for exactly these findings, each as `KIND SUBJECT`, in alphabetical order.
 #[track_caller]
-fn await_findings(engine: &impl Engine, expected: &[&str]) {
+pub(super) fn await_findings(engine: &impl Engine, expected: &[&str]) {
     wait_until(PATIENCE, &format!("the findings {expected:?}"), || {
         let output = status(engine, &["--format", "json"]);
         let report: Value = serde_json::from_str(&output.stdout).ok()?;

@@ -7,6 +7,7 @@ use swarm_base::error::Error;
 use swarm_dockerfile::Plan;
 use swarm_dockerfile::graph::{NodeId, Operation};
 
+use super::room::with_room;
 use crate::failure::cancelled;
 use crate::files::{Files, Stack};
 use crate::frontend::Planned;
@@ -33,7 +34,8 @@ pub(super) async fn report(
         return Err(cancelled().into());
     }
     let reporter = start_task(job, planned, id).await;
-    let result = evaluate(job, planned, id, inputs, &reporter).await;
+    let result =
+        with_room(job, &reporter, || evaluate(job, planned, id, inputs.clone(), &reporter)).await;
     match &result {
         Ok((_, outcome)) => reporter.end(outcome.clone()).await,
         Err(_) if job.cancel.is_cancelled() => {}

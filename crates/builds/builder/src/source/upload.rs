@@ -26,7 +26,11 @@ impl Upload {
         body: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Self> {
         let upload = Self(engine.scratch().create()?);
-        receive(body, move |stream| store(stream, &upload.files()).map(|()| upload)).await
+        let room = engine.images().room().clone();
+        receive(body, move |stream| {
+            store(&mut room.ahead_of(stream), &upload.files()).map(|()| upload)
+        })
+        .await
     }
 
     pub(crate) fn files(&self) -> PathBuf {

@@ -1,29 +1,43 @@
-//! How full the disk of the data root is.
+//! Tells the leader how full the node's disk is.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use swarm_housekeeping::Housekeeper;
+use swarm_proto::Channel;
+use swarm_proto::reports::ReportDiskRequest;
+use swarm_proto::reports::reports_client::ReportsClient;
+use swarm_proto::v1::NodeDescription;
+use swarm_proto::v1::disk_report::Level;
+use tonic::{Code, Status};
 
-use swarm_files::space::Space;
-
-/// Each change takes a new session, so a disk stays nearly full until it is well below the first limit.
-const FULL_FROM_PERCENT: u64 = 95;
-const FULL_UNTIL_PERCENT: u64 = 90;
-
-pub(super) struct Disk {
-    path: PathBuf,
-    was_nearly_full: AtomicBool,
-}
-
-impl Disk {
-    pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, was_nearly_full: AtomicBool::new(false) }
+/// Sends each report that follows the one in the description, for the length of a session.
+pub(super) async fn report(
+    housekeeper: &Housekeeper,
+    channel: Channel,
+    session_id: &str,
+    described: &NodeDescription,
+) -> Result<(), Status> {
+    let mut client = ReportsClient::new(channel);
+    let mut reports = housekeeper.reports();
+    let mut current = described.clone();
+    while let Ok(disk) = reports
+        .wait_for(|disk| disk.as_ref() != current.disk.as_deref())
+        .await
+        .map(|disk| disk.clone())
+    {
+        current.set_disk(disk.clone());
+        match client
+            .report_disk(ReportDiskRequest { session_id: session_id.to_owned(), disk })
+            .await
+        {
+            Err(status) if status.code() != Code::Unimplemented => return Err(status),
+            // An older manager learns of the disk only from a new session.
+            Err(_)
+                if current.disk_level().max(Level::Filling)
+                    != described.disk_level().max(Level::Filling) =>
+            {
+                return Err(Status::ok("this node's free space has changed"));
+            }
+            _ => {}
+        }
     }
-
-    pub(super) fn is_nearly_full(&self) -> bool {
-        let before = self.was_nearly_full.load(Ordering::Relaxed);
-        let limit = if before { FULL_UNTIL_PERCENT } else { FULL_FROM_PERCENT };
-        let now = Space::at(&self.path).map_or(before, |disk| disk.used_percent() >= limit);
-        self.was_nearly_full.store(now, Ordering::Relaxed);
-        now
-    }
+    Ok(())
 }

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use swarm_csi::NodeVolumes;
 use swarm_engine::{Engine, ListOptions};
+use swarm_housekeeping::Housekeeper;
 use swarm_mixed_overlay::MixedOverlays;
 use swarm_overlay::Overlays;
 use swarm_peer::{Peers, Subject};
@@ -26,7 +27,7 @@ use tracing::warn;
 
 use super::attachment::{AttachmentController, Attachments};
 use super::controller::ContainerController;
-use super::disk::Disk;
+use super::disk;
 use super::endpoints;
 use super::expand::Machine;
 use super::host::{self, Host};
@@ -68,8 +69,8 @@ pub struct ExecutorConfig {
     pub generic_resources: Vec<GenericResource>,
     /// The privileges and devices that tasks may have.
     pub policy: TaskPolicy,
-    /// The percentage of the disk from which fetched images that no service names are removed.
-    pub image_gc_threshold: u8,
+    /// Looks after the node's disk.
+    pub housekeeper: Housekeeper,
     /// Serves the tunnels of managers; without it, the node accepts none.
     pub tunnels: Option<TunnelSink>,
 }
@@ -79,7 +80,6 @@ pub struct ContainerExecutor {
     engine: Engine,
     overlays: Overlays,
     mixed: MixedOverlays,
-    disk: Disk,
     images: TaskImages,
     plugins: DescribedPlugins,
     attachments: Arc<Attachments>,
@@ -101,14 +101,13 @@ impl ContainerExecutor {
     ) -> Self {
         let peers = Peers::default();
         let images =
-            TaskImages::new(engine.clone(), registries, peers.clone(), config.image_gc_threshold);
+            TaskImages::new(&engine, registries, peers.clone(), config.housekeeper.clone());
         let labels = watch::Sender::new(config.labels.clone());
         let mixed =
             MixedOverlays::new(overlays.clone(), engine.config().exec_root.join("gossip.json"));
         Self {
             attachments: Arc::new(Attachments::new(mixed.clone())),
             mixed,
-            disk: Disk::new(engine.config().data_root.clone()),
             local_volumes: LocalVolumes::new(engine.clone(), peers.clone()),
             engine,
             overlays,
@@ -211,14 +210,13 @@ impl Executor for ContainerExecutor {
             esp_error: support.esp_error,
             gateway_subnet: text_of(&self.engine.networks().gateway_subnet().borrow()),
         };
-        NodeDescription {
+        let mut description = NodeDescription {
             data_path: Some(Box::new(data_path)),
             task_policy: Some(Box::new(TaskPolicy {
                 tracks_volumes: true,
                 ..self.config.policy.clone()
             })),
             volume_census: Some(Box::new(self.local_volumes.census())),
-            is_disk_nearly_full: self.disk.is_nearly_full(),
             hostname: host.name,
             platform: Some(Platform {
                 architecture: std::env::consts::ARCH.to_owned(),
@@ -228,7 +226,9 @@ impl Executor for ContainerExecutor {
             csi_info: self.volumes.infos().borrow().clone(),
             engine: Some(engine),
             ..NodeDescription::default()
-        }
+        };
+        description.set_disk(self.config.housekeeper.reports().borrow().clone());
+        description
     }
 
     fn labels(&self) -> watch::Receiver<HashMap<String, String>> {
@@ -240,7 +240,16 @@ impl Executor for ContainerExecutor {
     }
 
     async fn host_changed(&self, described: &NodeDescription) {
-        host::changed(described, &self.disk).await;
+        host::changed(described).await;
+    }
+
+    async fn report_disk(
+        &self,
+        channel: Channel,
+        session_id: &str,
+        described: &NodeDescription,
+    ) -> Result<(), Status> {
+        disk::report(&self.config.housekeeper, channel, session_id, described).await
     }
 
     async fn gateway_changed(&self, described: &str) {

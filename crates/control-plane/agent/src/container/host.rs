@@ -1,11 +1,9 @@
-//! The properties of the machine that can change while the daemon runs: its name, processors, memory and disk.
+//! The properties of the machine that can change while the daemon runs: its name, processors and memory.
 
 use std::fs;
 use std::time::Duration;
 
 use swarm_proto::v1::NodeDescription;
-
-use super::disk::Disk;
 
 /// A look costs a few system calls. SwarmKit looks every 20 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,12 +45,10 @@ pub(super) fn name() -> String {
 }
 
 /// Returns when the description is outdated.
-pub(super) async fn changed(described: &NodeDescription, disk: &Disk) {
+pub(super) async fn changed(described: &NodeDescription) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if Host::read().differs_from(described)
-            || disk.is_nearly_full() != described.is_disk_nearly_full
-        {
+        if Host::read().differs_from(described) {
             return;
         }
     }

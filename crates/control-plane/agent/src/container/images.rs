@@ -1,10 +1,11 @@
 //! The images of a node's tasks: gets them from other nodes and from registries, and serves them to other nodes.
 //!
 //! `choice` decides which image a task runs, and `sources` gets one that the node lacks. `tracker` is the connection to
-//! the leader, and `duties` does what the leader asks for.
+//! the leader, `inventory` lists the images for it, and `duties` does what the leader asks for.
 
 mod choice;
 mod duties;
+mod inventory;
 mod progress;
 mod running;
 mod sources;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use swarm_base::error::{Error, Result};
 use swarm_blocking::{BlockingStream, blocking};
 use swarm_engine::Engine;
+use swarm_housekeeping::Housekeeper;
 use swarm_image::{Digest, ImageStore};
 use swarm_peer::{PeerStream, Peers};
 use swarm_registry::{RegistryClient, RegistryConfig};
@@ -35,7 +37,6 @@ const READER_PATIENCE: Duration = Duration::from_secs(60);
 /// The images of a node's tasks. Clones share them.
 #[derive(Clone)]
 pub(crate) struct TaskImages {
-    engine: Engine,
     /// The engine's store, which marks what is added through it as fetched.
     store: ImageStore,
     registries: RegistryClient,
@@ -43,27 +44,25 @@ pub(crate) struct TaskImages {
     tracker: Tracker,
     running: Running,
     sends: Arc<Semaphore>,
-    /// Fetched images are removed while this percentage of the disk is in use.
-    gc_threshold: u8,
+    housekeeper: Housekeeper,
 }
 
 impl TaskImages {
     pub(crate) fn new(
-        engine: Engine,
+        engine: &Engine,
         registries: RegistryConfig,
         peers: Peers,
-        gc_threshold: u8,
+        housekeeper: Housekeeper,
     ) -> Self {
         let store = engine.images().clone().for_swarm();
         Self {
             registries: RegistryClient::new(store.clone(), registries),
-            engine,
             store,
             peers,
             tracker: Tracker::default(),
             running: Running::default(),
             sends: Arc::new(Semaphore::new(SENDS_MAX)),
-            gc_threshold,
+            housekeeper,
         }
     }
 

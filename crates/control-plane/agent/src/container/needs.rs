@@ -9,10 +9,10 @@ use super::spec::container_name;
 /// Declares the container, the image and the named volumes of a task whose templates are expanded.
 pub(super) fn declare(engine: &Engine, task: &Task) -> TaskNeeds {
     let needs = engine.task_needs();
+    needs.add(Need::Container(container_name(task)));
     if task.has_ended() {
         needs.end();
     }
-    needs.add(Need::Container(container_name(task)));
     if let Some(request) = task.spec.as_deref().and_then(image_request) {
         add_image(&needs, &request);
     }

@@ -14,7 +14,7 @@ use swarm_task_rules::image::image_request;
 use super::may_keep;
 use crate::dirty::suits;
 use crate::plan::Plan;
-use crate::task::is_runnable;
+use crate::task::{is_on_full_node, is_runnable};
 use crate::update::phase::UpdatePhase;
 
 /// How many nodes of a service fetch ahead at most. Each costs a write, and all of them must fit into one plan.
@@ -68,7 +68,7 @@ fn choose(
         covered.extend(link(task).map(|link| link.node_id.as_str()));
     }
     let room = AHEAD_MAX.saturating_sub(tasks.iter().filter(|task| is_asked(task)).count());
-    let able = tasks.iter().filter(|task| may_keep(tables, task));
+    let able = tasks.iter().filter(|task| may_keep(tables, task) && !is_on_full_node(tables, task));
     let chosen = able.filter(|task| {
         covered.insert(task.node_id.as_str()) && may_run_successor(tables, service, task)
     });

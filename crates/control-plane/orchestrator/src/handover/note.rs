@@ -6,7 +6,7 @@ use swarm_proto::v1::{Node, Task, TaskState};
 use swarm_scheduler::local_volumes::is_copying;
 
 use super::Handover;
-use super::verdict::{is_stranded, needs_a_new_home};
+use super::verdict::{awaits_room, is_stranded, needs_a_new_home};
 use crate::plan::Plan;
 use crate::restart::wait_reason::clock;
 
@@ -24,6 +24,8 @@ pub(super) fn write(plan: &mut Plan, handover: &Handover, until: Option<SystemTi
     let awaited = if is_copying(new) { "a copy of its data" } else { "the image of the next task" };
     let text = if needs_a_new_home(new) {
         format!("{PREFIX}another node can take its data")
+    } else if awaits_room(&plan.tables, handover) {
+        format!("{PREFIX}a disk has room for the next task{limit}")
     } else if is_stranded(&plan.tables, handover) {
         format!("{PREFIX}{name} is active again, or another node can take the next task")
     } else {

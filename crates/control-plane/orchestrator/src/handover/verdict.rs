@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime};
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, Service, Task, TaskState};
 use swarm_scheduler::local_volumes::{awaits_new_home, is_copying};
-use swarm_scheduler::reason::{Conflict, conflicts};
+use swarm_scheduler::reason::{Conflict, DISK_FULL, conflicts};
 use swarm_store::Tables;
 
 use super::next_image::{self, Fetch};
 use super::{Handover, may_keep, shares_images};
 use crate::dirty::is_of_current_version;
 use crate::restart::policy::should_restart;
-use crate::task::{is_draining, is_invalid, is_orphaned};
+use crate::task::{is_draining, is_invalid, is_on_full_node, is_orphaned};
 use crate::update::phase::UpdatePhase;
 use crate::update::{is_refused, is_slot_dirty};
 
@@ -64,19 +64,24 @@ pub(super) fn verdict(
     if is_copying(new) && !(is_drain && new.has_ended()) {
         return Verdict::Wait(None);
     }
+    // The disk has filled up since the task was placed. The next successor gets another node, or waits.
+    if new.state() >= TaskState::Assigned && !new.has_ended() && is_on_full_node(tables, new) {
+        return Verdict::Cancel;
+    }
     if has_image(tables, new) || !will_report_image(tables, new) {
         return Verdict::Release;
     }
     if is_drain {
         let until = since + DRAIN_WAIT_MAX;
-        let is_over = new.has_ended() || is_refused(new) || now >= until;
+        let is_hopeless = is_refused(new) && !new.error().contains(DISK_FULL);
+        let is_over = new.has_ended() || is_hopeless || now >= until;
         return if is_over { Verdict::Release } else { Verdict::Wait(Some(until)) };
     }
     // If the new task has failed, the update counts that, and then either ends or releases the task.
     if !is_refused(new) {
         return Verdict::Wait(None);
     }
-    if is_stranded(tables, handover) || needs_a_new_home(new) {
+    if is_stranded(tables, handover) || needs_a_new_home(new) || awaits_room(tables, handover) {
         return Verdict::Wait(None);
     }
     // The new task probably needs what the old one occupies, and will then run on the same node.
@@ -95,6 +100,15 @@ pub(super) fn verdict(
 pub(super) fn is_stranded(tables: &Tables, Handover { old, new }: &Handover) -> bool {
     let node = tables.get::<Node>(&old.node_id);
     needs_only_a_node(new) && node.is_some_and(|node| node.availability() == Availability::Pause)
+}
+
+/// Whether a full disk would keep the new task from running even if the old one stopped.
+pub(super) fn awaits_room(tables: &Tables, Handover { old, new }: &Handover) -> bool {
+    let service = tables.get::<Service>(&new.service_id);
+    let may_stay =
+        service.is_some_and(|service| next_image::may_run_successor(tables, service, old));
+    needs_only_a_node(new)
+        && if may_stay { is_on_full_node(tables, old) } else { new.error().contains(DISK_FULL) }
 }
 
 /// Whether the new task finds no node for the slot's data, and needs nothing that the old task holds.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_proto::v1::disk_report::Level;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::port_config::PublishMode;
 use swarm_proto::v1::restart_policy::RestartCondition;
@@ -10,8 +11,8 @@ use swarm_proto::v1::service_spec::Mode;
 use swarm_proto::v1::update_config::{FailureAction, UpdateOrder};
 use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{
-    EndpointSpec, GlobalService, Node, PortConfig, ReplicatedService, Service, ServiceSpec, Task,
-    TaskState, UpdateConfig, VolumeAttachment,
+    DiskReport, EndpointSpec, GlobalService, Node, PortConfig, ReplicatedService, Service,
+    ServiceSpec, Task, TaskState, UpdateConfig, VolumeAttachment,
 };
 
 use super::world::{World, image, is_running, set_image};
@@ -401,4 +402,59 @@ fn a_successor_that_loses_its_node_is_replaced_while_the_old_task_runs() {
     world.stalled_image = None;
     world.pass(0);
     assert_eq!(world.running(), BTreeMap::from([("swarm3", 1)]));
+}
+
+fn set_disk(world: &mut World, node: &str, level: Level) {
+    let disk = DiskReport { level: level.into(), ..DiskReport::default() };
+    world
+        .change::<Node>(node, |node| node.description.get_or_insert_default().set_disk(Some(disk)));
+}
+
+#[test]
+fn no_task_is_stopped_for_a_successor_on_a_full_node() {
+    for (number, shape) in all_shapes().enumerate().skip(1) {
+        for level in [Level::Full, Level::Exhausted] {
+            let mut world = world(shape);
+            set_disk(&mut world, "swarm1", level);
+            world.update("s", |spec| set_image(spec, "next"));
+            world.pass(600);
+            let counts = (count_running(&world, "alpine"), count_running(&world, "next"));
+            assert_eq!(counts, (1, 2), "shape {number}, {level:?}");
+            let waiting = tasks(&world, |task| {
+                is_runnable(task) && task.error().contains("disk is full on 1 node")
+            });
+            assert_eq!(waiting.len(), 1, "shape {number}, {level:?}");
+            set_disk(&mut world, "swarm1", Level::Roomy);
+            world.pass(60);
+            assert_eq!(count_running(&world, "next"), 3, "shape {number}");
+            assert_eq!(world.update_status("s").0, UpdateState::Completed);
+        }
+    }
+}
+
+#[test]
+fn a_nearly_full_node_is_the_last_resort() {
+    for (shape, expected) in [(plain as Shape, None), (one_a_node, Some(&1)), (global, Some(&1))] {
+        let mut world = world(shape);
+        set_disk(&mut world, "swarm1", Level::NearlyFull);
+        world.update("s", |spec| set_image(spec, "next"));
+        world.pass(60);
+        assert_eq!(count_running(&world, "next"), 3);
+        assert_eq!(world.running().get("swarm1"), expected);
+    }
+}
+
+#[test]
+fn a_successor_leaves_a_node_that_fills_up_during_the_fetch() {
+    let mut world = world(single);
+    world.update("s", |spec| set_image(spec, "slow"));
+    world.pass(5);
+    let node = tasks(&world, |task| image(task) == Some("slow"))[0].node_id.clone();
+    set_disk(&mut world, &node, Level::Exhausted);
+    world.pass(5);
+    assert_eq!(count_running(&world, "alpine"), 1);
+    world.stalled_image = None;
+    world.pass(60);
+    assert_eq!(count_running(&world, "slow"), 1);
+    assert_eq!(world.running().get(node.as_str()), None);
 }

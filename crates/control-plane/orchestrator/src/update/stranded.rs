@@ -15,9 +15,9 @@ use super::capacity;
 use super::worker::{is_refused, keeps_running};
 use crate::restart::delay::is_stopping;
 use crate::slot::SlotKey;
-use crate::task::{created_at, is_runnable};
+use crate::task::{created_at, is_on_full_node, is_runnable};
 
-/// Whether the last node of a slot is paused, drained, down or removed.
+/// Whether the last node of a slot is paused, full, drained, down or removed.
 pub(super) fn is_stranded(tables: &Tables, slot: &SlotKey) -> bool {
     let tasks = slot.tasks(tables);
     let placed = tasks.iter().filter(|task| !task.node_id.is_empty());
@@ -25,7 +25,7 @@ pub(super) fn is_stranded(tables: &Tables, slot: &SlotKey) -> bool {
     let Some(last) = placed.max_by_key(|task| (is_runnable(task), created_at(task))) else {
         return false;
     };
-    !takes_tasks(tables, &last.node_id)
+    !takes_tasks(tables, &last.node_id) || is_on_full_node(tables, last)
 }
 
 /// Whether a node is up and active.

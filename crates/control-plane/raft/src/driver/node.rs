@@ -19,7 +19,7 @@ use super::{Capture, RaftConfig, StateMachine, Status, Transport};
 use crate::change::MemberChange;
 use crate::core::Member;
 use crate::error::RaftError;
-use crate::log::{DiskLog, LogBatch, LogError, LogStore, Position, Recovered, position};
+use crate::log::{DiskLog, LogBatch, LogError, LogStore, Position, Recovered, Reserve, position};
 use crate::wire;
 
 /// The maximum number of waiting messages. More are refused: Raft repeats what matters, and fewer messages help a
@@ -37,6 +37,7 @@ struct Shared {
     inbox: Arc<mpsc::Sender<Input>>,
     status: watch::Receiver<Status>,
     gauges: Arc<Gauges>,
+    reserve: Option<Arc<Reserve>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -51,7 +52,7 @@ impl RaftNode {
         machine: Box<dyn StateMachine>,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, RaftError> {
-        let log = DiskLog::open(&config.dir, config.sealer.clone())?;
+        let log = DiskLog::open(&config.dir, config.sealer.clone())?.with_reserve();
         Self::start_on(config, Box::new(log), machine, transport)
     }
 
@@ -113,6 +114,7 @@ impl RaftNode {
         let index = position(&recovered.snapshot).index;
         let bytes = member.window_bytes();
         let snapshots = Snapshots::new(Arc::downgrade(&inbox), log.snapshot_writer(), index, bytes);
+        let reserve = log.reserve();
         let writer = Writer::new(log);
         let driver = Driver::new(
             config,
@@ -124,8 +126,13 @@ impl RaftNode {
             status,
             gauges.clone(),
         );
-        let shared = Shared { inbox, status: watcher, gauges, thread: Mutex::default() };
+        let shared = Shared { inbox, status: watcher, gauges, reserve, thread: Mutex::default() };
         Ok((Self { shared: Arc::new(shared) }, driver, inputs))
+    }
+
+    /// See [`Reserve::has_room_for`].
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        self.shared.reserve.as_ref().is_none_or(|reserve| reserve.has_room_for(bytes))
     }
 
     /// Proposes an entry. The receiver gets its index once it is committed and applied here, or the error.

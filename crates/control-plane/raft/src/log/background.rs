@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
-use super::directory::{UNFINISHED, sync_directory};
+use super::directory::{blank_path, sync_directory};
 use super::segment;
 
 /// The work in progress. Dropping it waits for the end, so that nothing changes in the directory of a closed log.
@@ -25,7 +25,7 @@ impl Background {
     /// Starts to fill the next segment with `size` zeros, unless that was done.
     pub(super) fn prepare(&mut self, size: u64) {
         if self.blank.is_none() {
-            let path = self.blank_path();
+            let path = blank_path(&self.dir);
             // If no thread can be started, the segment is filled when it is needed.
             let thread = thread::Builder::new().name("raft-log".to_owned());
             let filling = thread.spawn(move || segment::fill(&path, size)).ok();
@@ -35,7 +35,7 @@ impl Background {
 
     /// The path of a file of at least `size` zeros, prepared earlier or created now.
     pub(super) fn blank(&mut self, size: u64) -> io::Result<PathBuf> {
-        let path = self.blank_path();
+        let path = blank_path(&self.dir);
         // Retry a failed preparation: the disk may have free space now.
         let prepared = self
             .blank
@@ -68,10 +68,6 @@ impl Background {
         let Some(removal) = self.removal.take() else { return Ok(()) };
         let panicked = |_| Err(io::Error::other("removing old files of the raft log panicked"));
         removal.join().unwrap_or_else(panicked)
-    }
-
-    fn blank_path(&self) -> PathBuf {
-        self.dir.join(format!("next{UNFINISHED}"))
     }
 }
 

@@ -11,6 +11,8 @@ use super::error::{FORMAT, LogError};
 const LOCK: &str = "lock";
 /// The suffix of unfinished files.
 pub(super) const UNFINISHED: &str = ".tmp";
+/// The prefix of the files of the reserve.
+pub(super) const RESERVE: &str = "reserve-";
 /// The only file of a log of format 1.
 const FORMAT_1: &str = "raft.redb";
 
@@ -50,7 +52,7 @@ pub(super) fn lock(dir: &Path) -> Result<Lock, LogError> {
 /// files. The copy consists of hard links, so later writes must go to new files.
 pub(super) fn back_up(dir: &Path) -> io::Result<PathBuf> {
     let mut names = names(dir)?;
-    names.retain(|name| name != LOCK && !name.ends_with(UNFINISHED));
+    names.retain(|name| name != LOCK && !name.starts_with(RESERVE) && !name.ends_with(UNFINISHED));
     let mut number = 1;
     let backup = loop {
         let path = dir.with_extension(format!("aside-{number}"));
@@ -79,6 +81,11 @@ fn has_same_files(one: &Path, other: &Path, names: &[String]) -> bool {
         fs::metadata(dir.join(name)).map(|file| (file.dev(), file.ino())).ok()
     };
     names.iter().all(|name| file(one, name).is_some_and(|it| file(other, name) == Some(it)))
+}
+
+/// The file in which the next segment is prepared.
+pub(super) fn blank_path(dir: &Path) -> PathBuf {
+    dir.join(format!("next{UNFINISHED}"))
 }
 
 /// Removes the selected files. If a power cut brings any back, the next start removes them.

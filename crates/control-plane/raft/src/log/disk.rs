@@ -20,7 +20,7 @@ use super::frame::frame_bytes;
 use super::recovery::{self, Tail};
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::{
-    Compact, LogBatch, LogStore, Position, Recovered, SnapshotWriter, directory, position,
+    Compact, LogBatch, LogStore, Position, Recovered, Reserve, SnapshotWriter, directory, position,
     snapshot_file,
 };
 use crate::sealer::Sealer;
@@ -39,6 +39,7 @@ pub struct DiskLog {
     /// A snapshot that was written but is not referenced by a record yet.
     unreferenced: Arc<Mutex<Option<SnapshotRef>>>,
     background: Background,
+    reserve: Option<Arc<Reserve>>,
     /// Held as long as the log is open. Must be dropped last.
     _lock: Lock,
 }
@@ -70,7 +71,24 @@ impl DiskLog {
             failed: false,
             unreferenced: Arc::default(),
             background: Background::new(dir),
+            reserve: None,
             _lock: lock,
+        })
+    }
+
+    /// Keeps a reserve for a full disk, from the first write on.
+    #[must_use]
+    pub fn with_reserve(self) -> Self {
+        Self { reserve: Some(Arc::new(Reserve::new(&self.dir, self.segment_bytes))), ..self }
+    }
+
+    /// A file of at least this many zeros: a new one, or else one of the reserve.
+    fn blank(&mut self, bytes: u64) -> io::Result<PathBuf> {
+        self.background.blank(bytes.max(self.segment_bytes)).or_else(|error| {
+            let reserve = self.reserve.as_ref().filter(|_| bytes <= self.segment_bytes);
+            let Some(path) = reserve.and_then(|reserve| reserve.next()) else { return Err(error) };
+            tracing::warn!(%error, "the raft log continues in its reserve");
+            Ok(path)
         })
     }
 
@@ -100,6 +118,7 @@ impl DiskLog {
         }
         let segment = tail.segment.as_mut().expect("created above if there was none");
         segment.append(&body).map_err(storage("writing"))?;
+        self.reserve.iter().for_each(|reserve| reserve.note_write(segment.left_bytes()));
         let is_half_full = segment.is_half_full();
         self.note(tail, batch, snapshot);
         if batch.is_whole {
@@ -141,10 +160,7 @@ impl DiskLog {
             .segment
             .as_ref()
             .map_or((1, 0), |segment| (segment.number() + 1, segment.previous()));
-        let blank = self
-            .background
-            .blank(needed.max(self.segment_bytes))
-            .map_err(storage("allocating space for"))?;
+        let blank = self.blank(needed).map_err(storage("allocating space for"))?;
         let next = Segment::create(&self.dir, &blank, number, previous)
             .map_err(storage("creating a new segment of"))?;
         if tail.segment.replace(next).is_some() {
@@ -213,6 +229,10 @@ impl LogStore for DiskLog {
         // No file may be removed while the directory is copied.
         self.background.settle().map_err(storage("removing old parts of"))?;
         directory::back_up(&self.dir).map(Some).map_err(storage("copying"))
+    }
+
+    fn reserve(&self) -> Option<Arc<Reserve>> {
+        self.reserve.clone()
     }
 
     fn snapshot_writer(&self) -> SnapshotWriter {

@@ -153,6 +153,11 @@ impl Segment {
         self.at == HEADER_BYTES as u64
     }
 
+    /// The room after the last frame.
+    pub(super) fn left_bytes(&self) -> u64 {
+        self.header.size - self.at
+    }
+
     /// Whether the next segment will be needed soon.
     pub(super) fn is_half_full(&self) -> bool {
         self.at > self.header.size / 2

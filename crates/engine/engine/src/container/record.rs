@@ -216,6 +216,20 @@ impl Record {
         self.network_mode().strip_prefix("container:")
     }
 
+    /// Whether an agent has created the container. Unlike [`is_task`](Self::is_task), this is false for a container that
+    /// has only inherited a task's labels through `docker commit`.
+    pub(crate) fn is_named_after_task(&self) -> bool {
+        let id =
+            self.config.labels.as_ref().and_then(|labels| labels.get("com.docker.swarm.task.id"));
+        id.is_some_and(|id| self.name.ends_with(&format!(".{id}")))
+    }
+
+    /// The name of the service whose task the container runs.
+    pub(crate) fn service_name(&self) -> Option<&String> {
+        let labels = self.config.labels.as_ref().filter(|_| self.is_task())?;
+        labels.get("com.docker.swarm.service.name")
+    }
+
     /// Whether the container runs a task of the swarm.
     pub(crate) fn is_task(&self) -> bool {
         self.config

@@ -1,8 +1,10 @@
-//! The operations that only read containers: `docker inspect`, `diff`, `stats` and `top`, and the load of a task.
+//! The operations that only read containers: `docker inspect`, `diff`, `stats` and `top`, the load of a task, and
+//! where the files of containers are.
 
 mod changes;
 mod dead_sockets;
 pub(crate) mod inspect;
 mod stats;
+pub(crate) mod storage;
 mod top;
 pub(crate) mod usage;

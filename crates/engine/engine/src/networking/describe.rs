@@ -32,7 +32,7 @@ impl Networking {
         requested: &EndpointSettings,
     ) -> EndpointSettings {
         let mut endpoint = requested.clone();
-        if let Some(service) = service_name(record) {
+        if let Some(service) = record.service_name() {
             // These are only the way in which a node's own network gets the names of a service.
             let own = ["", "tasks.", "peers."].map(|prefix| format!("{prefix}{service}"));
             endpoint.aliases.iter_mut().for_each(|all| all.retain(|alias| !own.contains(alias)));
@@ -62,9 +62,4 @@ impl Networking {
             ..endpoint
         }
     }
-}
-
-fn service_name(record: &Record) -> Option<&String> {
-    let labels = record.config.labels.as_ref().filter(|_| record.is_task())?;
-    labels.get("com.docker.swarm.service.name")
 }

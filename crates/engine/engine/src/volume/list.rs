@@ -1,7 +1,8 @@
 //! `docker volume ls` and the volumes' part of `docker system df`.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bollard_stubs::models::{Volume, VolumeUsageData};
@@ -27,6 +28,12 @@ impl VolumeStore {
             volume.usage_data = Some(VolumeUsageData { size, ref_count });
         }
         volumes
+    }
+
+    /// The directories of the volumes, by name. Those with mount options are left out, since their servers may be away.
+    pub fn directories(&self) -> BTreeMap<String, PathBuf> {
+        let plain = self.all().into_iter().filter(|volume| volume.options.is_empty());
+        plain.map(|volume| (volume.name.clone(), self.data(&volume.name))).collect()
     }
 
     /// The size of a volume's files. A volume with mount options or behind a link has none: its server may be slow or away.

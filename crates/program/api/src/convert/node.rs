@@ -84,6 +84,7 @@ fn description_json(description: v1::NodeDescription) -> wire::NodeDescription {
     wire::NodeDescription {
         hostname: description.hostname,
         is_disk_nearly_full: description.is_disk_nearly_full,
+        disk: description.disk.map(|disk| disk_json(*disk)),
         platform: description.platform.as_ref().map(update::platform_json).unwrap_or_default(),
         resources: description
             .resources
@@ -93,6 +94,29 @@ fn description_json(description: v1::NodeDescription) -> wire::NodeDescription {
         engine: description.engine.map(engine_json).unwrap_or_default(),
         tls_info: description.tls_info.map(tls_info_json).unwrap_or_default(),
         csi_info: description.csi_info.into_iter().map(csi_info_json).collect(),
+    }
+}
+
+fn disk_json(disk: v1::DiskReport) -> wire::Disk {
+    let consumer = |consumer: v1::DiskConsumer| wire::DiskConsumer {
+        kind: consumer.kind().as_str_name().to_lowercase(),
+        name: consumer.name,
+        service: consumer.service,
+        path: consumer.path,
+        bytes: consumer.bytes,
+        inodes: consumer.inodes,
+        is_in_use: consumer.is_in_use,
+        is_unbounded: consumer.is_unbounded,
+    };
+    wire::Disk {
+        level: disk.level().as_str_name().to_lowercase(),
+        used_bytes: disk.used_bytes,
+        free_bytes: disk.free_bytes,
+        used_inodes: disk.used_inodes,
+        free_inodes: disk.free_inodes,
+        lacks_inodes: disk.lacks_inodes,
+        seconds_until_full: disk.seconds_until_full,
+        consumers: disk.consumers.into_iter().map(consumer).collect(),
     }
 }
 

@@ -34,6 +34,27 @@ wire! {
         "TLSInfo" "keep" tls_info: TlsInfo,
         "CSIInfo" "omit" csi_info: Vec<NodeCsiInfo>,
         "DiskNearlyFull" "omit" is_disk_nearly_full: bool,
+        "Disk" "omit" disk: Option<Disk>,
+    }
+    struct Disk {
+        "Level" "keep" level: String,
+        "UsedBytes" "keep" used_bytes: u64,
+        "FreeBytes" "keep" free_bytes: u64,
+        "UsedInodes" "keep" used_inodes: u64,
+        "FreeInodes" "keep" free_inodes: u64,
+        "LacksInodes" "omit" lacks_inodes: bool,
+        "SecondsUntilFull" "omit" seconds_until_full: u64,
+        "Consumers" "omit" consumers: Vec<DiskConsumer>,
+    }
+    struct DiskConsumer {
+        "Kind" "keep" kind: String,
+        "Name" "omit" name: String,
+        "Service" "omit" service: String,
+        "Path" "omit" path: String,
+        "Bytes" "keep" bytes: u64,
+        "Inodes" "keep" inodes: u64,
+        "InUse" "omit" is_in_use: bool,
+        "Unbounded" "omit" is_unbounded: bool,
     }
     struct NodeStatus {
         "State" "omit" state: String,

@@ -53,6 +53,30 @@ pub enum NodeState {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
+pub enum DiskLevel {
+    Filling,
+    #[serde(alias = "exhausted")]
+    Full,
+    #[default]
+    #[serde(other)]
+    NearlyFull,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConsumerKind {
+    Log,
+    Container,
+    Volume,
+    Images,
+    BuildCache,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Reachability {
     Unreachable,
     #[default]

@@ -1,4 +1,4 @@
-//! Nodes that are down, or whose disks are full.
+//! Nodes that are down.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) fn troubled(nodes: &[Node]) -> impl Iterator<Item = Finding> {
 
 fn examine(node: &Node, up: &BTreeSet<&str>) -> Option<Finding> {
     if !node.is_down() {
-        return node.description.disk_nearly_full.then(|| full_disk(node));
+        return None;
     }
     // A drained node is down for maintenance. The finding about the quorum names unreachable managers.
     (node.spec.availability != Availability::Drain && !node.is_unreachable_manager())
@@ -34,13 +34,4 @@ fn down(node: &Node) -> Finding {
         .because(if message.is_empty() { "it does not report to the managers" } else { message })
         .remedy(format!("on {name}, to see why"), "docker info")
         .remedy("if it is gone for good", format!("docker node rm {}", quoted(&node.id.0)))
-}
-
-fn full_disk(node: &Node) -> Finding {
-    let name = node.name();
-    Finding::new(Kind::DiskFull, name, format!("the disk of node {name} is nearly full"))
-        // A manager stops when it can't write its log.
-        .critical_if(node.manager_status.is_some())
-        .because("the file system of its data root has less than 10% free")
-        .remedy(format!("on {name}, to see what uses the space"), "docker system df")
 }

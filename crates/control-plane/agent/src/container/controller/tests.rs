@@ -39,7 +39,7 @@ async fn controller(directory: &std::path::Path) -> ContainerController {
     let options = ImportOptions { name, ..Default::default() };
     engine.images().import(Cursor::new(EMPTY_TAR), options).await.expect("import");
     let images =
-        TaskImages::new(engine.clone(), RegistryConfig::default(), Default::default(), 100);
+        TaskImages::new(&engine, RegistryConfig::default(), Default::default(), Default::default());
     let machine = Machine {
         hostname: "node1".to_owned(),
         os: "linux".to_owned(),

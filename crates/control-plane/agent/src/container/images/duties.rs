@@ -1,37 +1,28 @@
-//! Tells the leader which images the node has, and does what it answers: keeps images, fetches spare copies, and removes
-//! what nothing names if the disk is nearly full.
+//! Tells the leader which images the node has, and does what it answers: keeps images, fetches spare copies, and tells
+//! the housekeeper which images no service names.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures::{Stream, stream};
 use swarm_base::Backoff;
-use swarm_base::error::{Error, io};
 use swarm_blocking::blocking;
-use swarm_files::space::Space;
-use swarm_image::{Digest, ImageStore, Listed};
+use swarm_image::Digest;
 use swarm_proto::Channel;
+use swarm_proto::images::Duties;
 use swarm_proto::images::images_client::ImagesClient;
-use swarm_proto::images::{Duties, Inventory, Name, StoredImage};
 use tokio::sync::watch;
 use tonic::{Code, Status};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
+use super::inventory::inventories;
 use super::tracker::Link;
 use super::{Purpose, TaskImages};
 use crate::remarks::Remarks;
 
-/// The limits of an inventory, which keep it below gRPC's 4 MiB.
-const IMAGES_MAX: usize = 2000;
-const NAMES_MAX: usize = 10_000;
-/// The pause after an inventory. Adding one image changes the store several times.
-const INVENTORY_PAUSE: Duration = Duration::from_millis(10);
 /// The delays before a call to the leader, or the fetch of a spare copy, is repeated.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// How often the disk is measured while there are images that may be removed.
-const DISK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Ends the link together with its session.
 struct LinkGuard<'a>(&'a TaskImages);
@@ -69,18 +60,26 @@ impl TaskImages {
     fn unlink(&self) {
         self.tracker.0.send_replace(Link::NoSession);
         self.store.confirm_report(None);
+        self.housekeeper.set_unnamed(BTreeSet::new());
     }
 
     async fn follow_once(&self, channel: Channel) -> Result<(), Status> {
         let mut client = ImagesClient::new(channel.clone());
-        let mut messages = client.follow(inventories(self.store.clone())).await?.into_inner();
+        let (accepts_deltas, acceptance) = watch::channel(false);
+        let mut messages =
+            client.follow(inventories(self.store.clone(), acceptance)).await?.into_inner();
         self.tracker.0.send_replace(Link::Up(channel));
         let Some(first) = messages.message().await? else { return Ok(()) };
-        self.store.confirm_report(first.confirmed_revision);
+        let note = |duties: &Duties| {
+            self.store.confirm_report(duties.confirmed_revision);
+            accepts_deltas
+                .send_if_modified(|old| std::mem::replace(old, duties.accepts_deltas) != *old);
+        };
+        note(&first);
         let duties = watch::Sender::new(first);
         let receive = async {
             while let Some(next) = messages.message().await? {
-                self.store.confirm_report(next.confirmed_revision);
+                note(&next);
                 duties.send_replace(next);
             }
             Ok(())
@@ -89,15 +88,15 @@ impl TaskImages {
             ended = receive => ended,
             never = self.protect(duties.subscribe()) => match never {},
             never = self.fetch_spares(duties.subscribe()) => match never {},
-            never = self.collect(duties.subscribe()) => match never {},
         }
     }
 
     async fn protect(&self, mut duties: watch::Receiver<Duties>) -> Infallible {
         let mut changes = self.store.changes();
         loop {
-            let kept = digests(&duties.borrow_and_update().kept_ids);
-            self.keep(kept).await;
+            let current = duties.borrow_and_update().clone();
+            self.keep(digests(&current.kept_ids)).await;
+            self.housekeeper.set_unnamed(digests(&current.unnamed_ids));
             // Both senders outlive this future.
             tokio::select! {
                 _ = duties.changed() => {}
@@ -137,88 +136,8 @@ impl TaskImages {
             }
         }
     }
-
-    async fn collect(&self, mut duties: watch::Receiver<Duties>) -> Infallible {
-        loop {
-            let unnamed = digests(&duties.borrow_and_update().unnamed_ids);
-            let has_any = !unnamed.is_empty();
-            let images = self.clone();
-            if has_any && let Err(error) = blocking(move || images.make_room(unnamed)).await {
-                warn!(%error, "failed to remove images that no service names");
-            }
-            tokio::select! {
-                _ = duties.changed() => {}
-                () = tokio::time::sleep(DISK_INTERVAL), if has_any => {}
-            }
-        }
-    }
-
-    /// Removes these images, oldest first, until the disk is below the threshold.
-    fn make_room(&self, ids: BTreeSet<Digest>) -> Result<(), Error> {
-        let mut images: Vec<_> =
-            ids.iter().filter_map(|id| self.store.resolve(id.as_str()).ok()).collect();
-        images.sort_by(|a, b| a.file.created.cmp(&b.file.created));
-        for image in images {
-            if used_percent(&self.store)? < u64::from(self.gc_threshold) {
-                break;
-            }
-            if self.store.remove_fetched(&image.id, &|id| self.engine.image_users_and_tasks(id))? {
-                info!(image.id = %image.id, "removed an image that no service names, since the disk is nearly full");
-            }
-        }
-        Ok(())
-    }
-}
-
-fn used_percent(store: &ImageStore) -> Result<u64, Error> {
-    Space::at(&store.scratch()).map(Space::used_percent).map_err(io("measuring the disk"))
 }
 
 fn digests(ids: &[String]) -> BTreeSet<Digest> {
     ids.iter().filter_map(|id| Digest::parse(id).ok()).collect()
-}
-
-/// The store's inventory, and then each new one.
-fn inventories(store: ImageStore) -> impl Stream<Item = Inventory> {
-    let changes = store.changes();
-    stream::unfold((store, changes, true), |(store, mut changes, is_first)| async move {
-        if !is_first {
-            changes.changed().await.ok()?;
-            let _ = tokio::time::timeout(INVENTORY_PAUSE, store.report_awaited()).await;
-            changes.mark_unchanged();
-        }
-        let reader = store.clone();
-        let next = blocking(move || Ok(inventory(&reader))).await.ok()?;
-        Some((next, (store, changes, false)))
-    })
-}
-
-fn inventory(store: &ImageStore) -> Inventory {
-    let revision = *store.changes().borrow();
-    let mut all = store.inventory();
-    // If there are too many, those go first that the swarm uses, and then those that a service could name.
-    all.sort_by_key(|image| (!image.is_kept && !image.is_fetched, image.names.is_empty()));
-    let mut names_left = NAMES_MAX;
-    let mut images = Vec::new();
-    for image in all.into_iter().take(IMAGES_MAX) {
-        let Listed { id, mut names, is_fetched, grants, architecture, tagged_at_nanos, .. } = image;
-        names.truncate(names_left);
-        names_left -= names.len();
-        let names = names.into_iter().map(|reference| name(store, &id, reference)).collect();
-        images.push(StoredImage {
-            id: id.to_string(),
-            names,
-            is_fetched,
-            grants,
-            architecture,
-            tagged_at_nanos,
-        });
-    }
-    Inventory { images, revision }
-}
-
-fn name(store: &ImageStore, id: &Digest, reference: String) -> Name {
-    let digest = reference.split_once('@').and_then(|(_, digest)| Digest::parse(digest).ok());
-    let is_proven = digest.is_some_and(|digest| store.has_manifests(id, &digest));
-    Name { tagged_at_nanos: store.named_at_nanos(&reference), reference, is_proven }
 }

@@ -56,7 +56,7 @@ impl Engine {
                 Status::Created | Status::Exited | Status::Removing => {}
             }
 
-            let operation = container.operation.lock().await;
+            let operation = container.begin_operation().await?;
             if container.progress.borrow().removed {
                 // The container was removed automatically when it ended.
                 return Ok(());
@@ -83,6 +83,8 @@ impl Engine {
         let record =
             container.update_or_retry(false, |record| record.state.status = Status::Removing);
 
+        // The agent finds a task's anonymous volumes only through its container.
+        let volumes = volumes || record.is_named_after_task();
         let network = self.inner.networking.detach(container).await;
         // A `docker cp` may still use the files that are removed next.
         container.copies.end().await;

@@ -15,6 +15,8 @@ pub(super) fn filter(shown: Shown, grant: Grant, services: HashSet<String>) -> F
     let is_of_service = move |id: &Value| id.as_str().is_some_and(|id| services.contains(id));
     Box::new(move |object| match shown {
         Shown::Common => {
+            // These name the services, volumes and images of other stacks.
+            object.pointer_mut("/Description/Disk/Consumers").map(Value::take);
             hide(object);
             true
         }

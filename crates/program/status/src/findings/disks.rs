@@ -1,0 +1,128 @@
+//! Disks that are full or soon will be: what takes the room, and the command that frees it.
+
+use swarm_client::objects::{ConsumerKind, Disk, DiskConsumer, DiskLevel, Node, Service};
+use swarm_docker_values::format_size;
+
+use crate::finding::{Finding, Kind, counted, quoted};
+use crate::snapshot::Lists;
+
+pub(super) fn short_of_room(lists: &Lists) -> impl Iterator<Item = Finding> {
+    lists.nodes.iter().filter(|node| !node.is_down()).filter_map(|node| {
+        match &node.description.disk {
+            Some(disk) => Some(examine(node, disk, &lists.services)),
+            None => node.description.disk_nearly_full.then(|| of_older_node(node)),
+        }
+    })
+}
+
+fn of_older_node(node: &Node) -> Finding {
+    let name = node.name();
+    Finding::new(Kind::DiskFull, name, format!("the disk of node {name} is nearly full"))
+        .critical_if(node.manager_status.is_some())
+        .because("the file system of its data root has less than 10% free")
+        .remedy(format!("on {name}, to see what uses the space"), "docker system df")
+}
+
+fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
+    let name = node.name();
+    let forecast =
+        format!("will be full in about {} at its present rate", roughly(disk.seconds_until_full));
+    let (state, is_critical) = match disk.level {
+        DiskLevel::Filling => (forecast, false),
+        DiskLevel::NearlyFull if disk.seconds_until_full > 0 => {
+            (format!("is nearly full, and {forecast}"), node.manager_status.is_some())
+        }
+        DiskLevel::NearlyFull => ("is nearly full".to_owned(), node.manager_status.is_some()),
+        DiskLevel::Full => ("is full".to_owned(), true),
+    };
+    let free = amount(disk, disk.free_bytes, disk.free_inodes);
+    let used = amount(disk, disk.used_bytes, disk.used_inodes);
+    let mut finding =
+        Finding::new(Kind::DiskFull, name, format!("the disk of node {name} {state}"))
+            .critical_if(is_critical)
+            .because(format!("the file system of its data root has {used} in use and {free} free"));
+    for consumer in &disk.consumers {
+        let size = amount(disk, consumer.bytes, consumer.inodes);
+        let (action, command) = relief(consumer, disk.lacks_inodes);
+        finding = finding
+            .remedy(format!("{size} in {}; on {name}, {action}", describe(consumer)), command);
+        // A node chooses the names in its report, and this command runs on a manager.
+        let is_service = services.iter().any(|service| service.spec.name == consumer.service);
+        if consumer.kind == ConsumerKind::Log && consumer.is_unbounded && is_service {
+            let options = "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3";
+            let command =
+                format!("docker service update --detach {options} {}", quoted(&consumer.service));
+            if finding.remedies.iter().all(|remedy| remedy.command != command) {
+                finding = finding
+                    .remedy("to limit that service's logs, which restarts its tasks", command);
+            }
+        }
+    }
+    if disk.consumers.iter().any(|it| it.kind == ConsumerKind::Images && it.is_unbounded) {
+        let purpose = format!(
+            "to have old builds removed from now on, add \"keep-builds\": 5 to /etc/swarm/daemon.json on {name}, and run"
+        );
+        finding = finding.remedy(purpose, "systemctl reload swarm");
+    }
+    if disk.consumers.is_empty() {
+        finding =
+            finding.remedy(format!("on {name}, to see what uses the space"), "docker system df");
+    }
+    finding
+}
+
+fn describe(DiskConsumer { kind, name, service, .. }: &DiskConsumer) -> String {
+    let what = match kind {
+        ConsumerKind::Log => format!("the log of container {name}"),
+        ConsumerKind::Container => format!("the files of container {name}"),
+        ConsumerKind::Volume => format!("volume {name}"),
+        ConsumerKind::Images if name.is_empty() => "images without a name".to_owned(),
+        ConsumerKind::Images => format!("images of {name}"),
+        ConsumerKind::BuildCache => "the build cache".to_owned(),
+        ConsumerKind::Other => "other files".to_owned(),
+    };
+    if service.is_empty() { what } else { format!("{what} (service {service})") }
+}
+
+/// The purpose and the text of a command for the consumer's node. No command deletes data that a container uses.
+fn relief(consumer: &DiskConsumer, lacks_inodes: bool) -> (&'static str, String) {
+    let name = quoted(&consumer.name);
+    let path = quoted(&consumer.path);
+    match (consumer.kind, consumer.is_in_use) {
+        (ConsumerKind::Log, _) if consumer.is_unbounded => {
+            ("to empty it", format!("truncate -s 0 {path}"))
+        }
+        (ConsumerKind::Log, _) => {
+            ("to empty it", format!("truncate -s 0 {path} && rm -f {path}.*"))
+        }
+        (ConsumerKind::Container, false) => ("if nobody needs them", format!("docker rm {name}")),
+        (ConsumerKind::Volume, false) => {
+            ("if nobody needs its data", format!("docker volume rm {name}"))
+        }
+        (ConsumerKind::Images, false) => {
+            ("to remove all unused images", "docker image prune --all --force".to_owned())
+        }
+        (ConsumerKind::Images, true) => ("to see what uses them", "docker ps --all".to_owned()),
+        (ConsumerKind::BuildCache, _) => ("to empty it", "docker builder prune --force".to_owned()),
+        (ConsumerKind::Container | ConsumerKind::Volume, true) | (ConsumerKind::Other, _) => {
+            let unit = if lacks_inodes { " --inodes" } else { "" };
+            ("to see the largest", format!("du -axh -d 2{unit} {path} | sort -h | tail"))
+        }
+    }
+}
+
+/// An amount of whatever the disk lacks.
+fn amount(disk: &Disk, bytes: u64, inodes: u64) -> String {
+    if disk.lacks_inodes {
+        counted(inodes.try_into().unwrap_or(usize::MAX), "inode")
+    } else {
+        format_size(bytes.try_into().unwrap_or(i64::MAX))
+    }
+}
+
+fn roughly(seconds: u64) -> String {
+    match usize::try_from(seconds / 60).unwrap_or(usize::MAX) {
+        minutes @ ..120 => counted(minutes.max(1), "minute"),
+        minutes => counted(minutes / 60, "hour"),
+    }
+}
