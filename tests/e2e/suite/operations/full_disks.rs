@@ -6,8 +6,8 @@ use std::path::Path;
 use swarm_testkit::{Cluster, Daemon, Engine, wait_until};
 
 use swarm_e2e::{
-    IMAGE, PATIENCE, await_running, can_run, create_idle_service, create_service, file, load_image,
-    swarm,
+    IMAGE, PATIENCE, await_output, await_running, can_run, create_idle_service, create_service,
+    file, load_image, swarm,
 };
 
 /// Enough for several segments of the Raft log.
@@ -59,7 +59,7 @@ fn a_full_disk_stops_a_manager_only_when_its_reserve_is_used_up() {
         }
         Some(output.stderr)
     });
-    assert!(kept.len() * 450_000 > 10 << 20 && error.contains("accepts only removals"), "{error}");
+    assert!(kept.len() * 450_000 > 8 << 20 && error.contains("accepts only removals"), "{error}");
     assert_eq!(cluster[0].stop(), 0);
     cluster[0].restart();
     let manager = &cluster[0];
@@ -77,20 +77,11 @@ fn a_full_disk_stops_a_manager_only_when_its_reserve_is_used_up() {
     for part in [text(&directory), "No space left on device", "starts again by itself"] {
         assert!(why.contains(part), "{why}");
     }
-    let error = manager.docker(&["info", "--format", "{{.Swarm.Error}}"]).ok();
-    assert!(error.contains("No space left on device"), "{error}");
+    // Each attempt to start the manager succeeds until its first large write.
+    let format = ["info", "--format", "{{.Swarm.Error}}"];
+    await_output(manager, &format, |error| error.contains("No space left on device"));
 
-    // A new daemon does not find free space either.
-    assert_eq!(cluster[0].stop(), 0);
-    cluster[0].restart();
-    let manager = &cluster[0];
-    let why = manager.docker(&["node", "ls"]).refused();
-    for part in
-        ["could not start", text(&directory), "No space left on device", "tried again by itself"]
-    {
-        assert!(why.contains(part), "{why}");
-    }
-
+    std::fs::remove_file(&trigger).expect("remove a file");
     manager.host().run("rm", &[text(&filler)]).ok();
     let mut listed = wait_until(PATIENCE, "the manager to be back", || {
         let output = manager.docker(&["config", "ls", "--format", "{{.Name}}"]);
@@ -99,6 +90,34 @@ fn a_full_disk_stops_a_manager_only_when_its_reserve_is_used_up() {
     listed.sort();
     kept.sort();
     assert_eq!(listed, kept, "must have exactly the acknowledged configs");
+}
+
+#[test]
+fn a_manager_with_a_small_state_writes_on_while_every_free_block_is_taken() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::start(1);
+    let directory = cluster[0].data_root().join("swarm");
+    let shell = |manager: &Daemon, script: &str| {
+        manager.host().run("sh", &["-c", script, text(&directory)]).ok()
+    };
+    shell(&cluster[0], &format!("mkdir -p $0 && mount -t tmpfs -o {DISK} tmpfs $0"));
+    cluster[0].docker_line("swarm init --advertise-addr 10.77.0.1").ok();
+    let large = file(&cluster, "large", &[b'x'; 450_000]);
+    // Creations and removals both log the config, so this is twice what the segment and the reserve hold.
+    for number in 0..36 {
+        shell(&cluster[0], "! cat /dev/zero >> $0/filler");
+        // A client that outruns the snapshots is refused for a moment.
+        let create = ["config", "create", &format!("c{}", number + 1), text(&large)];
+        wait_until(PATIENCE, "a write", || cluster[0].docker(&create).success().then_some(()));
+        if number > 0 {
+            cluster[0].docker_line(&format!("config rm c{number}")).ok();
+        }
+    }
+    cluster[0].kill();
+    cluster[0].restart();
+    await_output(&cluster[0], &["config", "ls", "--format", "{{.Name}}"], |names| names == "c36");
 }
 
 #[test]

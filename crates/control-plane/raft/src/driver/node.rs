@@ -113,8 +113,10 @@ impl RaftNode {
         let gauges = Arc::new(Gauges::default());
         let index = position(&recovered.snapshot).index;
         let bytes = member.window_bytes();
-        let snapshots = Snapshots::new(Arc::downgrade(&inbox), log.snapshot_writer(), index, bytes);
+        let mut snapshots =
+            Snapshots::new(Arc::downgrade(&inbox), log.snapshot_writer(), index, bytes);
         let reserve = log.reserve();
+        snapshots.reserve.clone_from(&reserve);
         let writer = Writer::new(log);
         let driver = Driver::new(
             config,

@@ -1,8 +1,8 @@
 //! Takes snapshots without blocking: the raft thread captures the state, another thread encodes it and writes the file,
 //! and the result is sent to the raft thread's inbox. Only one at a time.
 
-use std::sync::Weak;
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use raft::eraftpb::Snapshot;
@@ -10,8 +10,11 @@ use raft::eraftpb::Snapshot;
 use super::inbox::{Done, Input};
 use super::{Capture, RaftConfig};
 use crate::error::RaftError;
-use crate::log::{LogError, SnapshotWriter, position};
+use crate::log::{LogError, Reserve, SnapshotWriter, position};
 use crate::metrics;
+
+/// So few entries seldom reach back into an older segment.
+const FULL_DISK_KEEP_BYTES: u64 = 128 << 10;
 
 /// The snapshot in progress.
 enum Running {
@@ -44,6 +47,9 @@ pub(super) struct Snapshots {
     resealed: Vec<Done>,
     /// Whether a follower needs one.
     pub(super) is_wanted: bool,
+    pub(super) reserve: Option<Arc<Reserve>>,
+    /// Whether the last one was begun to free the log's older files.
+    is_for_room: bool,
 }
 
 impl Snapshots {
@@ -66,6 +72,8 @@ impl Snapshots {
             resealing: Vec::new(),
             resealed: Vec::new(),
             is_wanted: false,
+            reserve: None,
+            is_for_room: false,
         }
     }
 
@@ -75,11 +83,30 @@ impl Snapshots {
     }
 
     /// Whether to start a snapshot now, with this applied index.
-    pub(super) fn is_due(&self, applied: u64, interval: Option<u64>, config: &RaftConfig) -> bool {
+    pub(super) fn is_due(
+        &mut self,
+        applied: u64,
+        interval: Option<u64>,
+        config: &RaftConfig,
+    ) -> bool {
+        if self.running.is_some() {
+            return false;
+        }
+        self.is_for_room = applied > self.index
+            && self.reserve.as_ref().is_some_and(|reserve| reserve.take_snapshot_request());
         let interval = interval.unwrap_or(config.snapshot_entries);
         let grown = applied - self.begun >= interval || self.bytes >= config.snapshot_bytes;
         let asked = self.is_wanted || !self.waiting.is_empty() || !self.resealing.is_empty();
-        self.running.is_none() && applied > 0 && (asked || (grown && applied > self.index))
+        applied > 0 && (asked || self.is_for_room || (grown && applied > self.index))
+    }
+
+    /// How many bytes of the entries before the finished snapshot stay in the log.
+    pub(super) fn keep_bytes(&self, config: &RaftConfig) -> u64 {
+        if self.is_for_room {
+            config.keep_bytes.min(FULL_DISK_KEEP_BYTES)
+        } else {
+            config.keep_bytes
+        }
     }
 
     /// Requests a snapshot of everything applied so far.

@@ -4,10 +4,11 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use super::directory::{blank_path, sync_directory};
-use super::segment;
+use super::{Reserve, segment};
 
 /// The work in progress. Dropping it waits for the end, so that nothing changes in the directory of a closed log.
 #[derive(Debug)]
@@ -48,13 +49,14 @@ impl Background {
     }
 
     /// Removes files in order: each removal is durable before the next one starts.
-    pub(super) fn remove(&mut self, paths: Vec<PathBuf>) {
+    pub(super) fn remove(&mut self, paths: Vec<PathBuf>, reserve: Option<Arc<Reserve>>) {
         // A failure was logged, and is no worse than a removal that never started.
         let _ = self.settle();
         let dir = self.dir.clone();
         let remove = move || {
             paths.iter().try_for_each(|path| {
-                fs::remove_file(path).and_then(|()| sync_directory(&dir)).inspect_err(|error| {
+                let removed = reserve.as_ref().map_or_else(|| fs::remove_file(path), |reserve| reserve.recycle(path));
+                removed.and_then(|()| sync_directory(&dir)).inspect_err(|error| {
                     tracing::warn!(file = %path.display(), %error, "cannot remove an old file of the raft log");
                 })
             })

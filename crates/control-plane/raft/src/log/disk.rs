@@ -85,8 +85,12 @@ impl DiskLog {
     /// A file of at least this many zeros: a new one, or else one of the reserve.
     fn blank(&mut self, bytes: u64) -> io::Result<PathBuf> {
         self.background.blank(bytes.max(self.segment_bytes)).or_else(|error| {
-            let reserve = self.reserve.as_ref().filter(|_| bytes <= self.segment_bytes);
-            let Some(path) = reserve.and_then(|reserve| reserve.next()) else { return Err(error) };
+            // Obsolete files may be on their way into the reserve.
+            let _ = self.background.settle();
+            let path = directory::blank_path(&self.dir);
+            if !self.reserve.as_ref().is_some_and(|reserve| reserve.take(bytes, &path)) {
+                return Err(error);
+            }
             tracing::warn!(%error, "the raft log continues in its reserve");
             Ok(path)
         })
@@ -95,7 +99,17 @@ impl DiskLog {
     /// The reference to the batch's snapshot. Writes the file, unless that was done in advance.
     fn snapshot(&self, snapshot: &Snapshot) -> Result<SnapshotRef, LogError> {
         let written = lock(&self.unreferenced).take_if(|written| written.at == position(snapshot));
-        written.map_or_else(|| snapshot_file::write(&self.dir, self.sealer.as_ref(), snapshot), Ok)
+        written.map_or_else(
+            || {
+                snapshot_file::write(
+                    &self.dir,
+                    self.sealer.as_ref(),
+                    self.reserve.as_deref(),
+                    snapshot,
+                )
+            },
+            Ok,
+        )
     }
 
     fn append(&mut self, tail: &mut Tail, mut batch: LogBatch<'_>) -> Result<(), LogError> {
@@ -118,7 +132,7 @@ impl DiskLog {
         }
         let segment = tail.segment.as_mut().expect("created above if there was none");
         segment.append(&body).map_err(storage("writing"))?;
-        self.reserve.iter().for_each(|reserve| reserve.note_write(segment.left_bytes()));
+        self.reserve.iter().for_each(|reserve| reserve.note_write(segment));
         let is_half_full = segment.is_half_full();
         self.note(tail, batch, snapshot);
         if batch.is_whole {
@@ -195,7 +209,7 @@ impl DiskLog {
         }
         batch.entries.iter().for_each(|entry| segment_index.entry(entry.index));
         if !freed.is_empty() {
-            self.background.remove(freed);
+            self.background.remove(freed, self.reserve.clone());
         }
     }
 }
@@ -238,9 +252,11 @@ impl LogStore for DiskLog {
     fn snapshot_writer(&self) -> SnapshotWriter {
         let dir = self.dir.clone();
         let sealer = self.sealer.clone();
+        let reserve = self.reserve.clone();
         let unreferenced = self.unreferenced.clone();
         Arc::new(move |snapshot| {
-            let written = snapshot_file::write(&dir, sealer.as_ref(), snapshot)?;
+            let written =
+                snapshot_file::write(&dir, sealer.as_ref(), reserve.as_deref(), snapshot)?;
             *lock(&unreferenced) = Some(written);
             Ok(())
         })

@@ -4,11 +4,13 @@
 //!   magic 8 | format u32 | CRC u32 of the encrypted body || encrypted body: length u32 | metadata | data
 //! ```
 //!
+//! A file of the reserve keeps its size. It has another magic, and ends with zeros and the length of the body as a u64.
+//!
 //! The name contains the index and the checksum, so a file never changes once it has its final name.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use protobuf::Message as _;
@@ -17,10 +19,12 @@ use raft::eraftpb::{Snapshot, SnapshotMetadata};
 use super::batch::SnapshotRef;
 use super::directory::{UNFINISHED, sync_directory};
 use super::error::{FORMAT, LogError, corrupt, place, storage};
-use super::{Position, position};
+use super::{Position, Reserve, position};
 use crate::sealer::Sealer;
 
 const MAGIC: &[u8; 8] = b"swarmsnp";
+const PADDED_MAGIC: &[u8; 8] = b"swarmsnr";
+const LENGTH_BYTES: usize = 8;
 const HEADER_BYTES: usize = 16;
 const PREFIX: &str = "snapshot-";
 /// Snapshots are flushed in parts of this size. So a concurrent write to the log waits for one part at most.
@@ -40,37 +44,54 @@ pub(super) fn is_other(name_found: &str, reference: SnapshotRef) -> bool {
 pub(super) fn write(
     dir: &Path,
     sealer: &dyn Sealer,
+    reserve: Option<&Reserve>,
     snapshot: &Snapshot,
 ) -> Result<SnapshotRef, LogError> {
     let body = sealer.seal(encode(snapshot));
     let reference = SnapshotRef { at: position(snapshot), checksum: crc32fast::hash(&body) };
     let path = path(dir, reference);
     let unfinished = dir.join(format!("{}{UNFINISHED}", name(reference)));
-    let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&unfinished)?;
-        file.write_all(MAGIC)?;
-        file.write_all(&FORMAT.to_le_bytes())?;
-        file.write_all(&reference.checksum.to_le_bytes())?;
-        for part in body.chunks(FLUSH_BYTES) {
-            file.write_all(part)?;
-            file.sync_data()?;
+    let create =
+        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
+    let written = create.and_then(|file| fill(&file, MAGIC, reference, &body)).or_else(|error| {
+        let bytes = (HEADER_BYTES + body.len() + LENGTH_BYTES) as u64;
+        if !reserve.is_some_and(|reserve| reserve.take(bytes, &unfinished)) {
+            return Err(error);
         }
-        file.sync_all()?;
-        fs::rename(&unfinished, &path)?;
-        sync_directory(dir)
-    };
-    write()
+        let file = OpenOptions::new().write(true).open(&unfinished)?;
+        let end = file.metadata()?.len() - LENGTH_BYTES as u64;
+        file.write_all_at(&(body.len() as u64).to_le_bytes(), end)?;
+        fill(&file, PADDED_MAGIC, reference, &body)
+    });
+    written
+        .and_then(|()| fs::rename(&unfinished, &path))
+        .and_then(|()| sync_directory(dir))
         .inspect_err(|_| {
             // Frees the space on a full disk. If this fails, the next start removes the file.
             let _ = fs::remove_file(&unfinished);
         })
         .map_err(storage("writing a snapshot of"))?;
     Ok(reference)
+}
+
+fn fill(mut file: &File, magic: &[u8; 8], reference: SnapshotRef, body: &[u8]) -> io::Result<()> {
+    file.write_all(magic)?;
+    file.write_all(&FORMAT.to_le_bytes())?;
+    file.write_all(&reference.checksum.to_le_bytes())?;
+    for part in body.chunks(FLUSH_BYTES) {
+        file.write_all(part)?;
+        file.sync_data()?;
+    }
+    file.sync_all()
+}
+
+/// The body among the bytes after the header.
+fn body_in<'a>(magic: &[u8], rest: &'a [u8]) -> Option<&'a [u8]> {
+    if magic != PADDED_MAGIC {
+        return (magic == MAGIC).then_some(rest);
+    }
+    let (padded, length) = rest.split_last_chunk::<LENGTH_BYTES>()?;
+    padded.get(..usize::try_from(u64::from_le_bytes(*length)).ok()?)
 }
 
 /// Reads the snapshot that a record refers to; an empty one if there is no reference.
@@ -89,13 +110,13 @@ pub(super) fn read(
         }
         read => read.map_err(storage("reading a snapshot of"))?,
     };
-    let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
+    let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Err(corrupt(&path, 0, "the snapshot is too short"));
     };
     let expected = [FORMAT.to_le_bytes(), reference.checksum.to_le_bytes()].concat();
-    if &header[..8] != MAGIC || header[8..] != expected {
+    let Some(body) = body_in(&header[..8], rest).filter(|_| header[8..] == expected) else {
         return Err(corrupt(&path, 0, "the snapshot's header does not match its record"));
-    }
+    };
     if crc32fast::hash(body) != reference.checksum {
         return Err(corrupt(&path, HEADER_BYTES, "the snapshot does not match its checksum"));
     }

@@ -99,7 +99,8 @@ impl Driver {
         let index = position(&snapshot).index;
         let is_whole = self.snapshots.is_reseal();
         if self.snapshots.is_new(index) || is_whole {
-            let RaftConfig { keep_entries, keep_bytes, snapshot_entries, .. } = self.config;
+            let RaftConfig { keep_entries, snapshot_entries, .. } = self.config;
+            let keep_bytes = self.snapshots.keep_bytes(&self.config);
             let usual = self.member.compaction_point(index, keep_entries, keep_bytes);
             // A follower that was away briefly catches up much faster from the log than from a snapshot.
             let earliest = self.member.compaction_point(index, snapshot_entries, keep_bytes);
