@@ -9,6 +9,7 @@ use swarm_proto::id::{ImageId, NodeId};
 use swarm_proto::images::Duties;
 use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::task_spec::Runtime;
+use swarm_proto::v1::update_status::UpdateState;
 use swarm_proto::v1::{Node, Service};
 use swarm_store::Tables;
 
@@ -31,7 +32,7 @@ pub(crate) struct Spares {
     assigned: BTreeSet<(NodeId, ImageId)>,
 }
 
-/// What the current and previous specifications of all services name.
+/// What the current and previous specifications of all services name, and the tasks of unfinished updates.
 #[derive(Default)]
 struct Named {
     local_ids: BTreeSet<String>,
@@ -136,12 +137,24 @@ fn choose<'a>(
     nodes
 }
 
+fn is_unsettled(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state());
+    // An update that has just been accepted has no status yet.
+    service.previous_spec.is_some()
+        && !matches!(state, Some(UpdateState::Completed | UpdateState::RollbackCompleted))
+}
+
 impl Named {
     fn of(tables: &Tables) -> Self {
         let mut named = Self::default();
         let mut images = BTreeSet::new();
         let specs = tables.iter::<Service>().flat_map(|it| it.spec.iter().chain(&it.previous_spec));
-        for runtime in specs.filter_map(|spec| spec.task.as_ref()?.runtime.as_ref()) {
+        // After two failed updates, only the remaining tasks have the version that works.
+        let unsettled = tables.iter::<Service>().filter(|service| is_unsettled(service));
+        let tasks = unsettled.flat_map(|service| tables.tasks_by_service(&service.id));
+        let of_tasks = tasks.filter(|task| !task.has_ended()).filter_map(|task| task.runtime());
+        for runtime in specs.filter_map(|spec| spec.task.as_ref()?.runtime.as_ref()).chain(of_tasks)
+        {
             let Runtime::Container(container) = runtime else { continue };
             images.insert(&container.image);
             named.local_ids.extend(container.local_image.as_ref().map(|local| local.id.clone()));

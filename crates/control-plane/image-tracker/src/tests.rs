@@ -378,3 +378,38 @@ fn a_new_leader_learns_from_services_which_copy_has_a_name() {
     world.has("m1", StoredImage { is_fetched: false, ..copy_of("new") });
     assert_eq!(found(&mut world), ("old".into(), 0));
 }
+
+#[test]
+fn a_surplus_build_stays_while_a_task_of_an_unfinished_update_runs_it() {
+    let broken = spec("registry.test/broken", "");
+    let mut world = World::new(&["m1"], &broken);
+    world.has("m1", StoredImage { is_surplus: true, ..built() });
+    world.serve(&broken, Some(&broken));
+    assert_eq!(world.tracker.duties(&world.tables, world.now)["m1"].unnamed_ids, [ID]);
+    let old = Task {
+        id: "old".into(),
+        service_id: "s".into(),
+        spec: Some(spec("shop", "").into()),
+        ..Task::default()
+    };
+    world.tables.create(old).expect("a task");
+    assert_eq!(world.keepers(), ["m1"]);
+}
+
+#[test]
+fn a_delta_changes_only_the_images_that_it_names() {
+    let mut world = World::new(&["m1"], &spec("shop", ""));
+    world.has("m1", copy_of("first"));
+    for (added, removed, expected) in
+        [("second", "", ["first", "second"]), ("third", "first", ["second", "third"])]
+    {
+        let delta = Inventory {
+            images: vec![copy_of(added)],
+            removed_ids: vec![removed.into()],
+            is_delta: true,
+            revision: 0,
+        };
+        world.tracker.report("m1", delta);
+        assert_eq!(world.tracker.duties(&world.tables, world.now)["m1"].unnamed_ids, expected);
+    }
+}

@@ -10,6 +10,8 @@ use crate::footprint::Footprint;
 
 /// On a large disk, less room than this counts as none.
 const USEFUL_ROOM: Footprint = Footprint { bytes: 32 << 20, inodes: 500 };
+/// ext4 withholds 2% of its device from root too, but no more than this.
+const WITHHELD_BYTES_MAX: u64 = 16 << 20;
 
 /// The space of a file system. The blocks that are reserved for root count as neither used nor free, as in `df`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,7 +75,9 @@ impl Space {
     /// The space as root finds it, with the reserved blocks.
     #[must_use]
     pub fn for_root(self) -> Self {
-        Self { free_bytes: self.total_bytes.saturating_sub(self.used_bytes), ..self }
+        let withheld = WITHHELD_BYTES_MAX.min(self.total_bytes / 32);
+        let unused = self.total_bytes.saturating_sub(self.used_bytes);
+        Self { free_bytes: unused.saturating_sub(withheld).max(self.free_bytes), ..self }
     }
 
     /// The least room that is of use. A writer that fills a disk seldom gets its last blocks.

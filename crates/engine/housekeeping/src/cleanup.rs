@@ -52,7 +52,7 @@ enum Goal {
 
 impl Cleanup {
     pub(crate) fn space(&self) -> Space {
-        aside(|| self.engine.images().room().space())
+        self.engine.images().room().space()
     }
 
     /// Makes room for files that are about to be written, which may be none.
@@ -162,13 +162,18 @@ impl Cleanup {
             return false;
         }
         let engine = self.engine.clone();
+        let tags =
+            engine.images().inspect(id.as_str(), None).ok().and_then(|image| image.repo_tags);
+        let tags = tags.unwrap_or_default().join(",");
         let own = id.clone();
         let removed = blocking(move || {
             engine.images().remove_expendable(&own, &|id| engine.image_users_and_tasks(id))
         })
         .await;
         match &removed {
-            Ok(true) => info!(image.id = %id, "removed an image that no service names"),
+            Ok(true) => {
+                info!(image.id = %id, tags, "removed a fetched image or an old build that no service names")
+            }
             Ok(false) => {}
             Err(error) => {
                 warn!(image.id = %id, %error, "failed to remove an image that no service names")

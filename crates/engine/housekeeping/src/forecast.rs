@@ -2,7 +2,7 @@
 //!
 //! Only steady growth counts, so that one large image is no trend: the use must have grown in each of six intervals, and
 //! the slowest of them gives the rate. Intervals of several lengths are watched. Short ones notice a flood within a
-//! minute, but predict only the near future. Long ones notice what grows once a day.
+//! minute, but predict only the near future. Long ones notice what grows once a day, and allow for a weekend.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 const HORIZON: Duration = Duration::from_hours(48);
 const INTERVAL_SECONDS: [u64; 5] = [10, 60, 600, 3600, 86_400];
 const INTERVALS: usize = 6;
+/// From this length on, so many of the intervals may be quiet.
+const LONG_INTERVAL: Duration = Duration::from_hours(1);
+const QUIET_MAX: usize = 2;
 /// A trend is trusted for this many of its intervals.
 const REACH: u32 = 360;
 
@@ -56,7 +59,10 @@ impl Trend {
         let rates = intervals.map(|((begin, before), (end, after))| {
             after.saturating_sub(*before) as f64 / (*end - *begin).as_secs_f64()
         });
-        let left = Duration::try_from_secs_f64(free as f64 / rates.reduce(f64::min)?).ok()?;
+        let mut rates: Vec<f64> = rates.collect();
+        rates.sort_by(f64::total_cmp);
+        let rate = rates[if self.interval >= LONG_INTERVAL { QUIET_MAX } else { 0 }];
+        let left = Duration::try_from_secs_f64(free as f64 / rate).ok()?;
         (left <= HORIZON.min(self.interval * REACH)).then_some(left)
     }
 }
@@ -84,6 +90,8 @@ mod tests {
         assert!(warned.abs_diff(8 * DAY) <= 10, "{warned}");
         let nightly = first_warning(|second| GB + second / DAY * 10 * GB);
         assert_eq!(nightly, Some(8 * DAY));
+        let workdays = |days: u64| days / 7 * 5 + (days % 7).min(5);
+        assert_eq!(first_warning(|second| GB + workdays(second / DAY) * 10 * GB), Some(10 * DAY));
     }
 
     #[test]

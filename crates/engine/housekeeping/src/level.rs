@@ -38,8 +38,8 @@ mod tests {
         use Level::{Exhausted, Full, NearlyFull, Roomy};
         let mut now = Roomy;
         let up =
-            [(940, Roomy), (950, NearlyFull), (993, NearlyFull), (1000, Full), (1050, Exhausted)];
-        let down = [(1043, Exhausted), (1020, Full), (993, Full), (900, NearlyFull), (890, Roomy)];
+            [(940, Roomy), (950, NearlyFull), (993, NearlyFull), (1000, Full), (1029, Exhausted)];
+        let down = [(1012, Exhausted), (1005, Full), (993, Full), (900, NearlyFull), (890, Roomy)];
         for (used_bytes, expected) in up.into_iter().chain(down) {
             let free_bytes = 1000_u64.saturating_sub(used_bytes);
             now = level(

@@ -42,13 +42,16 @@ impl Survey {
         let root = &engine.config().data_root;
         let space = Space::at(root).unwrap_or_default();
         let containers = engine.container_storage();
-        let logs = measure(engine, containers.iter().map(log));
+        // The state of the swarm is not named, since nobody should delete it.
+        let state =
+            Candidate { consumer: DiskConsumer::default(), paths: vec![root.join("swarm")] };
+        let unlisted = measure(engine, containers.iter().map(log).chain([state]));
         let candidates = containers.iter().map(changes).chain(volumes(engine, &containers));
         let mut consumers = measure(
             engine,
             candidates.chain(images(engine, &containers)).chain([build_cache(engine)]),
         );
-        let known = || consumers.iter().chain(&logs);
+        let known = || consumers.iter().chain(&unlisted);
         let device = device(engine);
         let real_root = root.canonicalize().unwrap_or_else(|_| root.clone());
         let mount_point = real_root.ancestors().take_while(|path| device_of(path) == device).last();
@@ -156,6 +159,7 @@ fn images(engine: &Engine, containers: &[ContainerStorage]) -> Vec<Candidate> {
         store.inventory().into_iter().map(|image| (layers_of(&image), image)).collect();
     all.sort_by_key(|(layers, _)| layers.len());
     let mut counted = BTreeSet::new();
+    let mut newest_in_use = BTreeMap::new();
     let mut groups = BTreeMap::new();
     for (layers, image) in all {
         let mut users = containers
@@ -168,6 +172,7 @@ fn images(engine: &Engine, containers: &[ContainerStorage]) -> Vec<Candidate> {
         let name = name.map(|name| name.familiar_name()).unwrap_or_default();
         // The builds that come from a manager have no names, so their services tell them apart.
         let key = (name.clone(), service.clone().filter(|_| name.is_empty()));
+        let newest = newest_in_use.entry(key.clone()).or_default();
         let is_first = !groups.contains_key(&key);
         let Candidate { consumer, paths } = groups.entry(key).or_insert_with(|| Candidate {
             consumer: DiskConsumer { is_in_use, ..consumer(Kind::Images, &name, Path::new("")) },
@@ -175,8 +180,9 @@ fn images(engine: &Engine, containers: &[ContainerStorage]) -> Vec<Candidate> {
         });
         consumer.is_in_use &= is_in_use;
         consumer.is_unbounded |= !is_first && image.is_build && store.builds_kept().is_none();
-        if let Some(service) = service {
+        if let Some(service) = service.filter(|_| image.tagged_at_nanos >= *newest) {
             consumer.service = service;
+            *newest = image.tagged_at_nanos;
         }
         let own = layers.into_iter().filter(|layer| counted.insert(layer.clone()));
         paths.extend(own.map(|layer| store.layer_directory(&layer)));

@@ -190,6 +190,10 @@ objects! {
     struct ContainerSpec {
         "Image" image: String,
         "TTY" tty: bool,
+        "Mounts" mounts: Vec<Mount>,
+    }
+    struct Mount {
+        "Source" source: String,
     }
     struct Requirements {
         "Reservations" reservations: Resources,

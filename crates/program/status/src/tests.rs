@@ -278,3 +278,23 @@ fn a_disk_is_described_by_what_it_lacks() {
         assert!(text.contains(expected), "{text}");
     }
 }
+
+#[test]
+fn the_removal_of_a_volume_is_not_offered_if_a_service_without_tasks_mounts_it() {
+    let disk = json!({ "Consumers": [{ "Kind": "volume", "Name": "db-1" }] });
+    for (source, is_owned) in
+        [("db-1", true), ("{{.Service.Name}}-{{.Task.Slot}}", true), ("db", false), ("", false)]
+    {
+        let template = json!({ "ContainerSpec": { "Mounts": [{ "Source": source }] } });
+        let lists = json!({
+            "nodes": [{ "Description": { "Disk": disk } }],
+            "services": [{ "Spec": { "Name": "db", "TaskTemplate": template } }],
+        });
+        let text = Report::of(&snapshot(&lists)).to_string();
+        assert_eq!(
+            (text.contains("(service db)"), !text.contains("volume rm")),
+            (is_owned, is_owned),
+            "{text}"
+        );
+    }
+}

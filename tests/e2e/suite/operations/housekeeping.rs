@@ -143,7 +143,7 @@ fn a_build_a_load_and_a_pull_get_room_from_the_cache_before_ended_tasks() {
     let lab = Lab::new();
     let [node] = swarm_on(
         &lab,
-        ["size=100m"],
+        ["size=120m"],
         &["--image-gc-threshold=100", r#"--builder={"gc":{"defaultMaxUsedSpace":"1g"}}"#],
     );
     let large = "127.0.0.1:5000/large:1";

@@ -9,6 +9,7 @@ use crate::{Failure, Reporter};
 /// The second attempt asks for twice the room that the first one had, and the third for all that can be freed.
 const GROWTH: [u64; 2] = [2, u64::MAX];
 const NOTE: &str = "The disk was full. The node has made room, and runs this step again.\n";
+const LAST_NOTE: &str = "The disk was full, and the node has nothing left to remove.\n";
 
 pub(super) async fn with_room<T, Attempt: Future<Output = Result<T, Failure>>>(
     job: &Job,
@@ -32,9 +33,10 @@ pub(super) async fn with_room<T, Attempt: Future<Output = Result<T, Failure>>>(
         blocking(move || Ok(own.make(wanted))).await?;
         let after = room.space().with(before.useful_room());
         if after.free_bytes <= before.free_bytes && after.free_inodes <= before.free_inodes {
+            reporter.output(true, LAST_NOTE.into()).await;
             return Err(failure);
         }
-        reporter.output(true, NOTE.as_bytes().to_vec().into()).await;
+        reporter.output(true, NOTE.into()).await;
     }
     attempt().await
 }

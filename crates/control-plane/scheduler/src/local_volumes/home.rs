@@ -4,6 +4,7 @@ use swarm_proto::v1::node_spec::Availability;
 use swarm_proto::v1::{Node, SlotData, Task};
 use swarm_task_rules::labels::volumes::{ANYWAY, GIVE_UP, VOLUMES};
 
+use crate::reason::DISK_FULL;
 use crate::refusal::Refusal;
 
 /// How an explanation begins.
@@ -42,6 +43,9 @@ impl Home {
             }
             (_, Some(Refusal::NotReady) | None) => {
                 "the node takes no new tasks until it is ready and active".to_owned()
+            }
+            (_, Some(Refusal::DiskFull)) => {
+                format!("its {DISK_FULL}; the task starts when there is room")
             }
             (_, Some(refusal @ Refusal::Constraint)) => {
                 let refusal = refusal.text_for("that node");

@@ -42,27 +42,19 @@ fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
             .critical_if(is_critical)
             .because(format!("the file system of its data root has {used} in use and {free} free"));
     for consumer in &disk.consumers {
+        let owner = owner(consumer, services);
+        let service = owner.map(|it| format!(" (service {})", it.spec.name)).unwrap_or_default();
         let size = amount(disk, consumer.bytes, consumer.inodes);
-        let (action, command) = relief(consumer, disk.lacks_inodes);
-        finding = finding
-            .remedy(format!("{size} in {}; on {name}, {action}", describe(consumer)), command);
-        // A node chooses the names in its report, and this command runs on a manager.
-        let is_service = services.iter().any(|service| service.spec.name == consumer.service);
-        if consumer.kind == ConsumerKind::Log && consumer.is_unbounded && is_service {
-            let options = "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3";
-            let command =
-                format!("docker service update --detach {options} {}", quoted(&consumer.service));
-            if finding.remedies.iter().all(|remedy| remedy.command != command) {
-                finding = finding
-                    .remedy("to limit that service's logs, which restarts its tasks", command);
-            }
-        }
-    }
-    if disk.consumers.iter().any(|it| it.kind == ConsumerKind::Images && it.is_unbounded) {
-        let purpose = format!(
-            "to have old builds removed from now on, add \"keep-builds\": 5 to /etc/swarm/daemon.json on {name}, and run"
+        let (action, command) = relief(consumer, owner.is_some(), disk.lacks_inodes);
+        finding = finding.remedy(
+            format!("{size} in {}{service}; on {name}, {action}", describe(consumer)),
+            command,
         );
-        finding = finding.remedy(purpose, "systemctl reload swarm");
+        if let Some((purpose, command)) = prevention(consumer, owner)
+            && finding.remedies.iter().all(|remedy| remedy.command != command)
+        {
+            finding = finding.remedy(purpose, command);
+        }
     }
     if disk.consumers.is_empty() {
         finding =
@@ -71,8 +63,48 @@ fn examine(node: &Node, disk: &Disk, services: &[Service]) -> Finding {
     finding
 }
 
-fn describe(DiskConsumer { kind, name, service, .. }: &DiskConsumer) -> String {
-    let what = match kind {
+/// The service that uses something. A node knows only of containers, and a service without replicas has none.
+fn owner<'a>(consumer: &DiskConsumer, services: &'a [Service]) -> Option<&'a Service> {
+    let mounts_it = |service: &&Service| {
+        let mounts = &service.spec.task_template.container.mounts;
+        consumer.kind == ConsumerKind::Volume
+            && mounts
+                .iter()
+                .any(|mount| may_name(&mount.source, &service.spec.name, &consumer.name))
+    };
+    services
+        .iter()
+        .find(|service| service.spec.name == consumer.service)
+        .or_else(|| services.iter().find(mounts_it))
+}
+
+/// Whether the source of a service's mount, which may be a template, can stand for a volume.
+fn may_name(source: &str, service: &str, volume: &str) -> bool {
+    let source = source.replace("{{.Service.Name}}", service);
+    match source.split_once("{{").zip(source.rsplit_once("}}")) {
+        Some(((start, _), (_, end))) => volume.starts_with(start) && volume.ends_with(end),
+        None => source == volume,
+    }
+}
+
+/// The purpose and the text of a command that keeps the consumer from growing again.
+fn prevention(consumer: &DiskConsumer, owner: Option<&Service>) -> Option<(&'static str, String)> {
+    const LOG_LIMIT: &str = "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3";
+    match consumer.kind {
+        ConsumerKind::Log if consumer.is_unbounded => Some((
+            "then, to restart that service with a limit on its logs (a stack file needs the same under \"logging\")",
+            format!("docker service update --detach {LOG_LIMIT} {}", quoted(&owner?.spec.name)),
+        )),
+        ConsumerKind::Images if consumer.is_unbounded => Some((
+            "or, to keep only the newest builds from now on, add \"keep-builds\": 5 to that node's daemon.json, and run there",
+            "systemctl reload swarm".to_owned(),
+        )),
+        _ => None,
+    }
+}
+
+fn describe(DiskConsumer { kind, name, .. }: &DiskConsumer) -> String {
+    match kind {
         ConsumerKind::Log => format!("the log of container {name}"),
         ConsumerKind::Container => format!("the files of container {name}"),
         ConsumerKind::Volume => format!("volume {name}"),
@@ -80,12 +112,11 @@ fn describe(DiskConsumer { kind, name, service, .. }: &DiskConsumer) -> String {
         ConsumerKind::Images => format!("images of {name}"),
         ConsumerKind::BuildCache => "the build cache".to_owned(),
         ConsumerKind::Other => "other files".to_owned(),
-    };
-    if service.is_empty() { what } else { format!("{what} (service {service})") }
+    }
 }
 
-/// The purpose and the text of a command for the consumer's node. No command deletes data that a container uses.
-fn relief(consumer: &DiskConsumer, lacks_inodes: bool) -> (&'static str, String) {
+/// The purpose and the text of a command for the consumer's node. No command deletes data that is in use.
+fn relief(consumer: &DiskConsumer, has_owner: bool, lacks_inodes: bool) -> (&'static str, String) {
     let name = quoted(&consumer.name);
     let path = quoted(&consumer.path);
     match (consumer.kind, consumer.is_in_use) {
@@ -96,15 +127,23 @@ fn relief(consumer: &DiskConsumer, lacks_inodes: bool) -> (&'static str, String)
             ("to empty it", format!("truncate -s 0 {path} && rm -f {path}.*"))
         }
         (ConsumerKind::Container, false) => ("if nobody needs them", format!("docker rm {name}")),
-        (ConsumerKind::Volume, false) => {
+        (ConsumerKind::Volume, false) if !has_owner => {
             ("if nobody needs its data", format!("docker volume rm {name}"))
         }
         (ConsumerKind::Images, false) => {
-            ("to remove all unused images", "docker image prune --all --force".to_owned())
+            // By its ID, an image that a service needs is refused. The cache holds the layers of builds.
+            let removal = match name.as_str() {
+                "" => "docker image prune --force".to_owned(),
+                _ => format!("docker rmi $(docker images --quiet {name})"),
+            };
+            (
+                "if you no longer need the unused ones",
+                format!("{removal}; docker builder prune --force"),
+            )
         }
         (ConsumerKind::Images, true) => ("to see what uses them", "docker ps --all".to_owned()),
         (ConsumerKind::BuildCache, _) => ("to empty it", "docker builder prune --force".to_owned()),
-        (ConsumerKind::Container | ConsumerKind::Volume, true) | (ConsumerKind::Other, _) => {
+        (ConsumerKind::Container | ConsumerKind::Volume | ConsumerKind::Other, _) => {
             let unit = if lacks_inodes { " --inodes" } else { "" };
             ("to see the largest", format!("du -axh -d 2{unit} {path} | sort -h | tail"))
         }
