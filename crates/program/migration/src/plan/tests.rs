@@ -27,7 +27,8 @@ fn survey(spec: &Value, nodes: &[&str]) -> Survey {
 }
 
 fn spec(replicas: usize, mount: &Value, constraint: &str) -> Value {
-    let template = json!({ "ContainerSpec": { "Mounts": [mount] }, "Placement": { "Constraints": [constraint] } });
+    let mounts = if mount.is_null() { json!([]) } else { json!([mount]) };
+    let template = json!({ "ContainerSpec": { "Mounts": mounts }, "Placement": { "Constraints": [constraint] } });
     json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": replicas } }, "TaskTemplate": template })
 }
 
