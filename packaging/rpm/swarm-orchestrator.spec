@@ -50,9 +50,6 @@ if [ -d /run/systemd/system ]; then
 fi || true
 
 %preun
-if [ "$1" = 0 ] && ! cmp -s /etc/swarm/daemon.json /usr/share/swarm-orchestrator/daemon.json; then
-  mv /etc/swarm/daemon.json /etc/swarm/daemon.json.rpmsave || true
-fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
   systemctl disable --now swarm.service || true
 fi
