@@ -11,6 +11,7 @@ const LAST_WORK_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the daemon to its end.
 pub(crate) fn run<T>(daemon: impl Future<Output = T>) -> io::Result<T> {
+    swarm_base::memory::limit_heaps();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build()?;
     let outcome = runtime.block_on(daemon);

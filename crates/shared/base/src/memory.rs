@@ -2,7 +2,7 @@
 //!
 //! The C library keeps freed memory for reuse: a daemon that once held 100,000 tasks would stay at a gigabyte. Code that
 //! ran once, such as that for joining a swarm, stays mapped as well.
-#![expect(unsafe_code, reason = "two calls of the C library")]
+#![expect(unsafe_code, reason = "three calls of the C library")]
 
 mod usage;
 
@@ -19,6 +19,19 @@ pub fn keep_trimmed() {
     let watching = std::thread::Builder::new().name("trim".to_owned()).spawn(watch);
     if let Err(error) = watching {
         tracing::warn!(%error, "freed memory is not returned to the kernel");
+    }
+}
+
+/// Limits the C library to one heap for each processor, instead of eight. Must be called before threads are started.
+///
+/// Each heap keeps room for the largest job that has run on it, and a pool of threads takes every job to all heaps in
+/// turn.
+pub fn limit_heaps() {
+    #[cfg(target_env = "gnu")]
+    if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        // SAFETY: the call only sets a number, which the C library reads when a thread first allocates memory.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, processors.try_into().unwrap_or(1)) };
     }
 }
 
