@@ -79,6 +79,8 @@ async fn watch_disk(
 ) {
     let mut bytes = Forecast::new();
     let mut inodes = Forecast::new();
+    let mut image_changes = cleanup.engine.images().changes();
+    let mut fetched_bytes = cleanup.engine.images().fetched_bytes();
     let mut last_cleanup: Option<(Instant, u64)> = None;
     loop {
         let mut space = cleanup.space();
@@ -90,7 +92,12 @@ async fn watch_disk(
             space = cleanup.space();
             last_cleanup = Some((Instant::now(), space.used_percent()));
         }
-        let by_bytes = bytes.observe(Instant::now(), space.used_bytes, space.free_bytes);
+        if image_changes.borrow_and_update().has_changed() {
+            fetched_bytes = cleanup.engine.images().fetched_bytes();
+        }
+        // Fetched images don't fill the disk, since the clean-up removes the old ones.
+        let lasting_bytes = space.used_bytes.saturating_sub(fetched_bytes);
+        let by_bytes = bytes.observe(Instant::now(), lasting_bytes, space.free_bytes);
         let by_inodes = inodes.observe(Instant::now(), space.used_inodes, space.free_inodes);
         let time_left = by_bytes.into_iter().chain(by_inodes).min();
         let level = level(space, time_left.is_some(), condition.borrow().level);
@@ -98,12 +105,12 @@ async fn watch_disk(
             if level == Level::Filling { time_left != by_bytes } else { space.lacks_inodes() };
         condition.send_replace(Condition { level, space, lacks_inodes, time_left });
         tokio::select! {
-                    Some(request) = requests.recv() => {
-        cleanup.run(request.wanted).await;
-        drop(request);
+            Some(request) = requests.recv() => {
+                cleanup.run(request.wanted).await;
+                drop(request);
+            }
+            () = tokio::time::sleep(interval(space)) => {}
         }
-                    () = tokio::time::sleep(interval(space)) => {}
-                }
     }
 }
 

@@ -9,7 +9,8 @@
 //!
 //! # Invariants
 //!
-//! - No running container, no named volume, and no container or image of a user is removed.
+//! - No running container, no named volume, and no container of a user is removed. An image of a user is removed only
+//!   under the setting `keep-builds`.
 //! - While the disk has room, the only work is one `statvfs` at each interval.
 //! - Directories are walked by one thread, for about 2% of the time at most, and never for a request.
 

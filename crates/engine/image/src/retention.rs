@@ -26,6 +26,21 @@ impl ImageStore {
         self.note_change();
     }
 
+    /// The size of the layers of all images that were fetched for a swarm.
+    pub fn fetched_bytes(&self) -> u64 {
+        let state = self.state();
+        let fetched = state
+            .images
+            .values()
+            .filter(|image| state.record(&image.id).is_some_and(|it| it.is_fetched));
+        let layers: BTreeSet<Digest> = fetched.flat_map(|image| image.chain_ids()).collect();
+        layers
+            .iter()
+            .filter_map(|layer| state.layers.get(layer))
+            .map(|layer| layer.size_bytes)
+            .sum()
+    }
+
     /// The count that [`keep_builds`](Self::keep_builds) has set.
     pub fn builds_kept(&self) -> Option<NonZeroUsize> {
         self.state().builds_kept
